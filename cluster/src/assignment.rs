@@ -35,6 +35,9 @@ pub struct Assignment {
     /// The partition is younger than the cluster: all that it has is to be read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
+    /// A promotion of this partition has succeeded, so its changelog once held a commit. Never reset.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_state: bool,
 }
 
 /// Why a tenure was ordered.
@@ -97,12 +100,14 @@ impl Board {
             }
             let mut changed = false;
             for (partition, assignment) in news {
-                let newer = current
-                    .by_partition
-                    .get(&partition)
-                    .is_none_or(|known| assignment.revision > known.revision && assignment.epoch >= known.epoch);
-                if newer {
-                    Arc::make_mut(current).by_partition.insert(partition, assignment);
+                let known = current.by_partition.get(&partition);
+                // `had_state` changes without a new revision, and the orders of an older leader lack it.
+                let had_state = assignment.had_state || known.is_some_and(|known| known.had_state);
+                let kept =
+                    known.filter(|known| assignment.revision <= known.revision || assignment.epoch < known.epoch);
+                let merged = Assignment { had_state, ..kept.cloned().unwrap_or(assignment) };
+                if known != Some(&merged) {
+                    Arc::make_mut(current).by_partition.insert(partition, merged);
                     changed = true;
                 }
             }
@@ -139,6 +144,17 @@ mod tests {
 
     fn known(board: &Board) -> Assignment {
         board.subscribe().borrow().by_partition.get(&PartitionId(0)).cloned().unwrap_or_default()
+    }
+
+    #[test]
+    fn had_state_needs_no_new_revision_and_is_never_reset() {
+        let board = Board::new(NodeId(1), 7);
+        board.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
+        assert!(!known(&board).had_state);
+        board.merge([(PartitionId(0), Assignment { had_state: true, ..assignment(4, 40, 3, 1) })]);
+        assert_eq!((known(&board).epoch, known(&board).had_state), (Epoch(5), true));
+        board.merge([(PartitionId(0), assignment(6, 60, 2, 1))]);
+        assert_eq!((known(&board).epoch, known(&board).had_state), (Epoch(6), true));
     }
 
     #[test]

@@ -19,7 +19,14 @@ use crate::view::Liveness;
 ///   that several definitions, aggregates in order of time, percentiles and labels need. Only a configuration that older programs refuse
 ///   writes those records. Whoever passes on what an operator asks for shows the operator's token (`TokenHash`). Settings that change while
 ///   the state goes on, input that was lost, and partitions that were added: the acts `configure`, `restart-input` and `adopt-partitions`.
-pub const FORMAT_LEVEL: u32 = 4;
+/// - 5: reseeded changelogs, versioned rules, and incidents in the history.
+pub const FORMAT_LEVEL: u32 = 5;
+
+/// Programs keep incidents in the replicated state since this level.
+pub(crate) const INCIDENTS_SINCE: u32 = 5;
+
+/// Programs record whether a partition had state since this level.
+pub(crate) const HAD_STATE_SINCE: u32 = 5;
 
 /// Since this level of the cluster, an operator's act that comes through a peer needs the operator's token.
 pub(crate) const TOKENS_SINCE: u32 = 4;

@@ -12,6 +12,7 @@ use crate::features::FORMAT_LEVEL;
 use crate::history::{EventKind, Evidence, NodeRef, Phases, Reason, WallTime};
 use crate::identity;
 use crate::ids::{Epoch, NodeId, Offset, PartitionId, Slot};
+use crate::incident::{Incident, IncidentKind};
 use crate::operation::{
     Act, ActError, ActRequest, Acted, InputPlace, OperationId, PassedOn, Preflight, TokenHash, Which,
 };
@@ -45,6 +46,7 @@ fn identity_log_and_snapshot_of_level_1_are_read() {
     let epochs: Vec<_> = read.state.partitions.values().map(|p| (p.epoch, p.active)).collect();
     assert_eq!(epochs, [(Epoch(2), Some(NodeId(1))); 2]);
     assert_eq!(read.voters.into_iter().collect::<Vec<_>>(), [NodeId(1)]);
+    assert!(read.state.partitions.values().all(|entry| entry.had_state));
     let node = &read.state.nodes[&NodeId(1)];
     assert_eq!((node.leaving, node.lost, node.format_level), (None, false, 0), "what came later is absent");
     assert_eq!(read.state.format_level, 0);
@@ -256,7 +258,18 @@ fn commands() -> Vec<Command> {
         Command::EpochSeen { partition: P, seen: Epoch(44) },
         Command::Fenced { partition: P, node: NodeId(3), epoch: Epoch(43) },
         Command::FalsePositive { node: NodeId(3), incarnation: 77 },
-        Command::Note { seq: 118, text: "rack power".into() },
+        Command::Note { seq: 118, text: "rack power".into(), incident: None },
+        Command::Note {
+            seq: 118,
+            text: "outputs_lost: 2 windows".into(),
+            incident: Some(Incident {
+                at: AT,
+                node: slot(),
+                partition: P,
+                kind: IncidentKind::OutputsLost,
+                detail: "2 windows".into(),
+            }),
+        },
     ];
     let begin = |act| Command::Begin { request: Box::new(request(act)), steps: vec![(P, Epoch(42))], at: AT };
     all.extend(acts().into_iter().map(begin));
@@ -274,6 +287,7 @@ fn notices() -> Vec<Notice> {
         order: None,
         revision: 9,
         adopted: true,
+        had_state: true,
     };
     vec![Notice::Goodbye, Notice::Assigned(vec![(P, assignment)]), word(HandoverStep::Ready), word(left)]
 }

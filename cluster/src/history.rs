@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, NodeId, PartitionId, Slot};
+use crate::incident::Incidents;
 use crate::invariants;
 use crate::operation::OperationId;
 use crate::totals::Totals;
@@ -383,6 +384,9 @@ pub(crate) struct History {
     /// More that lives on.
     #[serde(default)]
     pub totals: Totals,
+    /// What Kafka lost, and what the replicas did about it.
+    #[serde(default, skip_serializing_if = "Incidents::is_empty")]
+    pub incidents: Incidents,
 }
 
 impl History {

@@ -18,6 +18,7 @@ mod histogram;
 mod history;
 mod identity;
 mod ids;
+mod incident;
 pub mod invariants;
 mod judge;
 mod longest;
@@ -45,6 +46,7 @@ pub use history::{
 };
 pub use identity::{Identity, IdentityError};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
+pub use incident::{INCIDENT_SHOWN_HOURS, Incident, IncidentKind, IncidentReport};
 pub use judge::{PartitionState, Waits, follows, obstacle, partition_state, trouble, waits};
 pub use longest::Longest;
 pub use operation::{

@@ -61,6 +61,12 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
+    /// Whether the replica that was ordered to be active is reseeding the changelog.
+    fn is_reseeding(&self, partition: PartitionId, entry: &Partition) -> bool {
+        let replica = entry.active.and_then(|active| self.nodes.get(&active)?.report?.replica(partition));
+        replica.is_some_and(|replica| replica.reseeding)
+    }
+
     /// Whether actives are to live on a node.
     fn is_preferred(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|seen| seen.preferred)
@@ -115,6 +121,8 @@ pub(crate) struct Plan {
     pub(crate) withheld: Vec<Withheld>,
     /// What an operator must look at.
     pub(crate) problems: Vec<String>,
+    /// Partitions whose promotion timeout is suspended.
+    pub(crate) reseeding: Vec<PartitionId>,
 }
 
 impl Plan {
@@ -197,6 +205,9 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     let mut moves = moving(state);
     let mut loads = Loads::of(state);
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
+        if facts.is_reseeding(*partition, entry) {
+            plan.reseeding.push(*partition);
+        }
         let Some(need) = need(facts, state, *partition, entry, settings) else {
             withhold::forget(*partition, entry, &mut plan);
             continue;
@@ -372,7 +383,7 @@ fn need(
             let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
             let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);
             let works = seen.report.and_then(|r| r.replica(partition));
-            over && !works.is_some_and(|r| r.role == Role::Active && r.epoch == entry.epoch)
+            over && !works.is_some_and(|r| r.reseeding || (r.role == Role::Active && r.epoch == entry.epoch))
         }
         Stage::Confirmed | Stage::Superseded => false,
     };

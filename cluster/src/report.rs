@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::drill::Fault;
 use crate::ids::{Epoch, Offset, PartitionId};
+use crate::incident::IncidentReport;
 use crate::operation::TokenHash;
 use crate::piece::{Piece, PieceAsk};
 
@@ -11,6 +12,16 @@ use crate::piece::{Piece, PieceAsk};
 pub trait Replicas: Send + Sync + 'static {
     /// The state of all replicas here. Asked at each heartbeat; must not block.
     fn report(&self) -> NodeReport;
+
+    /// Removes and returns the incidents since the last call. Called at each heartbeat; must not block.
+    fn take_incidents(&self) -> Vec<IncidentReport> {
+        Vec::new()
+    }
+
+    /// Receives the format level of the cluster, at the start and after each change of the replicated state. Must not block.
+    fn set_format_level(&self, level: u32) {
+        let _ = level;
+    }
 
     /// A piece of a checkpoint of this node, for a peer that has none; none if it is not there. May block on the disk, and
     /// for as long as the allowed rate asks for.
@@ -55,6 +66,9 @@ pub struct NodeReport {
     pub stopping: bool,
     /// Hash of the rules of aggregation that are in force here.
     pub semantics_hash: u64,
+    /// The versions of the rules that this program knows; empty for a program before format level 5.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub rules: String,
     /// Whether the node's configuration has others, which do not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settings_differ: bool,
@@ -125,6 +139,9 @@ pub struct ReplicaReport {
     /// That keeps it from becoming the active until somebody has mended it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub barred: bool,
+    /// The replica is writing its whole state into the changelog, which may take minutes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reseeding: bool,
     /// Of an active: the transaction of a producer that holds the input back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_transaction: Option<OpenTransaction>,

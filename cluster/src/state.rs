@@ -17,6 +17,7 @@ mod members;
 mod operations;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod waiting;
 
 pub(crate) use command::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
@@ -106,6 +107,9 @@ pub(crate) struct Partition {
     /// The input got it after the cluster was made.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) adopted: bool,
+    /// See [`Assignment::had_state`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) had_state: bool,
 }
 
 /// How far the newest order of a partition has come.
@@ -157,6 +161,7 @@ impl Partition {
             order: self.order.clone(),
             revision: self.revision,
             adopted: self.adopted,
+            had_state: self.had_state,
         }
     }
 
@@ -205,7 +210,10 @@ impl State {
             Command::SetStandbys { partition, revision, standbys } => {
                 self.set_standbys(index, partition, revision, standbys)
             }
-            Command::Outcome { outcome, timing, at } => self.outcome(outcome, timing, at),
+            Command::Outcome { outcome, timing, at } => {
+                let first_commit = self.note_first_commit(&outcome);
+                self.outcome(outcome, timing, at).into_iter().chain(first_commit).collect()
+            }
             Command::EpochSeen { partition, seen } => match self.partitions.get_mut(&partition) {
                 // The newest epoch itself is that of the newest tenure. Who has it tells by its outcome if it is not its own.
                 Some(known) if seen > known.floor.max(known.epoch) => {
@@ -222,7 +230,11 @@ impl State {
                 _ => ignored("another tenure was ordered since"),
             },
             Command::FalsePositive { node, incarnation } => self.false_positive(node, incarnation),
-            Command::Note { seq, text } => {
+            Command::Note { incident: Some(incident), .. } => {
+                self.history.incidents.insert(incident);
+                Vec::new()
+            }
+            Command::Note { seq, text, incident: None } => {
                 match self.history.events.iter_mut().find(|e| e.seq == seq) {
                     Some(event) => event.note = Some(text),
                     None => return ignored("no such event"),
@@ -393,6 +405,14 @@ impl State {
             }
             _ => vec![Event::Ignored("decided on an older state")],
         }
+    }
+
+    /// The first successful promotion sets `had_state`, even if its event is no longer in the history.
+    fn note_first_commit(&mut self, outcome: &PromotionOutcome) -> Option<Event> {
+        let entry = self.partitions.get_mut(&outcome.partition)?;
+        let is_first = outcome.result == PromotionResult::Ok && !entry.had_state;
+        entry.had_state |= is_first;
+        is_first.then_some(Event::Assigned(outcome.partition))
     }
 
     fn outcome(&mut self, outcome: PromotionOutcome, timing: Option<Timing>, at: WallTime) -> Vec<Event> {

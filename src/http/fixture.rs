@@ -61,6 +61,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         readings_per_s: 0,
         problem: None,
         barred: false,
+        reseeding: false,
         open_transaction: None,
     }
 }
@@ -98,6 +99,7 @@ fn node(id: u64, slot: &str, heard_ms: u64, replicas: Vec<ReplicaReport>) -> Nod
             http_address: Some(format!("http://{slot}:7401")),
             replicas,
             stopping: false,
+            rules: String::new(),
             semantics_hash: 0xabcd,
             settings_differ: false,
             config_hash: 0x77,
@@ -234,6 +236,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         problem: None,
         failure: None,
         barred: None,
+        reseeding: false,
         origin: None,
         open_transaction: None,
         settings_hash: Some(0xabcd),

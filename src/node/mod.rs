@@ -17,7 +17,7 @@ use std::{
 };
 
 use hotspare_cluster::{
-    Cluster, Fault, NodeReport, Piece, PieceAsk, Replicas, StartError, TokenHash,
+    Cluster, Fault, IncidentReport, NodeReport, Piece, PieceAsk, Replicas, StartError, TokenHash,
     tls::{PeerTls, TlsError},
 };
 use tokio::{
@@ -98,12 +98,21 @@ impl Replicas for Reporter {
             replicas: self.statuses.reports(),
             stopping: self.health.is_stopping(),
             semantics_hash: in_force.first().copied().unwrap_or(self.semantics_hash),
+            rules: String::new(),
             settings_differ: in_force.iter().any(|hash| *hash != self.semantics_hash),
             config_hash: self.config_hash,
             kafka_problem: self.watch.problem(),
             disk_failed: self.statuses.checkpoint_problem(),
             http_address: self.http_address.clone(),
         }
+    }
+
+    fn take_incidents(&self) -> Vec<IncidentReport> {
+        self.statuses.take_incidents()
+    }
+
+    fn set_format_level(&self, level: u32) {
+        self.statuses.set_format_level(level);
     }
 
     fn checkpoint_piece(&self, ask: &PieceAsk) -> Option<Piece> {

@@ -6,7 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hotspare_cluster::{Epoch, Longest, Offset, OpenTransaction, PartitionId, ReplicaReport, Role};
+use hotspare_cluster::{
+    Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Longest, Offset, OpenTransaction, PartitionId, ReplicaReport,
+    Role,
+};
 
 use super::devices::Devices;
 use super::machine::{Checks, Replica};
@@ -22,6 +25,9 @@ pub const OF_LATE: Duration = Duration::from_secs(10);
 
 /// Letters of a trouble that peers are told.
 const TROUBLE_MAX: usize = 1_000;
+
+/// Incidents that may wait for the next heartbeat. Further incidents are only logged and counted.
+const QUEUED_INCIDENTS_MAX: usize = 1_024;
 
 /// One replica, as its thread last told.
 #[derive(Debug, Clone)]
@@ -80,6 +86,8 @@ pub struct ReplicaStatus {
     pub failure: Option<String>,
     /// What keeps it from becoming the active.
     pub barred: Option<Bar>,
+    /// The replica is writing its whole state into the changelog. Only counts in the roles `Promoting` and `Active`.
+    pub reseeding: bool,
     /// What the last progress record belongs to.
     pub origin: Option<Arc<Origin>>,
     /// Of an active: where a producer's transaction holds the input back, and since when.
@@ -105,7 +113,8 @@ impl Bar {
             let origin = origin.map(|origin| (origin.cluster_id.clone(), origin.input_topic_id.clone()));
             origin.unwrap_or_default()
         };
-        of(self.origin.as_ref()) == of(replica.origin())
+        self.origin.is_some() == replica.origin().is_some()
+            && of(self.origin.as_ref()) == of(replica.origin())
             && self.next_input.is_none_or(|next| replica.next_input() == Some(next))
     }
 }
@@ -140,6 +149,7 @@ impl ReplicaStatus {
             problem: None,
             failure: None,
             barred: None,
+            reseeding: false,
             origin: None,
             open_transaction: None,
             settings_hash: None,
@@ -148,7 +158,7 @@ impl ReplicaStatus {
 
     /// Takes over what the replica knows of itself.
     pub fn observe(&mut self, replica: &Replica) {
-        let commit = |progress: Option<&Progress>| progress.map(|progress| progress.commit);
+        let commit = |progress: Option<&Progress>| progress.map(|progress| (progress.epoch, progress.commit));
         if commit(self.progress.as_ref()) != commit(replica.progress()) {
             self.progress = replica.progress().cloned();
             self.commit_at = Some(Instant::now());
@@ -227,6 +237,7 @@ impl ReplicaStatus {
             readings_per_s: self.rate.per_s(),
             problem: self.trouble().map(|text| text.chars().take(TROUBLE_MAX).collect()),
             barred: self.barred.is_some(),
+            reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             open_transaction: self.open_transaction.filter(|_| self.role == Role::Active).map(|(offset, since)| {
                 OpenTransaction { offset, for_ms: since.elapsed().as_millis().try_into().unwrap_or(u64::MAX) }
             }),
@@ -246,6 +257,8 @@ struct Shared {
     devices: Devices,
     meters: Meters,
     queries: Queries,
+    format_level: Mutex<Option<u32>>,
+    incidents: Mutex<Vec<IncidentReport>>,
 }
 
 impl Statuses {
@@ -271,13 +284,52 @@ impl Statuses {
         &self.0.queries
     }
 
+    /// The format level of the cluster. Outside a node, the newest level that this program knows.
+    #[must_use]
+    pub fn format_level(&self) -> u32 {
+        self.0.format_level.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(FORMAT_LEVEL)
+    }
+
+    /// Sets the format level of the cluster. The control plane calls this before any replica starts.
+    pub fn set_format_level(&self, level: u32) {
+        *self.0.format_level.lock().unwrap_or_else(PoisonError::into_inner) = Some(level);
+    }
+
+    /// Logs and counts an incident, and queues it for the replicated history. Does not wait for Raft.
+    pub fn report_incident(&self, partition: PartitionId, kind: IncidentKind, detail: String) {
+        if kind == IncidentKind::OutputsLost {
+            tracing::error!(%partition, kind = kind.name(), detail, "incident");
+        } else {
+            tracing::warn!(%partition, kind = kind.name(), detail, "incident");
+        }
+        let report = IncidentReport { partition, kind, detail };
+        let mut queue = self.0.incidents.lock().unwrap_or_else(PoisonError::into_inner);
+        if queue.len() < QUEUED_INCIDENTS_MAX && !queue.contains(&report) {
+            queue.push(report);
+        }
+    }
+
+    /// Removes and returns the queued incidents, oldest first.
+    #[must_use]
+    pub fn take_incidents(&self) -> Vec<IncidentReport> {
+        std::mem::take(&mut *self.0.incidents.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     fn checks_before(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Checks>> {
         self.0.checks_before.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the status of a replica, which is made if it is new.
     pub fn update(&self, partition: PartitionId, change: impl FnOnce(&mut ReplicaStatus)) {
-        change(self.lock().entry(partition).or_insert_with(ReplicaStatus::new));
+        let mut replicas = self.lock();
+        let status = replicas.entry(partition).or_insert_with(ReplicaStatus::new);
+        let was_reseeding = status.reseeding;
+        change(status);
+        if was_reseeding && !status.reseeding {
+            // Otherwise the planner would take the duration of the reseed for a stall.
+            status.turned_at = Instant::now();
+            status.waiting_since = status.waiting_since.and(Some(status.turned_at));
+        }
     }
 
     /// The replica is gone.

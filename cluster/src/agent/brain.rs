@@ -254,6 +254,7 @@ impl Brain {
     }
 
     fn keep_level(&self) {
+        self.node.replicas.set_format_level(self.node.format_level());
         let level = self.node.replicated.read().format_level;
         if level > self.node.identity().format_level {
             self.node.spawn_task(upgrade::keep_level(self.node.clone()));
@@ -293,6 +294,7 @@ pub(crate) async fn beat(node: Arc<Node>) {
         if by_ms.abs() >= CLOCK_STEP_MS {
             tracing::warn!(by_ms, "clock_stepped");
         }
+        super::incidents::collect(&node);
         let heartbeat = node.heartbeat();
         if heartbeat.node_id != NodeId(0) {
             let now = node.now();

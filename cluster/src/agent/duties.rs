@@ -65,7 +65,8 @@ fn done(node: &Node, duty: &Duty) -> bool {
     }
 }
 
-async fn perform_one(node: &Arc<Node>, duty: &Duty) -> bool {
+/// Sends a duty to the leader once. Returns whether it is committed.
+pub(super) async fn perform_one(node: &Arc<Node>, duty: &Duty) -> bool {
     let status = node.raft_status();
     if status.is_leader {
         let result = match duty {

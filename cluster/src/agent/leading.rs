@@ -115,6 +115,10 @@ impl Leading {
         self.note_orders(now);
         let plan = self.plan(now, since);
         self.show(&plan, now);
+        for partition in &plan.reseeding {
+            // The promotion timeout starts again when the reseed ends.
+            self.ordered_at.remove(partition);
+        }
         if !plan.commands.is_empty() {
             self.propose(group, plan);
         }

@@ -12,6 +12,7 @@ use crate::drill::Fault;
 use crate::history::HistoryEvent;
 use crate::identity::{self, Identity, IdentityError};
 use crate::ids::{Epoch, EventId, NodeId, PartitionId, Slot};
+use crate::incident::Incident;
 use crate::operation::{ActError, ActRequest, Acted, Operation, OperationId, Task, TokenHash};
 use crate::options::Options;
 use crate::piece::{Piece, PieceAsk};
@@ -25,6 +26,7 @@ mod brain;
 mod duties;
 mod election;
 mod forming;
+mod incidents;
 mod leading;
 mod look;
 mod meters;
@@ -155,10 +157,12 @@ impl Cluster {
             node.stop().await;
             return Err(StartError::TooOld { version, known, cluster });
         }
+        node.replicas.set_format_level(node.format_level());
         node.spawn_task(serve_forever(listener, Arc::new(Server(node.clone())), limits.clone()));
         node.spawn_task(brain.run());
         node.spawn_task(brain::beat(node.clone()));
         node.spawn_task(duties::perform(node.clone()));
+        node.spawn_task(incidents::record(node.clone()));
         for address in &node.options.seeds {
             if *address != node.options.advertise && node.dial_newly(address) {
                 brain::dial(&node, address, &limits);
@@ -184,6 +188,18 @@ impl Cluster {
     #[must_use]
     pub fn history(&self) -> Vec<HistoryEvent> {
         self.node.replicated.read().history.events.iter().cloned().collect()
+    }
+
+    /// The incidents of the history, newest last. Includes incidents that still wait for a leader.
+    #[must_use]
+    pub fn incidents(&self) -> Vec<Incident> {
+        incidents::known(&self.node, |_| true)
+    }
+
+    /// The format level of the cluster; 1 until this node has joined. See [`FORMAT_LEVEL`](crate::FORMAT_LEVEL).
+    #[must_use]
+    pub fn format_level(&self) -> u32 {
+        self.node.format_level()
     }
 
     /// Tells how a promotion ended; repeated until it is in the history.

@@ -13,6 +13,7 @@ use crate::detector::{Detector, Moment, PeerView, Seen};
 use crate::history::{Phases, WallTime};
 use crate::identity::{self, Identity, Lock};
 use crate::ids::{Epoch, NodeId, PartitionId, Slot};
+use crate::incident::Incidents;
 use crate::operation::{ActError, ActRequest, Acted};
 use crate::options::Options;
 use crate::planner::Withheld;
@@ -111,6 +112,7 @@ pub(crate) struct Node {
     dialled: Mutex<BTreeSet<String>>,
     starts: Mutex<BTreeMap<(PartitionId, Epoch), Start>>,
     duties: Mutex<Vec<Duty>>,
+    pending_incidents: Mutex<Incidents>,
     pub(crate) duties_changed: tokio::sync::Notify,
     findings: Mutex<Findings>,
     refused: Mutex<BTreeMap<String, u64>>,
@@ -171,6 +173,7 @@ impl Node {
             dialled: Mutex::default(),
             starts: Mutex::default(),
             duties: Mutex::default(),
+            pending_incidents: Mutex::default(),
             duties_changed: tokio::sync::Notify::new(),
             findings: Mutex::default(),
             refused: Mutex::default(),
@@ -304,6 +307,17 @@ impl Node {
         held(&self.duties)
     }
 
+    /// Incidents of this node that no leader has committed yet.
+    pub(crate) fn pending_incidents(&self) -> MutexGuard<'_, Incidents> {
+        held(&self.pending_incidents)
+    }
+
+    /// The format level of the cluster. After a restart, the identity has it before the log is applied.
+    pub(crate) fn format_level(&self) -> u32 {
+        let replicated = self.replicated.read().format_level;
+        crate::features::level(replicated.max(self.identity().format_level))
+    }
+
     pub(crate) fn add_duty(&self, duty: Duty) {
         let mut duties = self.duties();
         if !duties.contains(&duty) {
@@ -399,6 +413,7 @@ impl Node {
             led_index: raft.led_index,
             format_level: self.options.format_level,
             report,
+            pending_incidents: self.pending_incidents().newest_of_each_kind(),
         }
     }
 }

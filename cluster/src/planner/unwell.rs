@@ -26,7 +26,8 @@ const COMMIT_ANSWERS: u32 = 4;
 
 /// What is wrong with a live active, if anything is.
 pub(super) fn need(facts: &Facts<'_>, state: &State, partition: PartitionId, entry: &Partition) -> Option<Need> {
-    let active = entry.active.filter(|_| entry.stage == Stage::Confirmed)?;
+    let reseeding = facts.is_reseeding(partition, entry);
+    let active = entry.active.filter(|_| entry.stage == Stage::Confirmed || reseeding)?;
     let report = facts.nodes.get(&active)?.report?;
     let hears = |node: NodeId| facts.nodes.get(&node).is_some_and(|node| node.hears_kafka(facts.stalled_after));
     let hearing = entry.standbys.iter().copied().find(|standby| hears(*standby));
@@ -41,6 +42,10 @@ pub(super) fn need(facts: &Facts<'_>, state: &State, partition: PartitionId, ent
     if kafka_age >= facts.stalled_after && kafka_age >= slower(gap) && hearing.is_some() {
         let own = by(active, format!("{KAFKA_SILENT} {} ms", report.kafka_age_ms));
         return Some(found(facts, Reason::Stalled, kafka_age, [Some(own), heard]));
+    }
+    if reseeding {
+        // A successor would have to start the same reseed from the beginning.
+        return None;
     }
     let replica = report.replica(partition).filter(|r| r.role == Role::Active && r.epoch == entry.epoch)?;
     let turned = Duration::from_millis(replica.loop_age_ms);
@@ -109,7 +114,7 @@ impl Others {
         let all = state.partitions.iter().filter(|(partition, _)| **partition != without);
         let all = all.filter_map(|(partition, entry)| {
             let node = entry.active?;
-            let replica = facts.nodes.get(&node)?.report?.replica(*partition)?;
+            let replica = facts.nodes.get(&node)?.report?.replica(*partition).filter(|replica| !replica.reseeding)?;
             let ms = Duration::from_millis;
             let commits = replica.commit_age_ms.is_some_and(|age| ms(age) <= late);
             // One that is not active is in trouble with Kafka too, or was a moment ago; one that is idle tells nothing.

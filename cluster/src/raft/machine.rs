@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::assignment::Board;
 use crate::disk::{self, Framed};
+use crate::features::{FORMAT_LEVEL, HAD_STATE_SINCE};
 use crate::ids::PartitionId;
 use crate::state::{Batch, Event, State};
 
@@ -88,6 +89,18 @@ pub(crate) struct Machine {
 struct SnapshotForm {
     meta: SnapshotMetaForm,
     state: State,
+    /// The newest format level that the writing program knew; 0 before level 5.
+    #[serde(default)]
+    writer_level: u32,
+}
+
+impl SnapshotForm {
+    fn upgraded(mut self) -> Self {
+        if self.writer_level < HAD_STATE_SINCE {
+            self.state.infer_had_state();
+        }
+        self
+    }
 }
 
 impl Machine {
@@ -122,7 +135,9 @@ impl Machine {
 fn decode(payload: &[u8]) -> io::Result<SnapshotForm> {
     let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("a snapshot cannot be read: {why}"));
     match payload.split_first() {
-        Some((&FORMAT, json)) => serde_json::from_slice(json).map_err(|e| bad(e.to_string())),
+        Some((&FORMAT, json)) => {
+            serde_json::from_slice(json).map(SnapshotForm::upgraded).map_err(|e| bad(e.to_string()))
+        }
         Some((newer, _)) => Err(bad(format!("format {newer}, this program reads {FORMAT}; run the newer one"))),
         None => Err(bad("it is empty".into())),
     }
@@ -145,7 +160,7 @@ pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMe
 /// Writes a snapshot file.
 pub(super) fn write_snapshot(path: &Path, meta: &SnapshotMeta, state: State) -> io::Result<()> {
     let mut payload = vec![FORMAT];
-    let form = SnapshotForm { meta: meta.into(), state };
+    let form = SnapshotForm { meta: meta.into(), state, writer_level: FORMAT_LEVEL };
     serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
     write(path, &payload)
 }
@@ -182,7 +197,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let state = self.state.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
         blocking(move || {
             let mut payload = vec![FORMAT];
-            let form = SnapshotForm { meta: (&meta).into(), state };
+            let form = SnapshotForm { meta: (&meta).into(), state, writer_level: FORMAT_LEVEL };
             serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
             write(&path, &payload)?;
             Ok(Snapshot { meta, snapshot: payload })

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{EventKind, Evidence, HistoryEvent, PassedOver, Phases, Reason, WallTime};
 use crate::ids::{Epoch, NodeId, PartitionId, Slot};
+use crate::incident::Incident;
 use crate::operation::{ActRequest, OperationId};
 use crate::report::PromotionOutcome;
 
@@ -30,7 +31,7 @@ impl Batch {
                 Command::Order(order) => order.standbys.len() + order.evidence.len() + order.passed_over.len(),
                 Command::Form { nodes, .. } => 2 * nodes.len(),
                 Command::SetStandbys { standbys, .. } => standbys.len(),
-                Command::Note { text, .. } => text.len() / ITEM_BYTES,
+                Command::Note { text, .. } => 2 * text.len() / ITEM_BYTES,
                 Command::Begin { request, steps, .. } => steps.len() + request.reason.len() / ITEM_BYTES,
                 Command::Withheld(withheld) => withheld.event.as_ref().map_or(0, |event| event.passed_over.len()),
                 _ => 0,
@@ -102,8 +103,14 @@ pub(crate) enum Command {
     Fenced { partition: PartitionId, node: NodeId, epoch: Epoch },
     /// A deposed process was heard again.
     FalsePositive { node: NodeId, incarnation: u64 },
-    /// An operator's note at an event.
-    Note { seq: u64, text: String },
+    /// An operator's note at an event, or an incident.
+    Note {
+        seq: u64,
+        text: String,
+        /// Recorded instead of the note. Programs before format level 5 ignore this field and keep the note.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        incident: Option<Incident>,
+    },
 }
 
 impl Command {
@@ -116,6 +123,7 @@ impl Command {
                 | Self::Fenced { .. }
                 | Self::FalsePositive { .. }
                 | Self::TaskEnded { .. }
+                | Self::Note { incident: Some(_), .. }
         )
     }
 }

@@ -106,6 +106,7 @@ impl State {
             entry.standbys.retain(|standby| *standby == me);
             let seen = highest.get(partition).copied().unwrap_or_default();
             entry.floor = entry.floor.max(entry.epoch).max(seen);
+            entry.had_state |= seen > Epoch(0);
         }
         let detail = format!("{} ids are never used again; epochs go on above those of the changelogs", others.len());
         self.operations.record(Act::UnsafeRecover { lost, cluster_id_before: before }, by, reason, detail, at);

@@ -6,6 +6,7 @@ use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
 use crate::ids::{NodeId, PartitionId, Slot};
+use crate::incident::Incident;
 use crate::operation::{ActError, Acted, OperationId, PassedOn, TokenHash};
 use crate::piece::{Piece, PieceAsk};
 use crate::report::{HandoverWord, NodeReport, PromotionOutcome};
@@ -52,6 +53,9 @@ pub(crate) struct Heartbeat {
     #[serde(default)]
     pub(crate) format_level: u32,
     pub(crate) report: NodeReport,
+    /// The newest incident of each kind that no leader has committed yet, so that peers can show it meanwhile.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pending_incidents: Vec<Incident>,
 }
 
 /// Requests.

@@ -207,6 +207,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         readings_per_s: 0,
         problem: None,
         barred: false,
+        reseeding: false,
         open_transaction: None,
     }
 }

@@ -278,6 +278,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         readings_per_s: 0,
         problem: None,
         barred: false,
+        reseeding: false,
         open_transaction: None,
     }
 }

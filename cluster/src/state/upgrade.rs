@@ -1,0 +1,23 @@
+//! Completes a snapshot that an older program wrote.
+
+use crate::history::{EventKind, EventResult};
+
+use super::{Stage, State};
+
+impl State {
+    /// Derives `Partition::had_state` from the history, for a snapshot of a program before format level 5.
+    pub(crate) fn infer_had_state(&mut self) {
+        let history = &self.history;
+        let successes: u64 = history.ended.iter().filter(|(key, _)| key.ends_with("/success")).map(|(_, n)| n).sum();
+        let retained = history.events.iter().filter(|event| event.result == EventResult::Success).count();
+        let success_was_trimmed = successes > retained as u64;
+        for (partition, entry) in &mut self.partitions {
+            let events = || history.events.iter().filter(|event| event.partition == *partition);
+            let is_complete = entry.order.is_none() || events().any(|event| event.kind == EventKind::Initial);
+            // A trimmed success may belong to another partition. Assuming state is the safe error: it only asks an operator.
+            entry.had_state = entry.stage == Stage::Confirmed
+                || events().any(|event| event.result == EventResult::Success)
+                || (success_was_trimmed && !is_complete);
+        }
+    }
+}
