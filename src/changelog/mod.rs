@@ -7,6 +7,7 @@
 //! | 2 series | device, metric | watermark, active time, what is known of closed windows: see `extra.rs` |
 //! | 3 log time | the input offset before which it stands | log time: a log-time fact |
 //! | 4 identity | device, metric, 16 bytes | log time at which a reading of this identity was counted |
+//! | 5 reseed | nothing | nothing: the record is live while a reseed is unfinished, and is no entry of the state |
 //!
 //! Numbers of variable length are LEB128 in their shortest form, all others big-endian. Every state has exactly one
 //! encoding, so equal states have equal bytes, and what is not canonical is refused.
@@ -25,6 +26,7 @@ mod entry;
 mod extra;
 mod origin;
 mod progress;
+mod receipts;
 mod unreadable;
 
 pub use counters::{Counters, Rejected};
@@ -34,6 +36,7 @@ pub(crate) use extra::{
 };
 pub use origin::{Headers, Origin};
 pub use progress::Progress;
+pub use receipts::{Receipt, Receipts};
 pub use unreadable::Unreadable;
 
 /// Kinds of keys.
@@ -48,6 +51,8 @@ pub(crate) mod kind {
     pub(crate) const LOG_TIME: u8 = 3;
     /// The identity of a counted reading.
     pub(crate) const IDENTITY: u8 = 4;
+    /// An unfinished reseed.
+    pub(crate) const RESEED: u8 = 5;
 }
 
 /// The version of most values.

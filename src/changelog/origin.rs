@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use hotspare_cluster::Offset;
 use serde::{Deserialize, Serialize};
 
+use super::Receipts;
 use crate::semantics::Semantics;
 
 /// Name of the header.
@@ -36,6 +37,25 @@ pub struct Origin {
     /// The settings by which it was computed, as [`Semantics::written`] gives them; empty if it is not known.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub semantics: String,
+    /// The leader epoch of the last consumed input batch, by which a truncation of the input is found.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub input_leader_epoch: Option<i32>,
+    /// The commit that completed the last reseed; 0: never. It need not follow from the commit before it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reseeded_at: u64,
+    /// The log start offset of the changelog at the last reseed. A higher start offset means that entries may be gone.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub changelog_start: Offset,
+    /// Where the last outputs and dead letters were written.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub receipts: Receipts,
+    /// The format level of the cluster, for commands that write to the changelog without a node; 0 if unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub format_level: u32,
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 fn differ(one: &str, other: &str) -> bool {
@@ -83,8 +103,9 @@ impl Origin {
         differ(&self.input_topic_id, input_topic_id).then(|| {
             format!(
                 "the input topic was deleted and created anew: offset {next_input} belongs to the one with id {}, now it has id \
-                 {input_topic_id}. Nothing of it is read. Repair: hotspare restart-input --from start --all, which keeps the \
-                 open windows; or another cluster.name, which begins from nothing",
+                 {input_topic_id}. Nothing of it is read. Repair: if the topic holds only new records, hotspare restart-input \
+                 --from start --all keeps the open windows. If it is a copy of the old topic (a mirror, another Kafka), that would \
+                 count readings twice: use hotspare state export and hotspare state import (docs/backup.md)",
                 self.input_topic_id
             )
         })
@@ -100,8 +121,7 @@ mod tests {
             cluster_id: "7f3c".to_owned(),
             node: "hotspare-1 at 10.0.0.2:7400".to_owned(),
             input_topic_id: "4d2a".to_owned(),
-            begun_anew_at: 0,
-            semantics: String::new(),
+            ..Origin::default()
         }
     }
 

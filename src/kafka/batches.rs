@@ -11,13 +11,17 @@ use kafka_protocol::{
 };
 
 use super::{
-    LATER, Producer, Record, messages,
+    LATER, LogEntry, OwnedRecord, Producer, Record, messages,
     records::{
         APPENDED, CHECKED_AT, COMPRESSION, CONTROL, COUNTED_AT, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LZ4, MAGIC,
         MAGIC_AT, SNAPPY, ZSTD,
     },
 };
 use crate::changelog::bytes::Reader;
+
+/// The end of the key of a commit marker: the type of the control record.
+const COMMIT: [u8; 2] = [0, 1];
+const ABORT: [u8; 2] = [0, 0];
 
 /// A batch that cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +32,7 @@ pub(super) struct BatchError(String);
 #[derive(Debug)]
 struct Header {
     bytes: usize,
+    leader_epoch: i32,
     magic: i8,
     checksum: u32,
     attributes: i16,
@@ -47,7 +52,7 @@ impl Header {
         }
         let mut header = Reader::new(bytes.get(..HEADER_BYTES)?);
         let (first, length) = (header.i64()?, i32::from_be_bytes(header.array()?));
-        let _leader_epoch = header.take(4)?;
+        let leader_epoch = i32::from_be_bytes(header.array()?);
         let magic = i8::from_be_bytes(header.array()?);
         let checksum = u32::from_be_bytes(header.array()?);
         let attributes = i16::from_be_bytes(header.array()?);
@@ -62,6 +67,7 @@ impl Header {
             bytes: whole,
             magic,
             checksum,
+            leader_epoch,
             attributes,
             first,
             last,
@@ -85,6 +91,7 @@ impl Header {
             bytes: whole,
             magic,
             checksum,
+            leader_epoch: -1,
             attributes: 0,
             first: offset,
             last: offset.min(i64::MAX - 1),
@@ -136,12 +143,41 @@ impl Batches {
 
     /// The offset after the last batch that is there as a whole.
     pub(super) fn end(&self) -> i64 {
-        let (mut rest, mut end) = (&self.rest[..], self.next);
-        while let Some(header) = Header::read(rest) {
-            end = end.max(header.last + 1);
-            rest = &rest[header.bytes..];
+        self.headers().fold(self.next, |end, header| end.max(header.last + 1))
+    }
+
+    /// The first offset and the leader epoch of each batch.
+    pub(super) fn leader_epochs(&self) -> impl Iterator<Item = (i64, i32)> {
+        self.headers().map(|header| (header.first, header.leader_epoch))
+    }
+
+    fn headers(&self) -> impl Iterator<Item = Header> {
+        let mut rest = &self.rest[..];
+        std::iter::from_fn(move || Header::read(rest).inspect(|header| rest = &rest[header.bytes..]))
+    }
+
+    /// Decodes all records and markers from offset `next` on. Also returns the offset after them.
+    pub(super) fn read_uncommitted(mut rest: Bytes, mut next: i64) -> Result<(Vec<LogEntry>, i64), BatchError> {
+        let mut entries = Vec::new();
+        while let Some(Header { bytes, attributes, producer, .. }) = Header::read(&rest) {
+            let batch = rest.split_to(bytes);
+            if attributes & CONTROL != 0
+                && let Some(key) = read_key(&mut Reader::new(&batch[HEADER_BYTES..]))
+                && (key.ends_with(&COMMIT) || key.ends_with(&ABORT))
+            {
+                entries.push(LogEntry::Marker { producer_id: producer.id, is_commit: key.ends_with(&COMMIT) });
+            }
+            let producer_id = (attributes & IS_TRANSACTIONAL != 0).then_some(producer.id);
+            let mut batch = Self::new(batch, next, Vec::new());
+            batch.hand_on(usize::MAX, &mut |found| {
+                let headers = found.headers().into_iter().map(|(name, value)| (name.into(), value.map(Vec::from)));
+                let (key, value) = (found.key.map(Vec::from), found.value.map(Vec::from));
+                let record = OwnedRecord { key, value, headers: headers.collect() };
+                entries.push(LogEntry::Record { producer_id, timestamp_ms: found.timestamp_ms, record });
+            })?;
+            next = batch.next;
         }
-        end
+        Ok((entries, next))
     }
 
     /// Hands on so many records at most, and gives their number. If it is less, there are no more.

@@ -313,13 +313,13 @@ impl Brokers {
         }
     }
 
-    /// Two of the edges of a partition, as its leader knows them.
-    pub(super) fn bounds(
+    /// Edges of a partition, as its leader knows them.
+    pub(super) fn bounds<const N: usize>(
         self: &Arc<Self>,
         topic: &str,
         partition: i32,
-        (one, other): (Edge, Edge),
-    ) -> Result<(i64, i64), RequestError> {
+        wanted: [Edge; N],
+    ) -> Result<[i64; N], RequestError> {
         let until = Instant::now() + self.patience;
         loop {
             let edge = |edge| {
@@ -328,8 +328,9 @@ impl Brokers {
                 let found = edges(answer, partition)?.remove(topic);
                 found.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
             };
-            let error = match edge(one).and_then(|one| Ok((one, edge(other)?))) {
-                Ok(bounds) => return Ok(bounds),
+            let mut bounds = [0; N];
+            let error = match (0..N).try_for_each(|index| edge(wanted[index]).map(|offset| bounds[index] = offset)) {
+                Ok(()) => return Ok(bounds),
                 Err(error) => error,
             };
             self.forget_leaders();

@@ -186,8 +186,12 @@ impl Connection {
             self.settings = self.settings.renewed()?;
             self.log_in()?;
         }
-        let version = R::version(&self.address, self.versions.get(&R::KEY))?;
-        self.send_in(version.min(newest), request)
+        self.send_in(self.version::<R>()?.min(newest), request)
+    }
+
+    /// The newest version of a request that both sides support.
+    pub(super) fn version<R: Spoken>(&self) -> Result<i16, RequestError> {
+        R::version(&self.address, self.versions.get(&R::KEY))
     }
 
     fn send_in<R: Request>(&mut self, version: i16, request: &R) -> Result<(), RequestError> {

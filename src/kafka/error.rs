@@ -19,6 +19,12 @@ pub enum LogError {
         /// The offset asked for, -1 if it is not known.
         offset: i64,
     },
+    /// The log has lost records that were read, and may hold others at their offsets.
+    #[error("the log has lost its records from offset {offset} on")]
+    Truncated {
+        /// The first offset at which the log differs from what was read.
+        offset: i64,
+    },
     /// The topic is not the one whose offsets were read.
     #[error("topic \"{topic}\" was deleted and created anew")]
     CreatedAnew {
@@ -36,7 +42,11 @@ impl LogError {
     pub fn class(&self) -> &'static str {
         match self {
             Self::Unavailable(_) => "retriable",
-            Self::Configuration(_) | Self::OffsetOutOfRange { .. } | Self::CreatedAnew { .. } | Self::Fenced => "fatal",
+            Self::Configuration(_)
+            | Self::OffsetOutOfRange { .. }
+            | Self::Truncated { .. }
+            | Self::CreatedAnew { .. }
+            | Self::Fenced => "fatal",
         }
     }
 }

@@ -20,6 +20,7 @@ use super::{
     brokers::{Brokers, Edge},
     error::{RequestError, is_moved},
     fetches::{Asked, Fetched, Fetches, Wish},
+    leader_epochs::LeaderEpochs,
     number,
 };
 
@@ -50,9 +51,13 @@ pub(super) struct Source {
     pub(super) progress: Progress,
 }
 
+#[derive(Default)]
 struct Position {
     assignment: u64,
     next: i64,
+    epochs: LeaderEpochs,
+    /// Whether a response has arrived since the assignment.
+    has_fetched: bool,
     /// The end that was told last; each is told once.
     told_end: Option<i64>,
     /// The end behind which records without a decision were told last.
@@ -210,7 +215,8 @@ impl Fetcher {
                 continue;
             }
             let partition = number(*partition);
-            let asked = Asked { partition, from: position.next, assignment: position.assignment };
+            let last_epoch = position.epochs.before(position.next);
+            let asked = Asked { partition, from: position.next, last_epoch, assignment: position.assignment };
             match self.addresses.get(&partition) {
                 Some(address) => wanted.entry(address.clone()).or_default().push(asked),
                 None => unled = true,
@@ -417,8 +423,24 @@ impl Fetcher {
     fn take(&mut self, asked: Asked, what: Result<Fetched, ResponseError>) {
         let is_it = |(_, position): &(&PartitionId, &mut Position)| position.assignment == asked.assignment;
         let Some((&partition, position)) = self.positions.iter_mut().find(is_it) else { return };
+        position.has_fetched = true;
         match what {
+            // A follower may only lag, so the leader decides.
+            Ok(Fetched::Diverged(..)) if self.near.contains(&asked.partition) => {
+                self.refuse(partition, ResponseError::OffsetOutOfRange);
+            }
+            Ok(Fetched::Diverged(epoch, end)) => {
+                let offset = position.epochs.divergence(epoch, end);
+                if offset < position.next {
+                    return self.truncated(partition, offset);
+                }
+                position.epochs = LeaderEpochs::default();
+            }
             Ok(Fetched::Records(batches, stable, has_undecided)) => {
+                let replaced = batches.leader_epochs().find(|(first, epoch)| !position.epochs.push(*first, *epoch));
+                if let Some((offset, _)) = replaced {
+                    return self.truncated(partition, offset);
+                }
                 position.next = batches.end();
                 position.told_error = None;
                 let what = Ok((batches, stable, has_undecided));
@@ -433,6 +455,14 @@ impl Fetcher {
             },
             Err(error) => self.refuse(partition, error),
         }
+    }
+
+    /// Reports a truncation, and stops fetching the partition.
+    fn truncated(&mut self, partition: PartitionId, offset: i64) {
+        let Some(position) = self.positions.get_mut(&partition) else { return };
+        position.told_error = Some(ResponseError::OffsetOutOfRange);
+        let what = Err(LogError::Truncated { offset });
+        self.arrived.push_back(Arrived { partition, assignment: position.assignment, what });
     }
 
     /// A broker does not give a partition.
@@ -457,18 +487,30 @@ impl Fetcher {
 
 impl Reader for Fetcher {
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
+        self.unassign(partition)?;
+        self.resume(partition, offset, None)
+    }
+
+    fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
+        if let Some(ahead) = self.positions.get_mut(&partition).filter(|it| !it.has_fetched && it.next <= next.0) {
+            ahead.epochs.resume(next.0, leader_epoch);
+            return Ok(());
+        }
         self.assignments += 1;
         // Who has not been told yet means an offset of the topic before.
         if let Some((topic_id, _)) = self.next_topic_id.take_if(|(_, is_told)| *is_told) {
             self.topic_id = topic_id;
         }
-        let (assignment, next) = (self.assignments, offset.0);
-        let position =
-            Position { assignment, next, told_end: None, told_undecided: None, told_error: None, rests_until: None };
+        let mut position = Position { assignment: self.assignments, next: next.0, ..Position::default() };
+        position.epochs.resume(next.0, leader_epoch);
         self.positions.insert(partition, position);
         // The broker works while the caller does something else.
         self.ask();
         Ok(())
+    }
+
+    fn leader_epoch(&self, partition: PartitionId, next: Offset) -> Option<i32> {
+        self.positions.get(&partition)?.epochs.before(next.0)
     }
 
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {
@@ -493,8 +535,8 @@ impl Reader for Fetcher {
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let edges = (Edge::Start, Edge::Stable);
-        let (start, stable) = self.source.brokers.bounds(&self.source.topic, number(partition), edges)?;
+        let edges = [Edge::Start, Edge::Stable];
+        let [start, stable] = self.source.brokers.bounds(&self.source.topic, number(partition), edges)?;
         Ok((Offset(start), Offset(stable)))
     }
 

@@ -30,6 +30,8 @@ const SILENT_MAX: Duration = Duration::from_secs(10);
 
 /// The newest request that names topics, not their ids.
 const BY_NAME: i16 = 12;
+/// The oldest request that carries the last fetched epoch.
+const WITH_LAST_EPOCH: i16 = 12;
 
 /// How a topic is asked for.
 pub(super) struct Wish<'a> {
@@ -49,6 +51,8 @@ pub(super) struct Wish<'a> {
 pub(super) struct Asked {
     pub(super) partition: i32,
     pub(super) from: i64,
+    /// The leader epoch of the batch before that offset, which the broker compares with its log.
+    pub(super) last_epoch: Option<i32>,
     /// Tells one assignment of a partition from the next.
     pub(super) assignment: u64,
 }
@@ -59,6 +63,8 @@ pub(super) enum Fetched {
     Records(Batches, i64, bool),
     /// The broker with this id is nearer.
     Nearer(i32),
+    /// The log has diverged: the last leader epoch in common, and its end offset on the broker.
+    Diverged(i32, i64),
 }
 
 /// What a broker gave, or why not, by what it was asked for.
@@ -99,10 +105,12 @@ impl Fetches {
 
     /// Asks for more of some partitions. The broker answers when there is anything, or after the longest wait.
     pub(super) fn ask(&mut self, wish: &Wish<'_>, asked: Vec<Asked>) -> Result<(), RequestError> {
+        let has_epochs = self.connection.version::<FetchRequest>()? >= WITH_LAST_EPOCH;
         let partition = |asked: &Asked| {
             FetchPartition::default()
                 .with_partition(asked.partition)
                 .with_fetch_offset(asked.from)
+                .with_last_fetched_epoch(asked.last_epoch.filter(|_| has_epochs).unwrap_or(-1))
                 .with_log_start_offset(-1)
                 .with_partition_max_bytes(wish.bytes.1)
         };
@@ -134,6 +142,9 @@ impl Fetches {
             let result = match ResponseError::try_from_code(found.error_code) {
                 Some(error) => Err(error),
                 None if found.preferred_read_replica.0 >= 0 => Ok(Fetched::Nearer(found.preferred_read_replica.0)),
+                None if found.diverging_epoch.end_offset >= 0 => {
+                    Ok(Fetched::Diverged(found.diverging_epoch.epoch, found.diverging_epoch.end_offset))
+                }
                 None => {
                     let aborted = found.aborted_transactions.unwrap_or_default();
                     let batches = Batches::new(found.records.unwrap_or_default(), asked.from, aborted);

@@ -81,6 +81,11 @@ impl Lines {
         Self { brokers, transactional_id, topics, partition, patience, coordinator, leaders, opened: now, used: now }
     }
 
+    /// The name of the topic with this index.
+    pub(super) fn topic(&self, index: usize) -> &str {
+        &self.topics[index]
+    }
+
     /// When they were last found.
     pub(super) fn opened(&self) -> Instant {
         self.opened

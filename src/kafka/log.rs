@@ -9,12 +9,13 @@ use std::{
 use hotspare_cluster::{Offset, PartitionId};
 
 use super::{
-    Fenced, KafkaOptions, Kind, Log, LogError, LogIdentity, Reader, Topic, Topics,
+    Chunk, Fenced, KafkaOptions, Kind, Log, LogError, LogIdentity, Reader, Topic, Topics,
     access::Access,
     brokers::{Brokers, Coordinated, Edge, found},
     fetcher::{Fetcher, Progress},
     lines::Lines,
     number,
+    read_back::read_back,
     setting::unheeded,
     transaction::{OURS, TransactionWriter},
     warm::{self, Pool, Warm},
@@ -61,6 +62,12 @@ impl Clients {
         let mut reader = self.reader(Topic::Input)?;
         reader.connect(partition)?;
         Ok(reader)
+    }
+
+    /// Looks up the leaders and ids of the topics that are read back.
+    pub(super) fn refresh_metadata(&self) -> Result<(), LogError> {
+        self.reading.metadata(&OURS.map(|topic| self.options.topics.of(topic)))?;
+        Ok(())
     }
 
     pub(super) fn lines(&self, partition: PartitionId) -> Lines {
@@ -133,15 +140,15 @@ impl Topics for KafkaLog {
 
     fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         let Clients { options, reading, .. } = &*self.clients;
-        let edges = (Edge::Start, Edge::Stable);
-        let (start, stable) = reading.bounds(options.topics.of(topic), number(partition), edges)?;
+        let edges = [Edge::Start, Edge::Stable];
+        let [start, stable] = reading.bounds(options.topics.of(topic), number(partition), edges)?;
         Ok((Offset(start), Offset(stable)))
     }
 
     fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
         let Clients { options, reading, .. } = &*self.clients;
-        let edges = (Edge::Stable, Edge::Since(time_ms));
-        let (stable, since) = reading.bounds(options.topics.of(topic), number(partition), edges)?;
+        let edges = [Edge::Stable, Edge::Since(time_ms)];
+        let [stable, since] = reading.bounds(options.topics.of(topic), number(partition), edges)?;
         Ok(Offset(if since < 0 { stable } else { since.min(stable) }))
     }
 
@@ -202,9 +209,19 @@ impl Log for KafkaLog {
         Err(LogError::Unavailable(format!("fencing {id}: a transaction stays open")))
     }
 
+    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        let Clients { options, reading, .. } = &*self.clients;
+        let wanted: Vec<_> = from.iter().map(|(topic, offset)| (options.topics.of(*topic), *offset)).collect();
+        read_back(reading, number(partition), &wanted).or_else(|_| {
+            // The cached leaders or topic ids may be stale.
+            self.clients.refresh_metadata()?;
+            read_back(reading, number(partition), &wanted)
+        })
+    }
+
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         let Clients { options, reading, .. } = &*self.clients;
-        let (stable, all) = reading.bounds(&options.topics.input, number(partition), (Edge::Stable, Edge::End))?;
+        let [stable, all] = reading.bounds(&options.topics.input, number(partition), [Edge::Stable, Edge::End])?;
         Ok((Offset(stable), Offset(all)))
     }
 
@@ -215,6 +232,8 @@ impl Log for KafkaLog {
         std::thread::spawn(move || {
             let _one_at_a_time = warming.lock().unwrap_or_else(PoisonError::into_inner);
             warm::keep(&clients, &pool, &wanted);
+            // This only saves a promotion some requests; the promotion reports any error.
+            let _ = clients.refresh_metadata();
         });
     }
 

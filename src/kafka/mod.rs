@@ -13,6 +13,7 @@ mod cut;
 mod error;
 mod fetcher;
 mod fetches;
+mod leader_epochs;
 mod lines;
 mod log;
 mod login;
@@ -21,6 +22,7 @@ mod messages;
 pub mod model;
 mod oauth;
 mod options;
+mod read_back;
 mod records;
 mod setting;
 mod stream;
@@ -42,6 +44,7 @@ pub use error::{CommitError, LogError};
 pub use log::KafkaLog;
 pub(crate) use oauth::token;
 pub use options::{Clients, KafkaOptions, Kind, clients};
+pub use read_back::{Chunk, LogEntry, OwnedRecord};
 pub use setting::Properties;
 
 /// How far ahead a reader is told of a key, so that it can have memory fetched for it.
@@ -125,6 +128,19 @@ pub trait Reader: Send {
     /// Begins to read a partition at an offset, which stays until [`Reader::unassign`].
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError>;
 
+    /// Continues after an earlier reader whose last batch before `next` had this leader epoch. If the log has diverged from what was
+    /// read, now or later, the reader reports [`LogError::Truncated`] and stops until the next assignment.
+    ///
+    /// A reader that is assigned to an earlier offset and was not polled yet may keep its position; the caller skips those records.
+    fn resume(&mut self, partition: PartitionId, next: Offset, _leader_epoch: Option<i32>) -> Result<(), LogError> {
+        self.assign(partition, next)
+    }
+
+    /// The leader epoch of the batch before `next`, as this reader fetched it or as [`Reader::resume`] named it.
+    fn leader_epoch(&self, _partition: PartitionId, _next: Offset) -> Option<i32> {
+        None
+    }
+
     /// Stops reading a partition.
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError>;
 
@@ -164,7 +180,7 @@ impl Message<'_> {
     }
 
     /// Bytes that it takes, without the envelope.
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value.as_deref())).sum();
         length(self.key) + length(self.value) + headers
@@ -230,8 +246,22 @@ pub struct Committed {
 
 /// Writes transactions of one partition; only the newest writer of a partition can commit.
 pub trait Writer: Send {
-    /// Writes all messages in one transaction. `Ok` means that every `read_committed` reader sees them all.
+    /// Writes all messages in one transaction. `Ok` means that the coordinator has acknowledged the commit.
+    ///
+    /// If a batch is appended below [`Writer::end`], the log has lost a marker or its tail, and the transaction is aborted. After any
+    /// abort the caller reads back before it writes again, because an abort marker also aborts an earlier commit whose marker was lost.
     fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError>;
+
+    /// The lowest offset that the next record in a topic may get: the high watermark after the fence or the last abort, or the
+    /// offset after the marker of the last commit to that topic. Sends no request.
+    fn end(&self, _topic: Topic) -> Offset {
+        Offset(0)
+    }
+
+    /// The producer id.
+    fn producer_id(&self) -> i64 {
+        -1
+    }
 }
 
 /// A fence: from here on nobody else commits for the partition.
@@ -286,6 +316,12 @@ pub trait Log: Topics {
 
     /// Fences every earlier writer of the partition.
     fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError>;
+
+    /// Reads one chunk of each topic from the given offset, `read_uncommitted` and without waiting. An offset outside the log gives
+    /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
+    fn read_back(&self, _partition: PartitionId, _from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        Err(LogError::Unavailable("reading back is not supported".to_owned()))
+    }
 
     /// Keeps a connected handle ready for a partition that this node may have to take over, and drops those of others.
     fn keep_warm(&self, partitions: &[PartitionId]);

@@ -43,10 +43,8 @@ pub(super) struct TransactionWriter {
     unanswered: VecDeque<Request>,
     /// Whether there are answers that will never be heard: such batches may still arrive.
     has_lost: bool,
-    /// A transaction may be open that has to be aborted before the next one.
-    is_open: bool,
-    /// Where the changelog ends if nobody else has written since; none where that is not known.
-    changelog_end: Option<i64>,
+    /// By topic, see [`Writer::end`].
+    ends: [i64; OURS.len()],
     /// A topic that refused a batch for its size, and how many messages go into one since.
     careful: Option<(usize, usize)>,
 }
@@ -69,7 +67,8 @@ struct Sending {
     begin: Instant,
     /// The first message of each batch that grows.
     first: [usize; OURS.len()],
-    changelog_next: Offset,
+    /// By topic, the offset after the last acknowledged batch.
+    next: [Option<i64>; OURS.len()],
 }
 
 /// Why a transaction is not written to its end.
@@ -119,8 +118,7 @@ impl TransactionWriter {
             sequences: [0; OURS.len()],
             unanswered: VecDeque::new(),
             has_lost: false,
-            is_open: false,
-            changelog_end: ends.first().map(|end| end.all),
+            ends: std::array::from_fn(|topic| ends[topic].all),
             careful: None,
         };
         Ok((writer, ends))
@@ -132,29 +130,22 @@ impl TransactionWriter {
     pub(super) fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<End>, CommitError> {
         let messages: Vec<_> = topics.iter().map(|topic| Message::to_abort(*topic)).collect();
         let sent = self.send_all(&messages);
-        self.abort()?;
+        let ends = self.abort()?;
         match sent {
             Err(Stopped::Error(error)) => Err(error),
-            Ok(_) | Err(Stopped::Careful(..)) => Ok(self.lines.ends()?),
+            Ok(_) | Err(Stopped::Careful(..)) => Ok(ends),
         }
     }
 
-    /// Aborts what this writer has open, and goes on under a new epoch.
+    /// Aborts what this writer has open, and continues under a new epoch. Returns the ends of the topics after the abort.
     ///
     /// The transaction is ended by its own request: where brokers have the transactions of before Kafka 4, a new epoch that has to end
     /// one fences the writer that asks for it.
-    fn abort(&mut self) -> Result<(), CommitError> {
-        self.changelog_end = None;
-        while let Some(request) = self.unanswered.pop_front() {
-            let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-            self.has_lost |= self.lines.sent(&topics).is_err();
-        }
-        self.lines.forget_leaders();
+    fn abort(&mut self) -> Result<Vec<End>, CommitError> {
+        self.await_responses();
         self.end_aborted()?;
-        let (before, timeout) = (self.owner, self.transaction_timeout);
-        self.owner = self.insist("new epoch", |lines| lines.fence(Some(before), timeout, timeout))?;
-        self.sequences = [0; OURS.len()];
         if self.has_lost {
+            self.ends = [0; OURS.len()];
             // Brokers of before 3.6 take a batch that comes late, and the next commit would publish it. Each of them learns of the new
             // epoch by a record, which is then aborted with all that came before it.
             match self.send_all(&OURS.map(Message::to_abort)) {
@@ -164,17 +155,31 @@ impl TransactionWriter {
             }
             self.has_lost = false;
         }
-        self.is_open = false;
-        Ok(())
+        let ends = self.lines.ends()?;
+        self.ends = std::array::from_fn(|topic| ends[topic].all);
+        Ok(ends)
     }
 
+    /// Waits for the responses to all produce requests in flight, and closes their connections.
+    fn await_responses(&mut self) {
+        while let Some(request) = self.unanswered.pop_front() {
+            let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
+            self.has_lost |= self.lines.sent(&topics).is_err();
+        }
+        self.lines.forget_leaders();
+    }
+
+    /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
     fn end_aborted(&mut self) -> Result<(), CommitError> {
         let (owner, timeout) = (self.owner, self.transaction_timeout);
         self.insist("abort", |lines| match lines.end(owner, false, timeout) {
             // There is none: the broker never heard of it.
             Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
             ended => ended,
-        })
+        })?;
+        self.owner = self.insist("new epoch", |lines| lines.fence(Some(owner), timeout, timeout))?;
+        self.sequences = [0; OURS.len()];
+        Ok(())
     }
 
     /// Asks again as long as nobody answers: only so does it become certain. After twice the transaction timeout the broker has
@@ -216,8 +221,9 @@ impl TransactionWriter {
         let is_forgotten = |error: &RequestError| {
             matches!(error, RequestError::Refused { error: ResponseError::InvalidProducerIdMapping, .. })
         };
-        match (begun, self.changelog_end) {
-            (Err(error), Some(end)) if is_forgotten(&error) => {
+        match begun {
+            Err(error) if is_forgotten(&error) => {
+                let end = self.ends[place(Topic::Changelog)];
                 let has_moved =
                     |lines: &mut Lines| Ok::<_, RequestError>(lines.ends()?.first().is_none_or(|now| now.all != end));
                 // Before, so that a successor is not disturbed, and again when nobody else can write any more.
@@ -232,18 +238,17 @@ impl TransactionWriter {
                 (self.owner, self.sequences) = (owner, [0; OURS.len()]);
                 Ok(self.lines.begin(owner, topics.iter().copied(), timeout)?)
             }
-            (begun, _) => Ok(begun?),
+            begun => Ok(begun?),
         }
     }
 
-    /// Writes all messages into a transaction that stays open; gives the changelog offset after the last of them.
-    fn send_all(&mut self, messages: &[Message<'_>]) -> Result<Offset, Stopped> {
+    /// Writes all messages into a transaction that stays open; returns the offset after the last one in each topic.
+    fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; OURS.len()], Stopped> {
         self.lines.refresh();
         let topics = (0..OURS.len()).filter(|topic| messages.iter().any(|message| place(message.topic) == *topic));
-        self.is_open = true;
         self.begin(&topics.collect::<Vec<_>>())?;
         self.batches.iter_mut().for_each(Batch::clear);
-        let mut sending = Sending { begin: Instant::now(), first: [0; OURS.len()], changelog_next: Offset(0) };
+        let mut sending = Sending { begin: Instant::now(), first: [0; OURS.len()], next: [None; OURS.len()] };
         for (index, message) in messages.iter().enumerate() {
             let topic = place(message.topic);
             let most = self.careful.filter(|(careful, _)| *careful == topic).map_or(usize::MAX, |(_, most)| most);
@@ -265,7 +270,7 @@ impl TransactionWriter {
         while !self.unanswered.is_empty() {
             self.hear(&mut sending, messages)?;
         }
-        Ok(sending.changelog_next)
+        Ok(sending.next)
     }
 
     /// Sends the batches of these topics that have anything in them.
@@ -347,11 +352,14 @@ impl TransactionWriter {
         let mut refused = None;
         for (sent, result) in request.into_iter().zip(results) {
             let Sent { topic, first, count, .. } = sent;
+            let expected = sending.next[topic].unwrap_or(self.ends[topic]);
             match result {
-                Ok(base) if OURS[topic] == Topic::Changelog => {
-                    sending.changelog_next = Offset(base + i64::try_from(count).unwrap_or(0));
+                Ok(base) if base < expected => {
+                    let name = self.lines.topic(topic);
+                    let error = format!("topic \"{name}\" appended at offset {base}, but it had reached {expected}");
+                    return Err(CommitError::Aborted(error).into());
                 }
-                Ok(_) => {}
+                Ok(base) => sending.next[topic] = Some(base + i64::try_from(count).unwrap_or(0)),
                 Err(RequestError::Refused {
                     error: ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge,
                     ..
@@ -375,39 +383,50 @@ impl TransactionWriter {
     }
 
     fn write(&mut self, messages: &[Message<'_>]) -> Result<Committed, Stopped> {
-        let changelog_next = self.send_all(messages)?;
+        let next = self.send_all(messages)?;
         fail_point!("before_commit");
         let (owner, timeout) = (self.owner, self.transaction_timeout);
         self.insist("commit", |lines| lines.end(owner, true, timeout))?;
-        self.is_open = false;
-        // Behind the last record stands the mark of the commit.
-        self.changelog_end = Some(changelog_next.0 + 1);
+        // The commit marker follows the last record.
+        self.ends = std::array::from_fn(|topic| next[topic].map_or(self.ends[topic], |next| next + 1));
         fail_point!("after_commit");
-        Ok(Committed { changelog_next })
+        Ok(Committed { changelog_next: Offset(next[place(Topic::Changelog)].unwrap_or(0)) })
     }
 }
 
 impl Writer for TransactionWriter {
     fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
         loop {
-            if self.is_open {
-                self.abort()?;
-            }
-            match self.write(messages) {
+            let (error, may_retry) = match self.write(messages) {
                 Ok(committed) => {
                     self.careful = self.careful.map(|(topic, most)| (topic, most.saturating_mul(2)));
                     return Ok(committed);
                 }
-                Err(Stopped::Careful(topic, most)) => self.careful = Some((topic, most)),
-                Err(Stopped::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
-                Err(Stopped::Error(error)) => {
-                    // At once, for nothing behind it is read while it is open. Who asked learns in any case what was wrong.
-                    if let Err(abort) = self.abort() {
-                        tracing::warn!(partition = %self.partition, error = %abort, "not aborted, trying again with the next transaction");
-                    }
-                    return Err(error);
+                Err(Stopped::Careful(topic, most)) => {
+                    self.careful = Some((topic, most));
+                    // A retry without reading back is safe only if no marker is missing, before and after the abort.
+                    self.await_responses();
+                    let is_stable = |ends: Vec<End>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
+                    (CommitError::Aborted("a batch is too large".to_owned()), self.lines.ends().is_ok_and(is_stable))
                 }
+                Err(Stopped::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
+                Err(Stopped::Error(error)) => (error, false),
+            };
+            // Abort at once: readers cannot pass an open transaction.
+            match self.abort() {
+                Ok(ends) if may_retry && ends.iter().all(|end| end.stable >= end.all) => {}
+                Ok(_) => return Err(error),
+                Err(fenced @ CommitError::Fenced(_)) => return Err(fenced),
+                Err(abort) => return Err(CommitError::Fatal(format!("{error}; the abort failed: {abort}"))),
             }
         }
+    }
+
+    fn end(&self, topic: Topic) -> Offset {
+        Offset(self.ends[place(topic)])
+    }
+
+    fn producer_id(&self) -> i64 {
+        self.owner.id
     }
 }

@@ -17,6 +17,7 @@ pub mod newest;
 pub mod queries;
 mod quiet;
 pub mod rate;
+pub mod reseed;
 pub mod restore;
 pub mod snapshot;
 pub mod standby;

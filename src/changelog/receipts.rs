@@ -1,0 +1,35 @@
+//! What a commit expects to find in the output and dead-letter topics.
+
+use hotspare_cluster::Offset;
+use serde::{Deserialize, Serialize};
+
+use super::origin::is_default;
+
+/// One receipt for each published topic. A topic without a receipt is not checked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Receipts {
+    /// For the output topic.
+    pub output: Option<Receipt>,
+    /// For the dead-letter topic.
+    pub dead_letters: Option<Receipt>,
+}
+
+/// Identifies the last transaction that wrote to a topic. The offsets of that transaction have proven the ones before it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Receipt {
+    /// The id of the topic to which the offsets belong; empty if unknown.
+    pub topic_id: String,
+    /// The transaction starts at or after this offset.
+    pub from: Offset,
+    /// The number of its records; 0 if no transaction is known.
+    #[serde(skip_serializing_if = "is_default")]
+    pub records: usize,
+    /// The hash of its last record.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_hash: u64,
+    /// During a replay: from this offset on, the topic holds records that the replay will produce again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ahead_from: Option<Offset>,
+}

@@ -1,0 +1,199 @@
+//! Reseeding: makes a changelog partition hold exactly a given state, whatever the partition has lost.
+//!
+//! The reseed reads the partition, writes every entry that is missing or different, deletes the others, and ends with one progress
+//! record. It can therefore be interrupted at any step, and be repeated from the same state or from another one.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use fail::fail_point;
+use hotspare_cluster::{Epoch, Offset, PartitionId};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::{
+    changelog::{Origin, Progress, Receipt, Receipts, VERSION, kind},
+    kafka::{CommitError, Committed, Event, Fenced, Log, LogError, OwnedRecord, Topic, Writer},
+    store::Store,
+};
+
+/// The key of the record that is live during a reseed of several transactions. It tells standbys to retain their state.
+pub const MARKER_KEY: &[u8] = &[kind::RESEED];
+
+const POLL: Duration = Duration::from_millis(100);
+/// Max wait for the next changelog record.
+const STALL: Duration = Duration::from_secs(10);
+
+/// The size at which a transaction is committed.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Max entries.
+    pub entries: usize,
+    /// Max bytes of keys and values.
+    pub bytes: usize,
+}
+
+/// Why a reseed is unfinished.
+#[derive(Debug, thiserror::Error)]
+pub enum ReseedError {
+    /// The changelog cannot be read or fenced.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// A transaction failed.
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+    /// Nothing was written.
+    #[error("the state does not have the digest of its progress record")]
+    Unproven,
+}
+
+/// The commit that completed a reseed.
+pub(super) struct ReseedCommit {
+    pub(super) progress: Progress,
+    pub(super) origin: Origin,
+    pub(super) committed: Committed,
+    /// The number of entries and tombstones that were written.
+    pub(super) records: u64,
+    /// The number of the newest commit that the changelog had; 0 if it had none.
+    pub(super) found_commit: u64,
+}
+
+/// Fences the partition and reseeds it from a store that has a progress record. The new commit follows both the store's commit and the
+/// changelog's. An `origin.begun_anew_at` above the store's commit becomes the number of the new commit.
+///
+/// # Errors
+/// See [`ReseedError`]. The call can be repeated.
+pub fn reseed_offline(log: &dyn Log, store: &Store, origin: Origin, limits: Limits) -> Result<Progress, ReseedError> {
+    let Fenced { mut writer, .. } = log.fence(store.partition())?;
+    Ok(reseed(log, &mut *writer, store, Epoch(0), origin, limits)?.progress)
+}
+
+/// Reseeds with a writer that has just fenced the partition.
+pub(super) fn reseed(
+    log: &dyn Log,
+    writer: &mut dyn Writer,
+    store: &Store,
+    epoch: Epoch,
+    mut origin: Origin,
+    limits: Limits,
+) -> Result<ReseedCommit, ReseedError> {
+    let own = store.progress().filter(|own| own.digest == store.recompute_digest()).ok_or(ReseedError::Unproven)?;
+    let Index { start, mut hashes, newest } = Index::read(log, store.partition())?;
+    let (found_epoch, found_commit) = newest.map_or((Epoch(0), 0), |newest| (newest.epoch, newest.commit));
+    let commit = own.commit.max(found_commit) + 1;
+    let progress = Progress { epoch: epoch.max(own.epoch).max(found_epoch), commit, ..own.clone() };
+    if origin.begun_anew_at > own.commit {
+        origin.begun_anew_at = commit;
+    }
+    (origin.reseeded_at, origin.changelog_start) = (commit, start);
+
+    let had_marker = hashes.remove(MARKER_KEY).is_some();
+    let mut batch = BatchWriter { writer, limits, pending: Vec::new(), bytes: 0, records: 0, has_marker: false };
+    let mut result = Ok(());
+    store.for_each_entry(|key, value| {
+        if result.is_ok() && hashes.remove(key) != Some(xxh3_128(value)) {
+            result = batch.push(key, Some(value));
+        }
+    });
+    result?;
+    hashes.keys().try_for_each(|key| batch.push(key, None))?;
+    if had_marker || batch.has_marker {
+        batch.pending.push(record(MARKER_KEY, None));
+    }
+    batch.pending.push(OwnedRecord { headers: origin.headers(), ..record(Progress::key(), Some(&progress.encode())) });
+    let committed = batch.commit()?;
+    Ok(ReseedCommit { progress, origin, committed, records: batch.records, found_commit })
+}
+
+/// Receipts for a state of this time (milliseconds since 1970) that has none, so that a replay publishes nothing twice.
+///
+/// # Errors
+/// Kafka does not respond.
+pub fn receipts_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Result<Receipts, LogError> {
+    let since = |topic| log.before(topic, partition, time_ms).map(|from| Some(Receipt { from, ..Receipt::default() }));
+    Ok(Receipts { output: since(Topic::Output)?, dead_letters: since(Topic::DeadLetters)? })
+}
+
+fn record(key: &[u8], value: Option<&[u8]>) -> OwnedRecord {
+    OwnedRecord { key: Some(key.to_vec()), value: value.map(Vec::from), headers: Vec::new() }
+}
+
+/// What a changelog partition holds.
+struct Index {
+    start: Offset,
+    /// The hash of the value of each live key.
+    hashes: BTreeMap<Vec<u8>, u128>,
+    newest: Option<Progress>,
+}
+
+impl Index {
+    fn read(log: &dyn Log, partition: PartitionId) -> Result<Self, LogError> {
+        let (start, end) = log.bounds(Topic::Changelog, partition)?;
+        let mut index = Self { start, hashes: BTreeMap::new(), newest: None };
+        let mut reader = log.reader(Topic::Changelog, "reseed")?;
+        reader.assign(partition, start)?;
+        let (mut next, mut moved_at) = (start, Instant::now());
+        while next < end {
+            let (before, mut result) = (next, Ok(()));
+            reader.poll(POLL, &mut |event| match event {
+                Event::Record(_, record) => {
+                    next = Offset(record.offset.0 + 1);
+                    index.apply(record.key.unwrap_or_default(), record.value);
+                }
+                Event::End(_, end) => next = end,
+                Event::Error(_, LogError::Unavailable(_)) | Event::Undecided(..) => {}
+                Event::Error(_, error) => result = Err(error),
+            });
+            result?;
+            if next > before {
+                moved_at = Instant::now();
+            } else if moved_at.elapsed() > STALL {
+                return Err(LogError::Unavailable(format!("the changelog returns nothing after offset {next}")));
+            }
+        }
+        Ok(index)
+    }
+
+    fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        match value {
+            Some(value) if key == Progress::key() => self.newest = Progress::decode(value).ok().or(self.newest.take()),
+            Some(value) => drop(self.hashes.insert(key.to_vec(), xxh3_128(value))),
+            None => drop(self.hashes.remove(key)),
+        }
+    }
+}
+
+/// Writes changelog records in bounded transactions.
+struct BatchWriter<'a> {
+    writer: &'a mut dyn Writer,
+    limits: Limits,
+    pending: Vec<OwnedRecord>,
+    bytes: usize,
+    records: u64,
+    has_marker: bool,
+}
+
+impl BatchWriter<'_> {
+    fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CommitError> {
+        if self.pending.len() >= self.limits.entries || self.bytes >= self.limits.bytes {
+            if !std::mem::replace(&mut self.has_marker, true) {
+                self.pending.insert(0, record(MARKER_KEY, Some(&[VERSION])));
+            }
+            self.commit()?;
+        }
+        self.bytes += key.len() + value.map_or(0, <[u8]>::len);
+        self.records += 1;
+        self.pending.push(record(key, value));
+        Ok(())
+    }
+
+    fn commit(&mut self) -> Result<Committed, CommitError> {
+        let records = std::mem::take(&mut self.pending);
+        self.bytes = 0;
+        let messages: Vec<_> = records.iter().map(|record| record.message(Topic::Changelog)).collect();
+        let committed = self.writer.transact(&messages)?;
+        fail_point!("after_reseed_commit");
+        Ok(committed)
+    }
+}
