@@ -23,7 +23,9 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     let voters = voters.len();
     let quorum = view.voters.len() / 2 + 1;
     if voters < quorum {
-        let lacking: Vec<_> = lacking.iter().map(|node| format!("; {} lacks the Raft log", node.slot)).collect();
+        let why = |node: &NodeView| if node.raft_stopped() { "cannot write" } else { "lacks" };
+        let lacking: Vec<_> =
+            lacking.iter().map(|node| format!("; {} {} the Raft log", node.slot, why(node))).collect();
         let (all, lacking) = (view.voters.len(), lacking.concat());
         objections.push(format!("{voters} of {all} voters would be left, a quorum is {quorum}{lacking}"));
     }

@@ -16,8 +16,11 @@ pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut temp = path.as_os_str().to_owned();
     temp.push(".tmp");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(&temp)?;
-    file.write_all(content)?;
-    hotspare_system::disk::sync_all(&file)?;
+    if let Err(error) = file.write_all(content).and_then(|()| hotspare_system::disk::sync_all(&file)) {
+        // A partial file would hold the last free space of a full disk.
+        let _ = fs::remove_file(&temp);
+        return Err(error);
+    }
     fs::rename(&temp, path)?;
     sync_folder(folder)
 }

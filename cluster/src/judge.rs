@@ -116,11 +116,11 @@ pub fn obstacle(view: &View, partition: &PartitionView, node: &NodeView) -> Opti
     judged.err()
 }
 
-/// Whether a voter has the Raft log, so that it counts for a quorum: one that lives and lacks it would not save a cluster.
+/// Whether a voter runs Raft and has the log, so that it counts for a quorum: one that lives and lacks it would not save a cluster.
 #[must_use]
 pub fn follows(view: &View, node: &NodeView) -> bool {
     let committed = view.committed_index.unwrap_or(0);
-    node.last_log_index.is_none_or(|last| last.saturating_add(FOLLOWS_ENTRIES) >= committed)
+    !node.raft_stopped() && node.last_log_index.is_none_or(|last| last.saturating_add(FOLLOWS_ENTRIES) >= committed)
 }
 
 /// Whether a partition is worked on.
@@ -170,6 +170,14 @@ fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport>
     node.report.as_ref()?.replica(partition)
 }
 
+/// The live node that is reseeding the changelog of a partition, if any.
+#[must_use]
+pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
+    let active =
+        view.nodes.iter().find(|node| Some(node.node_id) == partition.active && node.state == Liveness::Live)?;
+    replica_on(active, partition.partition)?.reseeding.then_some(active)
+}
+
 /// What is wrong with a partition, in the words of those who hold a replica: of its active first.
 #[must_use]
 pub fn trouble(view: &View, partition: &PartitionView) -> Option<String> {
@@ -201,7 +209,8 @@ pub enum Waits {
 #[must_use]
 pub fn waits(view: &View, partition: &PartitionView) -> Option<Waits> {
     let active = partition.active.and_then(|id| view.nodes.iter().find(|node| node.node_id == id))?;
-    let replica = replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active)?;
+    let replica =
+        replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active && !replica.reseeding)?;
     // The ages in a report are as old as the report.
     let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
     if now(replica.waiting_ms) >= STANDSTILL_MS && replica.waiting_ms > 0 {

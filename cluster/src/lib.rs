@@ -47,7 +47,7 @@ pub use history::{
 pub use identity::{Identity, IdentityError};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
 pub use incident::{INCIDENT_SHOWN_HOURS, Incident, IncidentKind, IncidentReport};
-pub use judge::{PartitionState, Waits, follows, obstacle, partition_state, trouble, waits};
+pub use judge::{PartitionState, Waits, follows, obstacle, partition_state, reseeding_node, trouble, waits};
 pub use longest::Longest;
 pub use operation::{
     Act, ActError, ActRequest, Acted, Candidate, Drain, InputPlace, Operation, OperationId, OperationState,

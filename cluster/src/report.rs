@@ -8,6 +8,9 @@ use crate::incident::IncidentReport;
 use crate::operation::TokenHash;
 use crate::piece::{Piece, PieceAsk};
 
+/// Starts [`NodeReport::disk_failed`] while Raft is stopped. Part of the peer protocol: all releases send this text.
+pub(crate) const RAFT_STOPPED: &str = "raft has stopped there";
+
 /// The data plane of this node, as the control plane sees it.
 pub trait Replicas: Send + Sync + 'static {
     /// The state of all replicas here. Asked at each heartbeat; must not block.
@@ -87,6 +90,12 @@ pub struct NodeReport {
 }
 
 impl NodeReport {
+    /// Whether Raft has stopped on the node, so that the node neither votes nor stores log entries.
+    #[must_use]
+    pub fn raft_stopped(&self) -> bool {
+        self.disk_failed.as_ref().is_some_and(|why| why.starts_with(RAFT_STOPPED))
+    }
+
     /// The report of this node's replica of `partition`, if it holds one.
     #[must_use]
     pub fn replica(&self, partition: PartitionId) -> Option<&ReplicaReport> {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::histogram::Histogram;
 use crate::history::{PassedOver, WallTime};
 use crate::ids::{Epoch, NodeId, Offset, PartitionId, Slot};
+use crate::incident::Incident;
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;
 use crate::totals::Totals;
@@ -55,10 +56,12 @@ pub struct View {
     pub pause: Option<Pause>,
     /// Operators' acts that go on, oldest first.
     pub operations: Vec<Operation>,
-    /// Why Raft has stopped on this node, if it has: it takes no part any more until it is restarted.
+    /// Why Raft has stopped on this node, if it has: it takes no part until its disk accepts writes again.
     pub raft_failed: Option<String>,
     /// What is not as it should be, one sentence each.
     pub problems: Vec<String>,
+    /// The incidents of the last [`crate::INCIDENT_SHOWN_HOURS`] hours, oldest first.
+    pub recent_incidents: Vec<Incident>,
     /// Suspicions by outcome: `confirmed`, `refuted`, `cleared`.
     pub suspicions: BTreeMap<String, u64>,
     /// Refused peer connections by reason.
@@ -170,6 +173,14 @@ pub struct NodeView {
     /// Its newest report.
     #[serde(skip)]
     pub report: Option<NodeReport>,
+}
+
+impl NodeView {
+    /// Whether the newest report of the node says that Raft has stopped there.
+    #[must_use]
+    pub fn raft_stopped(&self) -> bool {
+        self.report.as_ref().is_some_and(NodeReport::raft_stopped)
+    }
 }
 
 /// A partition.

@@ -698,3 +698,28 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareDrillFailed",alertstate="firing"}', eval_time: 40s}
       - {expr: 'ALERTS{alertname="HotspareDrillFailed",alertstate="firing"}', eval_time: 60s, exp_samples: [{labels: 'ALERTS{alertname="HotspareDrillFailed",alertstate="firing",cluster="a",scenario="kill",severity="warning"}', value: 1}]}
+  - name: 'HotspareOutputsLost names the windows once, while any node shows the loss'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_outputs_lost_timestamp_seconds{cluster="a",slot="s1",detail="partition 1: window 14:00 of pump"}', values: '_ _ 15x5 stale'}
+      - {series: 'hotspare_outputs_lost_timestamp_seconds{cluster="a",slot="s2",detail="partition 1: window 14:00 of pump"}', values: '_ _ 15x5 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareOutputsLost",alertstate="firing"}', eval_time: 20s, exp_samples: [{labels: 'ALERTS{alertname="HotspareOutputsLost",alertstate="firing",cluster="a",detail="partition 1: window 14:00 of pump",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareOutputsLost",alertstate="firing"}', eval_time: 10s}
+      - {expr: 'ALERTS{alertname="HotspareOutputsLost",alertstate="firing"}', eval_time: 100s}
+  - name: 'HotspareKafkaIncident fires for an hour after a repair, and not for a loss'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_incident_last_timestamp_seconds{cluster="a",slot="s1",kind="changelog_reseeded"}', values: '-3540x12'}
+      - {series: 'hotspare_incident_last_timestamp_seconds{cluster="a",slot="s1",kind="outputs_lost"}', values: '-3540x12'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareKafkaIncident",alertstate="firing"}', eval_time: 50s, exp_samples: [{labels: 'ALERTS{alertname="HotspareKafkaIncident",alertstate="firing",cluster="a",kind="changelog_reseeded",severity="info"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareKafkaIncident",alertstate="firing"}', eval_time: 70s}
+  - name: 'HotspareRaftStopped fires when it lasts, until Raft resumes'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_stopped{cluster="a",slot="s1"}', values: '1x5 0x5'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 40s, exp_samples: [{labels: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing",cluster="a",slot="s1",severity="warning"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 20s}
+      - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 70s}

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use hotspare_cluster::{CandidateReason, EventKind, EventResult, HistoryEvent, Phases};
+use hotspare_cluster::{CandidateReason, EventKind, EventResult, HistoryEvent, Incident, Phases};
 use serde::Deserialize;
 
 use super::{
@@ -27,6 +27,8 @@ pub enum Kind {
     Failover,
     /// Switchovers.
     Switchover,
+    /// Data that Kafka lost or changed, and the repairs.
+    Incident,
 }
 
 impl Kind {
@@ -35,6 +37,7 @@ impl Kind {
             Self::Initial => "initial",
             Self::Failover => "failover",
             Self::Switchover => "switchover",
+            Self::Incident => "incident",
         }
     }
 }
@@ -66,6 +69,23 @@ pub struct HistoryArgs {
 #[derive(Deserialize)]
 pub(super) struct History {
     pub(super) events: Vec<HistoryEvent>,
+    #[serde(default)]
+    incidents: Vec<Incident>,
+}
+
+impl History {
+    /// Events and incidents as one list, the newest first.
+    fn render(&self, verbose: bool) -> String {
+        let mut text = String::new();
+        let mut events = self.events.as_slice();
+        for Incident { at, node, partition, kind, detail } in &self.incidents {
+            let (newer, older) = events.split_at(events.iter().take_while(|event| event.at > *at).count());
+            text.push_str(&render(newer, verbose));
+            writeln!(text, "    -  {at}  incident    partition {partition}  {node}  {}  {detail}", kind.name()).ok();
+            events = older;
+        }
+        text + &render(events, verbose)
+    }
 }
 
 /// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks.
@@ -80,8 +100,8 @@ pub fn run(args: &HistoryArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::
     let answer = Client::new(&args.client).get(&path);
     match answer.and_then(|answer| Ok((answer.document::<History>()?, answer))) {
         Ok((_, answer)) if args.client.format == Format::Json => writeln!(out, "{}", answer.body)?,
-        Ok((history, _)) if history.events.is_empty() => writeln!(out, "no events")?,
-        Ok((history, _)) => out.write_all(render(&history.events, args.verbose).as_bytes())?,
+        Ok((history, _)) if history.events.is_empty() && history.incidents.is_empty() => writeln!(out, "no events")?,
+        Ok((history, _)) => out.write_all(history.render(args.verbose).as_bytes())?,
         Err(error) => {
             writeln!(err, "{error}")?;
             return Ok(error.exit_code());
@@ -262,6 +282,19 @@ mod tests {
             "  118  2026-03-01T14:02:11.532Z  failover    partition 3  epoch 43  hotspare-1 → hotspare-0  process_dead  \
              success  45.9ms  false positive\n"
         );
+    }
+
+    #[test]
+    fn incidents_stand_between_the_events_by_time() {
+        let at = |ms| hotspare_cluster::WallTime(event().at.0 + ms);
+        let incident = Incident { at: at(1), ..crate::http::fixture::incidents().remove(0) };
+        let history = History {
+            events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
+            incidents: vec![incident],
+        };
+        let text = history.render(false);
+        assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118"]);
+        assert!(text.contains("incident    partition 1  hotspare-0  changelog_reseeded  window 14:00"), "{text}");
     }
 
     #[test]

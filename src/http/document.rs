@@ -102,6 +102,9 @@ pub struct StatusDoc {
     pub events_total: BTreeMap<String, u64>,
     /// Failovers after which the deposed process was heard again.
     pub false_positives_total: u64,
+    /// The number of incidents in the last 24 hours; `/v1/history` describes them.
+    #[serde(default)]
+    pub recent_incidents: usize,
     /// Ids that are never used again.
     pub tombstones: Vec<NodeId>,
     /// Longest fsync of the Raft log in this process, in microseconds.
@@ -180,6 +183,9 @@ pub struct NodeDoc {
     /// Whether its configuration has other rules, which do not count.
     #[serde(default)]
     pub settings_differ: bool,
+    /// The versions of the rules that its program knows; none for a program before format level 5.
+    #[serde(default)]
+    pub rules: Option<String>,
     /// Hash of its other settings that must be the same on all nodes.
     #[serde(default)]
     pub config_hash: Option<String>,

@@ -7,10 +7,10 @@ use std::{
 };
 
 use hotspare_cluster::{
-    Act, ActError, ActRequest, Acted, Epoch, EventKind, EventResult, Fault, HistoryEvent, JoinError, LastChange,
-    Liveness, Longest, NodeId, NodeRef, NodeReport, NodeView, Offset, Operation, OperationId, PHASE_BOUNDS_S,
-    PartitionId, PartitionView, Phases, Preflight, Reason, ReplicaReport, Role, Slot, TOTAL_BOUNDS_S, TokenHash,
-    Totals, View, WallTime, Which,
+    Act, ActError, ActRequest, Acted, Epoch, EventKind, EventResult, Fault, HistoryEvent, Incident, IncidentKind,
+    JoinError, LastChange, Liveness, Longest, NodeId, NodeRef, NodeReport, NodeView, Offset, Operation, OperationId,
+    PHASE_BOUNDS_S, PartitionId, PartitionView, Phases, Preflight, Reason, ReplicaReport, Role, Slot, TOTAL_BOUNDS_S,
+    TokenHash, Totals, View, WallTime, Which,
 };
 
 use serde_json::value::RawValue;
@@ -177,6 +177,14 @@ pub(crate) fn healthy_view() -> View {
     let mut view = view();
     view.nodes[1] = node(4, "hotspare-1", 34, vec![report(1, Role::Standby, 912_400, 912_400)]);
     view
+}
+
+/// One incident of each kind, on partition 1.
+pub(crate) fn incidents() -> Vec<Incident> {
+    let (node, detail) = (|| Slot("hotspare-0".to_owned()), || "window 14:00 of \"pump\" is gone".to_owned());
+    IncidentKind::ALL
+        .map(|kind| Incident { at: NOW, node: node(), partition: PartitionId(1), kind, detail: detail() })
+        .into()
 }
 
 fn counters() -> Counters {
@@ -417,6 +425,10 @@ impl Source for Fake {
 
     fn history(&self) -> Vec<HistoryEvent> {
         events()
+    }
+
+    fn incidents(&self) -> Vec<Incident> {
+        self.view().recent_incidents
     }
 
     fn replicas(&self) -> BTreeMap<PartitionId, ReplicaStatus> {

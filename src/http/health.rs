@@ -270,7 +270,10 @@ pub fn checks(probe: Probe, facts: &Facts) -> Vec<Check> {
             Check::new(
                 "raft",
                 facts.raft_failed.is_none(),
-                format!("Raft has stopped on this node: {}; restart it", facts.raft_failed.clone().unwrap_or_default()),
+                format!(
+                    "Raft has stopped on this node: {}; free space or check the disk",
+                    facts.raft_failed.clone().unwrap_or_default()
+                ),
             ),
             Check::new("not_stopping", !facts.stopping, "this node is shutting down"),
             Check::new(

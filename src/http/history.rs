@@ -1,9 +1,9 @@
-//! `/v1/history`: failovers and switchovers.
+//! `/v1/history`: failovers, switchovers and incidents.
 
 use std::sync::Arc;
 
 use axum::{Json, extract::State, http::Uri};
-use hotspare_cluster::{EventKind, HistoryEvent, PartitionId};
+use hotspare_cluster::{EventKind, HistoryEvent, Incident, PartitionId};
 use serde::Serialize;
 
 use super::{Shared, problem::Problem, query::Parameters};
@@ -17,6 +17,7 @@ const EVENTS_MAX: usize = 1000;
 #[derive(Serialize)]
 pub(super) struct History {
     events: Vec<HistoryEntry>,
+    incidents: Vec<Incident>,
 }
 
 /// An event as clients get it.
@@ -45,15 +46,20 @@ pub(super) async fn history(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
             "parameter \"limit\" is {limit}; write a number from 1 to {EVENTS_MAX}"
         )));
     }
-    let kind = parameters.text("kind").map(kind_of).transpose()?;
-    let mut events = shared.source.history();
+    let only_incidents = parameters.text("kind") == Some("incident");
+    let kind = parameters.text("kind").filter(|_| !only_incidents).map(kind_of).transpose()?;
+    // Incidents have no number, so only the first page has them.
+    let mut incidents = if kind.is_none() && before.is_none() { shared.source.incidents() } else { Vec::new() };
+    incidents.retain(|incident| partition.is_none_or(|partition| incident.partition == partition));
+    let incidents = incidents.into_iter().rev().take(limit).collect();
+    let mut events = if only_incidents { Vec::new() } else { shared.source.history() };
     events.retain(|event| {
         partition.is_none_or(|partition| event.partition == partition)
             && kind.is_none_or(|kind| event.kind == kind)
             && before.is_none_or(|before| event.seq < before)
     });
     let newest = events.into_iter().rev().take(limit);
-    Ok(Json(History { events: newest.map(HistoryEntry::from).collect() }))
+    Ok(Json(History { events: newest.map(HistoryEntry::from).collect(), incidents }))
 }
 
 fn kind_of(name: &str) -> Result<EventKind, Problem> {
@@ -62,7 +68,7 @@ fn kind_of(name: &str) -> Result<EventKind, Problem> {
         "failover" => Ok(EventKind::Failover),
         "switchover" => Ok(EventKind::Switchover),
         _ => Err(Problem::bad_request(format!(
-            "parameter \"kind\" is \"{name}\"; write initial, failover or switchover"
+            "parameter \"kind\" is \"{name}\"; write initial, failover, switchover or incident"
         ))),
     }
 }

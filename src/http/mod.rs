@@ -39,8 +39,8 @@ use std::{
 };
 
 use hotspare_cluster::{
-    ActError, ActRequest, Acted, Cluster, Fault, HistoryEvent, JoinError, Operation, OperationId, PartitionId, Slot,
-    TokenHash, View,
+    ActError, ActRequest, Acted, Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationId,
+    PartitionId, Slot, TokenHash, View,
 };
 use serde_json::value::RawValue;
 use tokio::{net::TcpListener, sync::watch};
@@ -89,6 +89,8 @@ pub trait Source: Send + Sync + 'static {
     fn view(&self) -> View;
     /// The replicated history, newest last.
     fn history(&self) -> Vec<HistoryEvent>;
+    /// The incidents of the history, newest last.
+    fn incidents(&self) -> Vec<Incident>;
     /// This node's replicas.
     fn replicas(&self) -> BTreeMap<PartitionId, ReplicaStatus>;
     /// Facts about this process.
@@ -133,6 +135,10 @@ impl Source for App {
 
     fn history(&self) -> Vec<HistoryEvent> {
         self.cluster.history()
+    }
+
+    fn incidents(&self) -> Vec<Incident> {
+        self.cluster.incidents()
     }
 
     fn replicas(&self) -> BTreeMap<PartitionId, ReplicaStatus> {

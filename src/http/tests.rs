@@ -202,6 +202,22 @@ fn history_is_newest_first_and_filtered() {
 }
 
 #[test]
+fn the_first_page_of_the_history_has_the_incidents() {
+    let server = Server::start(fixture::rules());
+    server.source.view.lock().unwrap().recent_incidents = fixture::incidents();
+    for (query, expected) in [
+        ("", [3, 6]),
+        ("?kind=incident&limit=2", [0, 2]),
+        ("?kind=failover", [1, 0]),
+        ("?before=3", [2, 0]),
+        ("?partition=0", [1, 0]),
+    ] {
+        let json = server.get(&format!("/v1/history{query}")).json();
+        assert_eq!(["events", "incidents"].map(|list| json[list].as_array().unwrap().len()), expected, "{query}");
+    }
+}
+
+#[test]
 fn readiness_names_what_is_wrong_and_can_leave_it_out() {
     let server = Server::start(fixture::rules());
     server.source.health.set_topics(Some("topic \"x\" has cleanup.policy=delete".to_owned()));

@@ -40,6 +40,12 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "src/http/metrics/tests.rs",
         "drills_are_counted_by_scenario_and_verdict_and_objectives_are_those_of_the_settings",
     ),
+    (
+        "incidents_total incident_last_timestamp_seconds outputs_lost_timestamp_seconds",
+        "src/http/metrics/tests.rs",
+        "incidents_are_counted_by_kind_and_a_loss_names_its_windows",
+    ),
+    ("raft_stopped", "tests/faults/disks.rs", "a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else"),
     ("kafka_rtt_seconds", "src/http/metrics/tests.rs", "a_broker_that_is_gone_has_no_round_trip"),
     ("nodes partitions", "src/http/metrics/tests.rs", "only_the_leader_with_a_quorum_counts_nodes_and_partitions"),
     ("invariant_violations_total", "src/http/metrics/tests.rs", "every_invariant_is_there_before_the_first_violation"),

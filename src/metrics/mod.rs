@@ -11,7 +11,7 @@ pub use page::markdown;
 
 /// Series that a node exports at most whatever the size of the cluster, without `process_*`, HTTP, and more brokers or topic
 /// settings than one.
-pub const SERIES_FIXED: usize = 757;
+pub const SERIES_FIXED: usize = 780;
 /// More for each replica, and on the Raft leader for each partition.
 pub const SERIES_OF_PARTITION: usize = 57;
 /// More for each other node.

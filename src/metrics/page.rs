@@ -127,7 +127,11 @@ mod tests {
         ("checkpoint_failures_total{stage=\"send\"}", "state is not fetched from peers yet"),
     ];
     /// Beyond the specification, and why.
-    const BEYOND: [(&str, &str); 4] = [
+    const BEYOND: [(&str, &str); 8] = [
+        ("incidents_total", "what Kafka lost must be counted"),
+        ("incident_last_timestamp_seconds", "the alert must fire even if the reporting node has died"),
+        ("outputs_lost_timestamp_seconds", "the alert must name the lost windows"),
+        ("raft_stopped", "a live node that cannot vote must show"),
         ("input_lost_records_total", "what was deleted before it was read is missing in windows, and must be counted"),
         ("failover_objective_seconds", "alerts and dashboards compare with what was configured"),
         ("devices_on_two_partitions", "a producer without the device as the key splits windows, which must show"),

@@ -17,7 +17,7 @@ use super::queries::Queries;
 use super::rate::Rate;
 use crate::{
     changelog::{Origin, Progress},
-    metrics::Meters,
+    metrics::{Meters, catalogue::INCIDENTS},
 };
 
 /// What is told as the longest of late counts for so long at least, and for at most twice as long.
@@ -302,6 +302,7 @@ impl Statuses {
         } else {
             tracing::warn!(%partition, kind = kind.name(), detail, "incident");
         }
+        self.meters().count(&INCIDENTS, &[kind.name()]);
         let report = IncidentReport { partition, kind, detail };
         let mut queue = self.0.incidents.lock().unwrap_or_else(PoisonError::into_inner);
         if queue.len() < QUEUED_INCIDENTS_MAX && !queue.contains(&report) {

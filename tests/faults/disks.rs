@@ -15,6 +15,7 @@ use crate::{WITHIN, commit, local};
 
 /// Three nodes, of which this one stands by on the disk of the test.
 const VICTIM: usize = 2;
+const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 const SETTINGS: &str = "[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"100ms\"";
 
 fn prepared() -> TestCluster<'static> {
@@ -118,9 +119,10 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
         std::thread::sleep(Duration::from_millis(500));
         None
     });
-    for part in [&*data.join("raft/log").display().to_string(), "No space left", "restart"] {
+    for part in [&*data.join("raft/log").display().to_string(), "No space left", "resumes by itself"] {
         assert!(said.contains(part), "{part}: {said}");
     }
+    assert_eq!(cluster.nodes[VICTIM].metric("hotspare_raft_stopped", ""), Some(1.0));
     let ready = cluster.nodes[VICTIM].http_get("/readyz?verbose").expect("it answers");
     assert!(ready.status == 503 && ready.body.contains("raft"), "{}", ready.body);
     assert_eq!(cluster.nodes[VICTIM].http_get("/livez").expect("it answers").status, 200);
@@ -131,6 +133,7 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
     wait_followed(&mut cluster, &mut workload);
 
     disk.free();
+    cluster.wait_ready();
     wait_checkpoints(&mut cluster, &mut workload, &folder);
     assert!(!problems(&cluster, VICTIM).contains("checkpoint"), "{}", problems(&cluster, VICTIM));
     cluster.nodes[VICTIM].kill9();
@@ -144,6 +147,59 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
     cluster.wait_clean();
     cluster.nodes.iter_mut().for_each(Node::kill9);
     drop(disk);
+}
+
+#[test]
+fn with_all_disks_full_no_node_promises_a_failover_and_raft_resumes_when_there_is_space() {
+    let tokens = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&tokens, format!("alice operate {TOKEN}\n")).expect("a file");
+    let auth = format!("[auth]\ntokens_file = {:?}", tokens.path());
+    let mut cluster = TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(SETTINGS).config(&auth).prepare();
+    let disks = (0..3).map(|node| Disk::in_memory(&cluster.dir().join(format!("hotspare-{node}/data")), 1024));
+    let disks: Vec<Disk> = match disks.collect() {
+        Ok(disks) => disks,
+        Err(reason) => return skip("full disks", &reason),
+    };
+    start(&mut cluster);
+    let mut workload = Workload::new(83, 1);
+    cluster.broker.produce(&cluster.topic, &workload.chunk(20));
+    disks.iter().for_each(Disk::fill);
+    // Operations use up the last page of each Raft log.
+    cluster.wait_until("every node says that raft has no quorum", WITHIN, |cluster| {
+        let pause = serde_json::json!({ "for": "1s", "reason": "fills the Raft log" });
+        let _ = cluster.nodes[0].http_post_as(TOKEN, "/v1/pause", &pause);
+        (0..3).all(|node| problems(cluster, node).contains("cannot write the Raft log")).then_some(())
+    });
+    for node in &cluster.nodes {
+        let status = node.status().expect("it answers");
+        assert!(
+            status["tolerance"] == 0 && status["has_quorum"] == false && status["predicted_ms"].is_null(),
+            "{status}"
+        );
+        for peer in status["nodes"].as_array().expect("a list") {
+            assert!(peer["stop_objections"].to_string().contains("cannot write the Raft log"), "{peer}");
+        }
+        assert_eq!(node.metric("hotspare_raft_has_leader", ""), Some(0.0));
+    }
+
+    disks.iter().for_each(Disk::free);
+    cluster.wait_ready();
+    let history = |cluster: &TestCluster<'_>, node: usize| {
+        ["/v1/history", "/v1/operations"].map(|path| cluster.nodes[node].http_get(path).expect("it answers").body)
+    };
+    let active = cluster.wait_until("there is an active", WITHIN, |cluster| cluster.active_of(0));
+    cluster.nodes[active].kill9();
+    cluster.wait_until("a standby takes over", WITHIN, |cluster| cluster.active_of(0).filter(|node| *node != active));
+    // The restarted node reads its log from the disk. It would differ if the log were torn, or if the others had applied an entry twice.
+    cluster.nodes[active].start();
+    cluster.wait_ready();
+    cluster.wait_until("all nodes have the same history", WITHIN, |cluster| {
+        (0..3).all(|node| history(cluster, node) == history(cluster, active)).then_some(())
+    });
+    cluster.broker.produce(&cluster.topic, &workload.chunk(20));
+    cluster.wait_clean();
+    cluster.nodes.iter_mut().for_each(Node::kill9);
+    drop(disks);
 }
 
 #[test]

@@ -9,7 +9,8 @@ use hotspare::metrics::{Kind, Metric, catalogue};
 const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby RedundancyReduced UnplannedFailover FalseFailover FailoverSlow \
     FailoverFailed FailoverFlapping PredictedFailoverSlow StateDivergence InvariantViolated ReadingsUnaccounted \
     TwoActiveClaims StandbyLag InputLag ReadingsRefused KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
-    RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed";
+    RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \
+    OutputsLost KafkaIncident RaftStopped";
 
 pub fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("deploy")

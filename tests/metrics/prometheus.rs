@@ -228,6 +228,8 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
     }
     // Nobody drills this cluster; the tests of promtool have drills.
     expressions.retain(|(_, expression)| !expression.replace("hotspare_drill_running", "").contains("hotspare_drill"));
+    // Kafka loses nothing here, and these series exist only after an incident.
+    expressions.retain(|(_, text)| !text.contains("hotspare_incident_last") && !text.contains("hotspare_outputs_lost"));
     for (title, expression) in expressions {
         wait_until(&format!("data come for {title}: {expression}"), Duration::from_secs(30), || {
             cluster.broker.produce(&cluster.topic, &workload.chunk(20));

@@ -225,6 +225,23 @@ const scenarios = [
     },
   ],
   [
+    "incidents are listed in the history",
+    async () => {
+      const page = await open();
+      const detail = `window 14:00 of ${NASTY} is gone; `.repeat(10);
+      const incidents = [{ at: new Date(), node: "hotspare-1", partition: 2, kind: "outputs_lost", detail }];
+      await page.route(/kind=incident/, (route) => route.fulfill({ json: { events: [], incidents } }));
+      await page.goto(address(0));
+      const table = page.getByRole("table", { name: "Incidents" });
+      await table.getByText("window 14:00 of <img").waitFor();
+      await accessible(page, "with an incident");
+      assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the text wraps");
+      await page.locator("#history-filter").fill("1");
+      await table.waitFor({ state: "detached" });
+      await close(page);
+    },
+  ],
+  [
     "a kill is seen live, beside its evidence",
     async () => {
       const page = await open();

@@ -39,10 +39,13 @@ pub(crate) fn view(node: &Node) -> View {
     if let Some(group) = node.group() {
         (raft_fsync_us_max, meters.raft_fsync) = (group.fsyncs().us_max(), group.fsyncs().times());
     }
+    let wall = Node::wall();
+    let recent_incidents = super::incidents::known(node, |incident| incident.shown_until() > wall);
     let state = node.replicated.read();
     let mut problems = findings.problems;
     problems.extend(status.failed.iter().map(|why| {
-        format!("raft has stopped on this node: {why}. Repair: free space or check the disk, then restart this node")
+        format!("raft has stopped on this node, so its view may be out of date: {why}. Repair: free space or check the disk; \
+             raft then resumes by itself")
     }));
     if node.is_removed() {
         problems.push(format!(
@@ -94,6 +97,7 @@ pub(crate) fn view(node: &Node) -> View {
         operations: state.operations.running().map(|operation| state.shown(operation)).collect(),
         raft_failed: status.failed,
         problems,
+        recent_incidents,
         suspicions: BTreeMap::from([
             ("confirmed".to_owned(), suspicions.confirmed),
             ("refuted".to_owned(), suspicions.refuted),
@@ -183,7 +187,10 @@ pub(crate) fn successor(node: &Node, status: &RaftStatus) -> Option<NodeId> {
     let detector = node.detector();
     let fit = peers.iter().filter(|(slot, p)| {
         let told = &p.heartbeat;
-        status.voters.contains(&told.node_id) && detector.liveness(slot) == Liveness::Live && !told.report.stopping
+        status.voters.contains(&told.node_id)
+            && detector.liveness(slot) == Liveness::Live
+            && !told.report.stopping
+            && !told.report.raft_stopped()
     });
     let best = fit.max_by_key(|(_, p)| (p.heartbeat.last_log_index, std::cmp::Reverse(p.heartbeat.node_id)));
     best.map(|(_, p)| p.heartbeat.node_id)

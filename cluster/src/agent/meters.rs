@@ -47,8 +47,11 @@ impl Elections {
 
 /// Counts the actives of a node that is gone, if no quorum lives that could replace them.
 pub(crate) fn count_blocked(node: &Node, gone: &Slot) {
-    let voters = node.raft_status().voters;
+    let RaftStatus { voters, failed, .. } = node.raft_status();
     let me = node.me();
+    let mut stopped: Vec<_> =
+        node.peers().values().filter(|p| p.heartbeat.report.raft_stopped()).map(|p| p.heartbeat.node_id).collect();
+    stopped.extend(failed.map(|_| me));
     let (live, actives) = {
         let detector = node.detector(); // always before the state
         let state = node.replicated.read();
@@ -57,7 +60,7 @@ pub(crate) fn count_blocked(node: &Node, gone: &Slot) {
             **id == me || slot.is_some_and(|slot| detector.liveness(slot) == Liveness::Live)
         };
         let is_gone = |id: NodeId| state.nodes.get(&id).is_some_and(|n| n.slot == *gone);
-        let live = voters.iter().filter(is_live).count();
+        let live = voters.iter().filter(is_live).filter(|id| !stopped.contains(id)).count();
         (live, state.partitions.values().filter(|p| p.active.is_some_and(is_gone)).count())
     };
     if live <= voters.len() / 2 {

@@ -32,6 +32,7 @@ mod look;
 mod meters;
 mod node;
 mod operating;
+mod raft_restart;
 mod removed;
 mod serve;
 mod upgrade;
@@ -163,6 +164,7 @@ impl Cluster {
         node.spawn_task(brain::beat(node.clone()));
         node.spawn_task(duties::perform(node.clone()));
         node.spawn_task(incidents::record(node.clone()));
+        node.spawn_task(raft_restart::supervise(node.clone()));
         for address in &node.options.seeds {
             if *address != node.options.advertise && node.dial_newly(address) {
                 brain::dial(&node, address, &limits);

@@ -18,7 +18,7 @@ use crate::operation::{ActError, ActRequest, Acted};
 use crate::options::Options;
 use crate::planner::Withheld;
 use crate::raft::{Group, RaftStatus, Replicated};
-use crate::report::{HandoverWord, PromotionOutcome, Replicas};
+use crate::report::{HandoverWord, PromotionOutcome, RAFT_STOPPED, Replicas};
 use crate::state::Command;
 use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS};
 use crate::view::Meters;
@@ -41,7 +41,7 @@ pub(crate) enum Input {
     MembersChanged,
     /// An attempt to form or to join has ended.
     JoinEnded,
-    /// This node gave its old id up, and joins anew.
+    /// The Raft instance was replaced: Raft restarted, or this node joins under a new id.
     Renewed,
     /// An operator asks this leader for something.
     Act { request: Box<ActRequest>, reply: oneshot::Sender<Result<Acted, ActError>> },
@@ -258,7 +258,15 @@ impl Node {
     }
 
     pub(crate) fn raft_status(&self) -> RaftStatus {
-        self.group().map(|g| g.status()).unwrap_or_default()
+        let mut status = self.group().map(|g| g.status()).unwrap_or_default();
+        if status.failed.is_some() {
+            // A stopped instance names its last leader for ever. Reports and operations must reach the present one.
+            let peers = self.peers();
+            let heartbeats = peers.values().map(|peer| &peer.heartbeat);
+            let leaders = heartbeats.filter(|peer| peer.leader == Some(peer.node_id) && !peer.report.raft_stopped());
+            status.leader = leaders.max_by_key(|peer| peer.term).map(|peer| peer.node_id);
+        }
+        status
     }
 
     /// Whether the Raft log here has anything in it.
@@ -393,8 +401,7 @@ impl Node {
         let initialized = raft.last_log_index.is_some();
         let mut report = self.replicas.report();
         report.stopping |= self.is_stopping();
-        report.disk_failed =
-            raft.failed.clone().map(|why| format!("raft has stopped there: {why}")).or(report.disk_failed);
+        report.disk_failed = raft.failed.clone().map(|why| format!("{RAFT_STOPPED}: {why}")).or(report.disk_failed);
         Heartbeat {
             node_id: identity.node_id,
             cluster_id: if initialized { identity.cluster_id } else { String::new() },

@@ -83,7 +83,7 @@ pub(super) async fn join_anew(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
     });
     let (aside, fresh) = moved.await.map_err(|e| JoinError::Failed(e.to_string()))?.map_err(JoinError::Failed)?;
     tracing::info!(aside = %aside.display(), "state_discarded");
-    node.replicated.replace(State::default());
+    node.replicated.replace(State::default(), 0);
     node.set_identity(fresh);
     node.replicated.board.revive();
     node.clear_removed();

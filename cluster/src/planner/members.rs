@@ -6,6 +6,7 @@ use crate::features;
 use crate::ids::{NodeId, Slot};
 use crate::operation::{Act, ActError};
 use crate::raft::{Member, RaftStatus};
+use crate::report::NodeReport;
 use crate::state::State;
 use crate::view::Liveness;
 
@@ -163,7 +164,8 @@ fn quorum_stands(facts: &Facts<'_>, state: &State, node: NodeId, slot: &Slot) ->
     if !facts.voters.contains(&node) {
         return allowed(format!("{slot} goes, node id {node} is never used again; it has no vote"));
     }
-    let live = |id: &NodeId| liveness(facts, *id) == Liveness::Live;
+    let stopped = |id: &NodeId| facts.nodes.get(id).and_then(|seen| seen.report).is_some_and(NodeReport::raft_stopped);
+    let live = |id: &NodeId| liveness(facts, *id) == Liveness::Live && !stopped(id);
     let spare = |id: &NodeId| {
         let stays = state.nodes.get(id).is_some_and(|n| n.leaving.is_none() && n.replaces.is_none());
         stays && *id != node && !facts.voters.contains(id) && live(id)

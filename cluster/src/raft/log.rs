@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -93,6 +93,11 @@ impl Log {
     /// How long fsyncs took so far.
     pub(crate) fn fsyncs(&self) -> Arc<Fsyncs> {
         self.file.fsyncs()
+    }
+
+    /// Alive until the writing thread has ended.
+    pub(super) fn storage_guard(&self) -> Weak<()> {
+        self.file.storage_guard.clone()
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {

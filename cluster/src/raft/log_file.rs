@@ -2,13 +2,14 @@
 //!
 //! Each write is one frame (length, checksum) of one or more records, followed by an fsync. A frame that is cut
 //! off at the end was never acknowledged and is dropped; a damaged frame before other good ones is damage and
-//! refused. After a failed fsync nothing is known about the file any more, so everything fails from then on.
+//! refused. After a failed fsync nothing is known about the file any more, so everything fails until the
+//! file is rewritten and opened again (`rewrite_log`).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_system::mpsc::{Receiver, SyncSender, sync_channel};
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::disk::{self, Framed};
 use crate::histogram::{Histogram, SHORT_BOUNDS_S};
 
+use super::StorageGuard;
 use super::types::{EntryForm, LogIdForm, VoteForm};
 
 /// First byte of each frame.
@@ -52,6 +54,7 @@ enum Job {
 #[derive(Debug)]
 pub(crate) struct LogFile {
     jobs: SyncSender<Job>,
+    pub(super) storage_guard: Weak<()>,
     fsyncs: Arc<Fsyncs>,
 }
 
@@ -100,9 +103,12 @@ pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Ve
     file.seek(SeekFrom::Start(good as u64))?;
     let (jobs, queue) = sync_channel(QUEUE_MAX);
     let fsyncs = Arc::<Fsyncs>::default();
-    let writer = Writer { path: path.to_owned(), file, failed: None, fsync_warn, fsyncs: fsyncs.clone() };
+    let guard = StorageGuard::default();
+    let storage_guard = Arc::downgrade(&guard);
+    let writer =
+        Writer { path: path.to_owned(), file, failed: None, fsync_warn, fsyncs: fsyncs.clone(), _guard: guard };
     thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue))?;
-    Ok((LogFile { jobs, fsyncs }, records))
+    Ok((LogFile { jobs, storage_guard, fsyncs }, records))
 }
 
 /// Whether a log file was ever made in this folder.
@@ -187,6 +193,7 @@ struct Writer {
     failed: Option<String>,
     fsync_warn: Duration,
     fsyncs: Arc<Fsyncs>,
+    _guard: StorageGuard,
 }
 
 impl Writer {

@@ -3,11 +3,12 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, Weak};
 
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -17,6 +18,7 @@ use crate::features::{FORMAT_LEVEL, HAD_STATE_SINCE};
 use crate::ids::PartitionId;
 use crate::state::{Batch, Event, State};
 
+use super::StorageGuard;
 use super::types::{Applied, LogId, SnapshotMeta, SnapshotMetaForm, StoredMembership, Types};
 
 /// First byte of a snapshot.
@@ -28,6 +30,9 @@ type OurSnapshot = openraft::type_config::alias::SnapshotOf<Types, Vec<u8>>;
 #[derive(Debug)]
 pub(crate) struct Replicated {
     state: RwLock<State>,
+    /// The state includes all commands below this log index. When Raft restarts inside the process, it replays its log, and
+    /// the state must neither go back nor apply a command twice.
+    next_index: AtomicU64,
     /// The assignments told to the data plane.
     pub(crate) board: Board,
     /// Notified after each change.
@@ -37,7 +42,13 @@ pub(crate) struct Replicated {
 
 impl Replicated {
     pub(crate) fn new(board: Board, history_events_max: usize) -> Self {
-        Self { state: RwLock::default(), board, changed: Notify::new(), history_events_max }
+        Self {
+            state: RwLock::default(),
+            next_index: AtomicU64::new(0),
+            board,
+            changed: Notify::new(),
+            history_events_max,
+        }
     }
 
     /// The state; to be held shortly.
@@ -47,6 +58,9 @@ impl Replicated {
 
     fn apply(&self, index: u64, batch: Batch) -> Applied {
         let mut applied = Applied { index, ..Applied::default() };
+        if self.next_index.fetch_max(index + 1, Ordering::AcqRel) > index {
+            return applied;
+        }
         let mut assigned: Vec<PartitionId> = Vec::new();
         let news = {
             let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
@@ -68,7 +82,13 @@ impl Replicated {
         applied
     }
 
-    pub(crate) fn replace(&self, new: State) {
+    fn is_ahead_of(&self, applied: Option<LogId>) -> bool {
+        self.next_index.load(Ordering::Acquire) > applied.next_index()
+    }
+
+    /// Replaces the state by one that includes all commands below `next_index`.
+    pub(crate) fn replace(&self, new: State, next_index: u64) {
+        self.next_index.store(next_index, Ordering::Release);
         let news: Vec<_> = new.partitions.iter().map(|(p, entry)| (*p, entry.assignment())).collect();
         *self.state.write().unwrap_or_else(PoisonError::into_inner) = new;
         self.board.merge(news);
@@ -83,6 +103,7 @@ pub(crate) struct Machine {
     path: PathBuf,
     last_applied: Option<LogId>,
     membership: StoredMembership,
+    guard: StorageGuard,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -106,10 +127,20 @@ impl SnapshotForm {
 impl Machine {
     /// A state machine whose snapshot stands at `path`. Fails on a damaged one.
     pub(crate) fn open(path: &Path, replicated: Arc<Replicated>) -> io::Result<Self> {
-        let machine =
-            Self { replicated, path: path.to_owned(), last_applied: None, membership: StoredMembership::default() };
+        let machine = Self {
+            replicated,
+            path: path.to_owned(),
+            last_applied: None,
+            membership: StoredMembership::default(),
+            guard: Arc::default(),
+        };
         machine.load()?;
         Ok(machine)
+    }
+
+    /// Alive until this machine and its snapshot builders are dropped.
+    pub(super) fn storage_guard(&self) -> Weak<()> {
+        Arc::downgrade(&self.guard)
     }
 
     fn load(&self) -> io::Result<Option<OurSnapshot>> {
@@ -151,6 +182,7 @@ pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMe
         path: path.to_owned(),
         last_applied: None,
         membership: StoredMembership::default(),
+        guard: Arc::default(),
     };
     let Some(snapshot) = machine.load()? else { return Ok(None) };
     let form = decode(&snapshot.snapshot)?;
@@ -187,6 +219,7 @@ pub(crate) struct Builder {
     path: PathBuf,
     meta: SnapshotMeta,
     state: Option<State>,
+    _guard: StorageGuard,
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
@@ -238,9 +271,22 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        // During a replay, the snapshot would hold commands beyond its log id.
+        if !force && self.replicated.is_ahead_of(self.last_applied) {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> Builder {
         let meta = SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() };
-        Builder { path: self.path.clone(), meta, state: Some(self.replicated.read().clone()) }
+        Builder {
+            path: self.path.clone(),
+            meta,
+            state: Some(self.replicated.read().clone()),
+            _guard: self.guard.clone(),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Vec<u8>) -> io::Result<()> {
@@ -253,7 +299,9 @@ impl RaftStateMachine<Types> for Machine {
         .await?;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.replicated.replace(form.state);
+        if !self.replicated.is_ahead_of(self.last_applied) {
+            self.replicated.replace(form.state, self.last_applied.next_index());
+        }
         Ok(())
     }
 

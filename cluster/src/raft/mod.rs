@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -35,6 +35,12 @@ use log_file::Fsyncs;
 use machine::Machine;
 use network::{Answer, Ask, Network, SNAPSHOT_BYTES_MAX};
 use types::{LogId, Types, Vote, VoteForm, log_id_form};
+
+/// Free space that Raft needs to resume, beside a second copy of its log.
+const RESUME_FREE_BYTES: usize = 128 * 1024;
+
+/// Held by everything that can write the files or the state of one Raft instance. The next instance waits for the last drop.
+type StorageGuard = Arc<()>;
 
 /// Why a proposal did not get through.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -77,6 +83,7 @@ pub(crate) struct Group {
     fsyncs: Arc<Fsyncs>,
     /// Asked to take the leadership over, and not yet stood for it.
     transferred: Arc<AtomicBool>,
+    storage_guards: [Weak<()>; 2],
 }
 
 /// Whether the Raft log of a data folder was ever made.
@@ -90,6 +97,17 @@ pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(&folder)?;
     crate::disk::sync_folder(data_dir)?;
     log_file::open(&folder.join("log"), Duration::MAX).map(drop)
+}
+
+/// Prepares a restart after a storage error. Fails while the disk is full or read-only.
+///
+/// After a failed fsync, the page cache may hold bytes that never reach the disk. A new file makes all that is read durable.
+pub(crate) fn rewrite_log(data_dir: &Path) -> io::Result<()> {
+    let (log, probe) = (data_dir.join("raft/log"), data_dir.join("raft/space-probe"));
+    let result = crate::disk::write_atomically(&probe, &vec![0xff; RESUME_FREE_BYTES])
+        .and_then(|()| crate::disk::write_atomically(&log, &std::fs::read(&log)?));
+    let _ = std::fs::remove_file(probe);
+    result.map_err(|error| io::Error::new(error.kind(), format!("cannot rewrite {}: {error}", log.display())))
 }
 
 impl Group {
@@ -106,10 +124,16 @@ impl Group {
         let log = Log::open(&folder.join("log"), settings.fsync_warn).map_err(|e| e.to_string())?;
         let machine = Machine::open(&folder.join("snapshot"), replicated).map_err(|e| e.to_string())?;
         let fsyncs = log.fsyncs();
+        let storage_guards = [log.storage_guard(), machine.storage_guard()];
         let config = config(cluster_name, settings).validate().map_err(|e| e.to_string())?;
         let network = Network { carrier, rpc_timeout: settings.rpc_timeout };
         let raft = Raft::new(me.0, Arc::new(config), network, log, machine).await.map_err(|e| e.to_string())?;
-        Ok(Self { raft, me, pieces: Arc::default(), fsyncs, transferred: Arc::default() })
+        Ok(Self { raft, me, pieces: Arc::default(), fsyncs, transferred: Arc::default(), storage_guards })
+    }
+
+    /// Whether a task or a thread of this instance can still write the log, a snapshot or the state.
+    pub(crate) fn uses_storage(&self) -> bool {
+        self.storage_guards.iter().any(|guard| guard.strong_count() > 0)
     }
 
     /// How long fsyncs of the log took.

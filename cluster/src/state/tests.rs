@@ -194,3 +194,33 @@ fn state_and_commands_survive_their_encoding() {
     let bytes = serde_json::to_vec(&batch).unwrap();
     assert_eq!(serde_json::from_slice::<Batch>(&bytes).unwrap(), batch);
 }
+
+#[test]
+fn a_partition_had_state_from_its_first_successful_promotion_also_in_an_older_snapshot() {
+    let had_state = |state: &State| {
+        let mut older = state.clone();
+        older.partitions.values_mut().for_each(|entry| entry.had_state = false);
+        older.infer_had_state();
+        assert_eq!(older, *state);
+        state.partitions.values().map(|entry| entry.assignment().had_state).collect::<Vec<_>>()
+    };
+    let mut state = formed();
+    // The history keeps 10 events, so both the first order and the success are trimmed on the way.
+    for epoch in 1..30 {
+        give(&mut state, 2 * epoch + 1, order(0, epoch - 1, epoch, 1));
+        let result = if epoch == 15 { PromotionResult::Ok } else { PromotionResult::Failed { error: "no".into() } };
+        let events = state.apply(2 * epoch + 2, outcome(epoch, result), 10);
+        assert_eq!(events.contains(&Event::Assigned(PartitionId(0))), epoch == 15);
+        assert_eq!(had_state(&state), [epoch >= 15, false], "epoch {epoch}");
+    }
+    let recovered = state.recovered(Recovery {
+        me: NodeId(2),
+        cluster_id: "y".into(),
+        lost: Vec::new(),
+        highest: BTreeMap::from([(PartitionId(1), Epoch(3))]),
+        by: String::new(),
+        reason: String::new(),
+        at: WallTime(0),
+    });
+    assert!(recovered.partitions.values().all(|entry| entry.had_state), "by the old state, and by the changelog");
+}

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hotspare_cluster::{
-    Cluster, Epoch, HistoryEvent, NodeId, NodeReport, Offset, Options, PartitionId, PromotionOutcome, PromotionPhases,
-    PromotionResult, ReplicaReport, Replicas, Role, Settings, Slot, StartError, TokenHash, View,
+    Cluster, Epoch, HistoryEvent, IncidentReport, NodeId, NodeReport, Offset, Options, PartitionId, PromotionOutcome,
+    PromotionPhases, PromotionResult, ReplicaReport, Replicas, Role, Settings, Slot, StartError, TokenHash, View,
 };
 use serde::{Deserialize, Serialize};
 
@@ -83,11 +83,16 @@ impl Place {
 #[derive(Default)]
 struct Pretended {
     report: Mutex<NodeReport>,
+    incidents: Mutex<Vec<IncidentReport>>,
 }
 
 impl Replicas for Pretended {
     fn report(&self) -> NodeReport {
         self.report.lock().unwrap().clone()
+    }
+
+    fn take_incidents(&self) -> Vec<IncidentReport> {
+        std::mem::take(&mut self.incidents.lock().unwrap())
     }
 
     fn operator(&self, token: TokenHash, _: &str) -> Result<String, String> {
@@ -101,6 +106,7 @@ pub const ALICE: TokenHash = TokenHash([1; 32]);
 /// A node in this process.
 pub struct Node {
     pub cluster: Cluster,
+    replicas: Arc<Pretended>,
     driver: tokio::task::JoinHandle<()>,
 }
 
@@ -117,8 +123,12 @@ impl Node {
             ..NodeReport::default()
         };
         let cluster = Cluster::start(options, replicas.clone()).await?;
-        let driver = tokio::spawn(drive(cluster.clone(), replicas));
-        Ok(Self { cluster, driver })
+        let driver = tokio::spawn(drive(cluster.clone(), replicas.clone()));
+        Ok(Self { cluster, replicas, driver })
+    }
+
+    pub fn report_incident(&self, report: IncidentReport) {
+        self.replicas.incidents.lock().unwrap().push(report);
     }
 
     pub fn id(&self) -> NodeId {

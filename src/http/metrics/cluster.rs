@@ -10,7 +10,7 @@ use super::{
     flag, number, seconds,
 };
 use crate::http::document::{PartitionState, PredictedDoc};
-use crate::http::status::has_quorum;
+use crate::http::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 use crate::metrics::{
     Metric,
     catalogue::{self as all, FAILOVER_REASONS, SWITCHOVER_REASONS},
@@ -27,6 +27,7 @@ pub(super) fn raft(page: &mut Page, facts: &Facts<'_>) {
     let (view, meters) = (facts.view, &facts.view.meters);
     page.one(&all::RAFT_IS_LEADER, Some(flag(view.is_leader)));
     page.one(&all::RAFT_HAS_LEADER, Some(flag(has_quorum(view))));
+    page.one(&all::RAFT_STOPPED, Some(flag(view.raft_failed.is_some())));
     page.one(&all::RAFT_TERM, Some(number(view.term)));
     page.one(&all::RAFT_VOTERS, Some(count(view.voters.len())));
     page.one(&all::RAFT_APPLIED_INDEX, view.applied_index.map(number));
@@ -45,6 +46,21 @@ pub(super) fn raft(page: &mut Page, facts: &Facts<'_>) {
             if let Some(age) = node.last_heard_ms {
                 series.add(&[&node.slot.0], facts.timestamp(Duration::from_millis(age)));
             }
+        }
+    });
+}
+
+/// Recent incidents of all nodes. Timestamps raise an alert even if the reporting node died before its next scrape.
+pub(super) fn incidents(page: &mut Page, view: &View) {
+    let newest: BTreeMap<_, _> = view.recent_incidents.iter().map(|incident| (incident.kind, incident.at)).collect();
+    page.fill(&all::INCIDENT_LAST, |series| {
+        for (kind, at) in &newest {
+            series.add(&[kind.name()], seconds(at.0));
+        }
+    });
+    page.fill(&all::OUTPUTS_LOST, |series| {
+        for loss in recent_losses(view).take(LOSSES_SHOWN_MAX) {
+            series.add(&[&format!("partition {}: {}", loss.partition, loss.detail)], seconds(loss.at.0));
         }
     });
 }

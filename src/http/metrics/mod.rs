@@ -66,6 +66,7 @@ pub(super) fn text(facts: &Facts<'_>) -> prometheus::Result<String> {
     let mut page = family::Page::new(facts.cluster, facts.slot, facts.per_partition);
     node::all(&mut page, facts);
     cluster::raft(&mut page, facts);
+    cluster::incidents(&mut page, facts.view);
     cluster::planner(&mut page, facts);
     if facts.history_known {
         cluster::history(&mut page, facts.view);

@@ -29,6 +29,7 @@ pub(super) fn all(page: &mut Page, facts: &Facts<'_>) {
         &all::END_TO_END,
         &all::KAFKA_ERRORS,
         &all::KAFKA_RTT,
+        &all::INCIDENTS,
         &all::TOPIC_SETTING_WRONG,
         &all::HTTP_REQUESTS,
         &all::HTTP_REQUEST_SECONDS,

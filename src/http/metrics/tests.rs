@@ -4,8 +4,8 @@ use std::{
 };
 
 use hotspare_cluster::{
-    Histogram, NodeId, NodeView, OperationId, PartitionId, PartitionView, Pause, Role, Slot, Totals, View, WallTime,
-    invariants::Invariant,
+    Histogram, Incident, IncidentKind, NodeId, NodeView, OperationId, PartitionId, PartitionView, Pause, Role, Slot,
+    Totals, View, WallTime, invariants::Invariant,
 };
 
 use clap::ValueEnum as _;
@@ -14,7 +14,7 @@ use super::{Facts, text};
 use crate::{
     drill::Scenario,
     http::{
-        fixture::{NOW, healthy_view, replicas, rules, snapshot, view},
+        fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view},
         rules::Shown,
         status::status,
     },
@@ -25,7 +25,7 @@ use crate::{
             FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
         },
     },
-    partition::status::ReplicaStatus,
+    partition::status::{ReplicaStatus, Statuses},
 };
 
 /// What is scraped, with its own parts.
@@ -95,6 +95,7 @@ fn see_everything(scene: &mut Scene) {
     scene.meters.set(&TOPIC_SETTING_WRONG, &["t", "exists"], 0.0);
     scene.meters.replace(&KAFKA_RTT, [("1", 0.0004)].into_iter());
     scene.view.partitions[0].pause = Some(pause(NOW.0 + 60_000));
+    scene.view.recent_incidents = incidents();
     drill(&mut scene.view);
     scene.meters.count(&HTTP_REQUESTS, &["/metrics", "200"]);
     scene.meters.time(&HTTP_REQUEST_SECONDS, &["/metrics", "200"], Duration::from_millis(1));
@@ -429,6 +430,9 @@ fn without_series_for_each_partition_they_are_summed_or_the_largest_is_shown() {
 fn series_of(partitions: u32, nodes: u64) -> usize {
     let lines = scrape(|scene| {
         see_everything(scene);
+        let many =
+            (0..20).flat_map(|n| incidents().into_iter().map(move |one| Incident { detail: n.to_string(), ..one }));
+        scene.view.recent_incidents = many.collect();
         for scenario in Scenario::value_variants() {
             let drills = &mut scene.view.totals.drills;
             let verdicts = ["pass", "fail", "unknown"].map(|verdict| (format!("{}/{verdict}", scenario.name()), 1));
@@ -465,4 +469,19 @@ fn the_number_of_series_is_bounded_as_the_docs_say() {
     assert!(fixed + 64 * partition + 2 * node + 25 * 10 * SERIES_OF_ROUTE_AND_CODE < 10_000);
     let http = scrape(see_everything).into_iter().filter(|line| line.contains("hotspare_http_request")).count();
     assert_eq!(http, SERIES_OF_ROUTE_AND_CODE, "of one route and code");
+}
+
+#[test]
+fn incidents_are_counted_by_kind_and_a_loss_names_its_windows() {
+    let statuses = Statuses::default();
+    statuses.report_incident(PartitionId(1), IncidentKind::InputTruncated, "cut".to_owned());
+    let lines = scrape(|scene| (scene.meters, scene.view.recent_incidents) = (statuses.meters().clone(), incidents()));
+    for line in [
+        r#"hotspare_incidents_total{kind="input_truncated"} 1"#,
+        r#"hotspare_incidents_total{kind="outputs_lost"} 0"#,
+        r#"hotspare_incident_last_timestamp_seconds{kind="outputs_ahead"} 1772373600"#,
+        r#"hotspare_outputs_lost_timestamp_seconds{detail="partition 1: window 14:00 of \"pump\" is gone"} 1772373600"#,
+    ] {
+        assert!(lines.contains(&line.to_owned()), "{line}");
+    }
 }

@@ -25,7 +25,11 @@ export interface Status {
   pause: Pause | null;
   operations: Operation[];
   false_positives_total: number;
+  recent_incidents: number;
 }
+
+/** An incident of `/v1/history`. */
+export interface Incident { at: string; node: string; partition: number; kind: string; detail: string }
 
 /** One of the problems, with the address of its runbook. */
 export interface Finding { health: Status["health"]; text: string; runbook_url: string | null }
@@ -182,6 +186,8 @@ export interface State {
   refused: string | null;
   /** The history by number. */
   changes: Map<number, Change>;
+  /** The incidents of the history, newest first. */
+  incidents: Incident[];
   /** Phases of changes that go on, as they become known. */
   phases: Map<number, Phases>;
   /** Since when a change is seen here that goes on. */

@@ -18,7 +18,7 @@ use hotspare_cluster::{
 };
 
 pub use prediction::FailoverTiming;
-pub(super) use verdict::has_quorum;
+pub(super) use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 
 use super::document::{Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
 use crate::partition::{devices::Split, status::ReplicaStatus};
@@ -65,7 +65,8 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         problems: Vec::new(),
         findings: Vec::new(),
         tolerance: verdict::tolerance(view, &partitions),
-        predicted_ms: prediction::predict(view, &partitions, &snapshot.timing),
+        predicted_ms: prediction::predict(view, &partitions, &snapshot.timing)
+            .filter(|_| !verdict::is_majority_stopped(view)),
         settings: settings(snapshot),
         has_quorum: has_quorum(view),
         leader: view.leader.map(|id| member(view, id)),
@@ -86,6 +87,7 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         refused_connections: view.refused_connections.clone(),
         events_total: view.events_total.clone(),
         false_positives_total: view.false_positives_total,
+        recent_incidents: view.recent_incidents.len(),
         tombstones: view.tombstones.clone(),
         raft_fsync_us_max: view.raft_fsync_us_max,
         local: local::replicas(&snapshot.replicas, snapshot.now),
@@ -138,6 +140,7 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
         kafka_ok: report.map(|report| report.kafka_ok),
         kafka_age_ms: report.map(|report| report.kafka_age_ms),
         semantics_hash: report.map(|report| format!("{:016x}", report.semantics_hash)),
+        rules: report.map(|report| report.rules.clone()).filter(|rules| !rules.is_empty()),
         settings_differ: report.is_some_and(|report| report.settings_differ),
         config_hash: report.map(|report| format!("{:016x}", report.config_hash)),
         stop_objections: can_stop(view, std::slice::from_ref(&node.slot)).ok(),

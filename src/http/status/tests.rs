@@ -5,7 +5,7 @@ use super::{Snapshot, status};
 use crate::{
     http::{
         document::{HealthState, PartitionState, StatusDoc},
-        fixture::{healthy_view, snapshot, view},
+        fixture::{healthy_view, incidents, snapshot, view},
     },
     partition::devices::Split,
 };
@@ -293,4 +293,42 @@ fn the_document_has_the_names_that_clients_read_and_can_be_read_back() {
     ] {
         assert_eq!(json.pointer(pointer).unwrap_or_else(|| panic!("{pointer}")).to_string(), expected, "{pointer}");
     }
+}
+
+#[test]
+fn of_all_incidents_only_lost_outputs_are_a_problem() {
+    let status = of(|s| s.view.recent_incidents = incidents());
+    let until = status.at.after(24 * 3_600_000);
+    assert_eq!(status.health, HealthState::Degraded);
+    assert_eq!(
+        status.problems,
+        [format!("partition 1 lost outputs: window 14:00 of \"pump\" is gone (shown until {until})")]
+    );
+}
+
+#[test]
+fn a_reseed_is_named() {
+    let status = of(|s| {
+        role(s, 0, 0, Role::Promoting);
+        reported(s, 0, 0).reseeding = true;
+    });
+    assert!(status.summary.starts_with("partition 0: hotspare-0 is reseeding the changelog"), "{}", status.summary);
+}
+
+#[test]
+fn a_voter_whose_raft_has_stopped_counts_for_no_quorum() {
+    let stopped = |nodes: &[usize]| {
+        of(|s| {
+            for node in nodes {
+                s.view.nodes[*node].report.as_mut().unwrap().disk_failed = Some("raft has stopped there: full".into());
+            }
+        })
+    };
+    let one = stopped(&[0]);
+    assert_eq!((one.has_quorum, one.tolerance), (true, Some(0)));
+    let can_stop: Vec<_> = one.nodes.iter().map(|node| node.stop_objections == Some(Vec::new())).collect();
+    assert_eq!(can_stop, [true, false, false]);
+    assert!(!stopped(&[1]).has_quorum, "the leader has stopped");
+    let two = stopped(&[0, 2]);
+    assert_eq!((two.has_quorum, two.tolerance, two.predicted_ms), (false, Some(0), None));
 }

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hotspare_cluster::{
-    Liveness, PartitionId, PartitionView, Pause, View, Waits, follows, partition_state, trouble, waits,
+    Incident, IncidentKind, Liveness, PartitionId, PartitionView, Pause, View, Waits, follows, partition_state,
+    reseeding_node, trouble, waits,
 };
 
 use super::Snapshot;
@@ -17,17 +18,46 @@ const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 /// A wall clock that is further off is not synchronised.
 const CLOCK_OFF_MS_MAX: i64 = 5_000;
 
+/// Status and metrics name at most this many losses of outputs. The history has the others.
+pub(in crate::http) const LOSSES_SHOWN_MAX: usize = 10;
+
 /// Whether a quorum is known to be there: a leader is known and, where it is this node, was answered lately; where it is
 /// another, that one lives. (A follower that cannot win an election goes on naming the last leader.)
 pub(in crate::http) fn has_quorum(view: &View) -> bool {
     let is_gone = |leader| {
         let node = view.nodes.iter().find(|node| node.node_id == leader);
-        node.is_some_and(|node| matches!(node.state, Liveness::Dead | Liveness::Stopped))
+        node.is_some_and(|node| matches!(node.state, Liveness::Dead | Liveness::Stopped) || node.raft_stopped())
     };
     match view.leader {
         None => false,
+        Some(_) if is_majority_stopped(view) => false,
         Some(_) if view.is_leader => view.quorum_age_ms.is_some_and(|age| age < QUORUM_AGE_MS_MAX),
         Some(leader) => !is_gone(leader),
+    }
+}
+
+/// Whether Raft has stopped on so many voters that the other live voters are no quorum.
+pub(super) fn is_majority_stopped(view: &View) -> bool {
+    let live = view.nodes.iter().filter(|node| node.voter && !matches!(node.state, Liveness::Dead | Liveness::Stopped));
+    let (stopped, running): (Vec<_>, Vec<_>) = live.partition(|node| node.raft_stopped());
+    !stopped.is_empty() && running.len() <= view.voters.len() / 2
+}
+
+/// Recent incidents in which outputs were lost, newest first.
+pub(in crate::http) fn recent_losses(view: &View) -> impl Iterator<Item = &Incident> {
+    view.recent_incidents.iter().rev().filter(|incident| incident.kind == IncidentKind::OutputsLost)
+}
+
+fn losses(view: &View, found: &mut Vec<Finding>) {
+    for loss in recent_losses(view).take(LOSSES_SHOWN_MAX) {
+        let Incident { partition, detail, .. } = loss;
+        let text = format!("partition {partition} lost outputs: {detail} (shown until {})", loss.shown_until());
+        found.push(degraded("HotspareOutputsLost", text));
+    }
+    let more = recent_losses(view).skip(LOSSES_SHOWN_MAX).count();
+    if more > 0 {
+        let text = format!("outputs were lost in {}: hotspare history --kind incident", counted(more, "more incident"));
+        found.push(degraded("HotspareOutputsLost", text));
     }
 }
 
@@ -55,6 +85,7 @@ pub(super) fn judge(document: &mut StatusDoc, snapshot: &Snapshot) {
     nodes(document, &mut found);
     replicas(document, snapshot, &mut found);
     found.extend(snapshot.view.problems.iter().map(|text| degraded(runbook_of(text), text.clone())));
+    losses(&snapshot.view, &mut found);
     found.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     found.retain(|finding| seen.insert(finding.text.clone()));
@@ -94,6 +125,7 @@ fn degraded(runbook: &str, text: String) -> Finding {
 /// The control plane tells its problems in words alone.
 fn runbook_of(text: &str) -> &'static str {
     match text {
+        _ if text.contains("raft has stopped") => "HotspareRaftStopped",
         _ if text.contains("raft leader") => "HotspareNoQuorum",
         _ if text.contains("hotspare join") => "HotspareIdentityRejected",
         _ if text.contains("was fenced") => "HotspareTwoActiveClaims",
@@ -123,6 +155,13 @@ fn list(partitions: &[PartitionDoc], which: impl Fn(&PartitionDoc) -> bool) -> O
 
 /// Why input waits and nothing comes out, in words, and how bad that is; the same on every node.
 pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<(HealthState, String)> {
+    if let Some(node) = reseeding_node(view, partition) {
+        let text = format!(
+            "partition {}: {} is reseeding the changelog from its state; outputs resume afterwards",
+            partition.partition, node.slot
+        );
+        return Some((HealthState::Outage, text));
+    }
     let (health, text) = match waits(view, partition)? {
         Waits::Standstill { for_ms, cause } => {
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
@@ -169,7 +208,7 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding
     if let Some(names) = list(partitions, |p| p.state == PartitionState::NoActive) {
         found.push(outage("HotspareNoActive", format!("no active for {names}")));
     }
-    if let Some(names) = list(partitions, |p| p.state == PartitionState::Promoting) {
+    if let Some(names) = list(partitions, |p| p.state == PartitionState::Promoting && p.problem.is_none()) {
         found.push(outage("HotspareNoActive", format!("being promoted for {names}")));
     }
     let standstills = view.partitions.iter().filter_map(|partition| standstill(view, partition));
@@ -194,7 +233,12 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding
 fn control_plane(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>) {
     let is_said =
         snapshot.view.leader.is_none() && snapshot.view.problems.iter().any(|text| text.contains("raft leader"));
-    if !has_quorum(&snapshot.view) && !is_said {
+    if is_majority_stopped(&snapshot.view) {
+        let stopped = snapshot.view.nodes.iter().filter(|node| node.raft_stopped());
+        let slots: Vec<_> = stopped.map(|node| node.slot.0.as_str()).collect();
+        let text = format!("no quorum, so no failover is possible: {} cannot write the Raft log", slots.join(", "));
+        found.push(degraded("HotspareRaftStopped", text));
+    } else if !has_quorum(&snapshot.view) && !is_said {
         let text = match (snapshot.view.is_leader, document.quorum_age_ms) {
             (true, Some(age)) => format!("no quorum answered the Raft leader for {age} ms"),
             (true, None) => "no quorum answered the Raft leader yet".to_owned(),
@@ -281,7 +325,9 @@ fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
     for node in document.nodes.iter().filter(|node| node.state == Liveness::Live) {
         // Of this node itself all is said in full.
         if let Some(why) = node.disk_failed.as_ref().filter(|_| node.node_id != document.this.node_id) {
-            found.push(degraded("HotspareCheckpointOld", format!("the disk of {} failed: {why}", node.slot)));
+            let runbook =
+                if why.starts_with("raft has stopped") { "HotspareRaftStopped" } else { "HotspareCheckpointOld" };
+            found.push(degraded(runbook, format!("the disk of {} failed: {why}", node.slot)));
         }
         let off_ms = node.clock_ahead_ms.unwrap_or_default();
         if off_ms.abs() >= CLOCK_OFF_MS_MAX {

@@ -194,3 +194,22 @@ fn the_cause_of_a_silence_is_told_by_who_sees_more_of_the_node() {
         assert_eq!(world.state.history.events.back().unwrap().cause(), cause);
     }
 }
+
+#[test]
+fn a_reseed_may_take_minutes_unless_its_node_loses_kafka_or_dies() {
+    for (stage, role) in [(Stage::Ordered, Role::Promoting), (Stage::Confirmed, Role::Active)] {
+        let (mut world, active) = healthy(2);
+        world.state.partitions.get_mut(&PartitionId(0)).unwrap().stage = stage;
+        let replica = world.replica(active, 0);
+        (replica.role, replica.loop_age_ms, replica.waiting_ms) = (role, 300_000, 300_000);
+        world.pass(Duration::from_secs(300));
+        assert!(failover_of(&world, 0).is_some(), "{stage:?}");
+        world.replica(active, 0).reseeding = true;
+        assert_eq!(failover_of(&world, 0), None);
+        assert_eq!(world.plan().reseeding, [PartitionId(0)]);
+        world.nodes.get_mut(&NodeId(active)).unwrap().report.kafka_age_ms = 5_000;
+        assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
+        world.die(active, Cause::ProcessDead);
+        assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::ProcessDead);
+    }
+}

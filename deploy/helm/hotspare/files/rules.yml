@@ -283,6 +283,28 @@ groups:
         annotations:
           summary: A process with a foreign or retired identity knocks.
           runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareidentityrejected
+      - alert: HotspareOutputsLost
+        expr: |
+          max by (cluster, detail) (hotspare_outputs_lost_timestamp_seconds)
+        labels: {severity: critical}
+        annotations:
+          summary: 'Kafka lost outputs of {{ $labels.cluster }}, {{ $labels.detail }}'
+          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareoutputslost
+      - alert: HotspareKafkaIncident
+        expr: |
+          time() - max by (cluster, kind) (hotspare_incident_last_timestamp_seconds{kind!="outputs_lost"}) < 3600
+        labels: {severity: info}
+        annotations:
+          summary: '{{ $labels.cluster }} continued after an incident in Kafka: {{ $labels.kind }}. See hotspare history.'
+          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparekafkaincident
+      - alert: HotspareRaftStopped
+        expr: |
+          max by (cluster, slot) (hotspare_raft_stopped) > 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.slot }} of {{ $labels.cluster }} cannot write its Raft log and does not vote.'
+          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareraftstopped
       - alert: HotspareConfigMismatch
         expr: |
           max by (cluster) (hotspare_config_mismatch) > 0

@@ -26,6 +26,7 @@ export function nothingKnown() {
     heardAt: performance.now(),
     refused: null,
     changes,
+    incidents: [],
     phases,
     begun,
   };
@@ -37,8 +38,20 @@ export function nothingKnown() {
  * @param {() => void} changed
  */
 export async function follow(state, changed) {
+  /** The value of `recent_incidents` when the incidents were last requested; -1 repeats the request at the next status. */
+  let incidentsLoadedAt = -1;
+  const loadIncidents = async (/** @type {number} */ count) => {
+    incidentsLoadedAt = count;
+    try {
+      state.incidents = (await get("/v1/history?kind=incident&limit=1000")).incidents ?? [];
+      changed();
+    } catch {
+      incidentsLoadedAt = -1;
+    }
+  };
   const take = (/** @type {string} */ kind, /** @type {any} */ data) => {
     state.heardAt = performance.now();
+    if (kind === "status" && data.recent_incidents !== incidentsLoadedAt) loadIncidents(data.recent_incidents);
     if (kind === "status") [state.status, state.statusAt] = [data, state.heardAt];
     if (kind === "history") keep(state, data);
     if (kind === "phase")

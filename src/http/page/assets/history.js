@@ -10,6 +10,7 @@ import { clock, counted, quantile, shown, took, whole, words } from "./text.js";
  */
 
 const HEADS = ["Time", "What", "Partition", "From", "To", "Cause", "Result", "Took", ""];
+const INCIDENT_HEADS = ["Time", "Incident", "Partition", "Node", "Description"];
 const ROWS = 12;
 const all = { shown: false };
 
@@ -31,6 +32,32 @@ export function found(state, filter) {
   const is = (/** @type {Change} */ change) => (/** @type {string} */ word) =>
     /^\d+$/.test(word) ? change.partition === Number(word) : text(change).includes(word);
   return [...state.changes.values()].filter((change) => words.every(is(change))).sort((a, b) => b.seq - a.seq);
+}
+
+/**
+ * The incidents that match the filter.
+ * @param {State} state
+ * @param {string} filter
+ */
+function matchingIncidents(state, filter) {
+  const terms = filter.toLowerCase().split(/\s+/).filter(Boolean);
+  return state.incidents.filter(({ partition, kind, node, detail }) =>
+    terms.every((term) =>
+      /^\d+$/.test(term)
+        ? partition === Number(term)
+        : `incident ${kind} ${node} ${detail}`.toLowerCase().includes(term),
+    ),
+  );
+}
+
+/**
+ * @param {import("../types").Incident} incident
+ * @param {number} index
+ */
+function incidentRow({ at, kind, partition, node, detail }, index) {
+  const time = h("time", { datetime: at, title: at }, clock(at));
+  const description = h("span", { class: "prose" }, shown(detail));
+  return row(index, INCIDENT_HEADS, [time, words(kind), whole(partition), shown(node), description]);
 }
 
 /**
@@ -79,6 +106,9 @@ export function history(state, filter, choose, changed) {
         ),
       ]),
     );
+  const incidents = matchingIncidents(state, filter);
+  const incidentRows = incidents.slice(0, all.shown ? incidents.length : ROWS).map(incidentRow);
+  const hidden = changes.length - rows.length + incidents.length - incidentRows.length;
   const wrong = changes.filter((change) => change.false_positive).length;
   const whole_history = filter
     ? ""
@@ -90,14 +120,9 @@ export function history(state, filter, choose, changed) {
       `${times(changes, "failover")}; ${times(changes, "switchover")}; ${counted(wrong, "false positive")}${whole_history}.`,
     ),
     changes.length === 0 ? h("p", null, "No change matches.") : table("History", HEADS, rows),
-    ...(changes.length > rows.length
-      ? [
-          h(
-            "button",
-            { onclick: () => ((all.shown = true), changed()) },
-            `Show ${whole(changes.length - rows.length)} more`,
-          ),
-        ]
+    ...(incidents.length > 0 ? [table("Incidents", INCIDENT_HEADS, incidentRows)] : []),
+    ...(hidden > 0
+      ? [h("button", { onclick: () => ((all.shown = true), changed()) }, `Show ${whole(hidden)} more`)]
       : []),
   ];
 }
@@ -108,7 +133,7 @@ export function history(state, filter, choose, changed) {
  * @param {string} filter
  */
 export function save(state, filter) {
-  const text = JSON.stringify({ events: found(state, filter) }, null, 2);
+  const text = JSON.stringify({ events: found(state, filter), incidents: matchingIncidents(state, filter) }, null, 2);
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([text], { type: "application/json" }));
   link.download = "hotspare-history.json";

@@ -1,0 +1,42 @@
+//! Restarts Raft after a storage error, as soon as the disk accepts writes again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::raft;
+
+use super::forming;
+use super::node::{Input, Node};
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Runs until the agent stops.
+pub(super) async fn supervise(node: Arc<Node>) {
+    let mut last_error = None;
+    loop {
+        tokio::time::sleep(RETRY_AFTER).await;
+        let error = restart_if_stopped(&node).await.err();
+        if error.is_some() && error != last_error {
+            tracing::warn!(error, "raft_not_resumed");
+        }
+        last_error = error;
+    }
+}
+
+/// The stopped group stays in place until the new one runs: a node without a group would look empty to its peers.
+async fn restart_if_stopped(node: &Arc<Node>) -> Result<(), String> {
+    // A removal or a new join replaces the group under the same lock.
+    let _identity = node.identity_change.lock().await;
+    let Some(stopped) = node.group().filter(|group| group.status().failed.is_some()) else { return Ok(()) };
+    stopped.shutdown().await;
+    if stopped.uses_storage() {
+        return Err("a task of the stopped Raft instance still uses its files".to_owned());
+    }
+    let data_dir = node.options.data_dir.clone();
+    let rewritten = hotspare_system::spawn_blocking(move || raft::rewrite_log(&data_dir)).await;
+    rewritten.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    forming::start_group(node, &node.identity()).await?;
+    let _ = node.inputs.send(Input::Renewed).await;
+    tracing::info!("raft_resumed");
+    Ok(())
+}
