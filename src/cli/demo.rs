@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::kafka::KafkaArgs;
 use crate::{
     config::Timespan,
-    demo::{self, DemoError, Options, unique_name},
+    demo::{self, DemoError, Options, RestartPlan, unique_name},
 };
 
 /// Exit code: nothing lost, doubled or wrong.
@@ -51,6 +51,12 @@ pub struct DemoArgs {
     /// How often a node is killed.
     #[arg(long, value_name = "N", default_value_t = 6)]
     pub kills: u32,
+    /// Shell command that restarts the broker and exits when the broker is back. `deploy/demo` supplies one for its own broker.
+    #[arg(long, value_name = "COMMAND")]
+    pub broker_restart_command: Option<String>,
+    /// How often the broker is restarted after the kills. Default: 1 with --broker-restart-command, otherwise 0.
+    #[arg(long, value_name = "N")]
+    pub broker_restarts: Option<u32>,
     /// Records a second.
     #[arg(long, value_name = "R", default_value_t = 2000.0)]
     pub rate: f64,
@@ -88,6 +94,10 @@ impl DemoArgs {
         if !(self.rate.is_finite() && self.rate >= 1.0) {
             return refused("--rate must be 1 or more");
         }
+        if self.broker_restart_command.is_none() && self.broker_restarts.is_some_and(|count| count > 0) {
+            return refused("--broker-restarts needs --broker-restart-command: add it, or run deploy/demo");
+        }
+        let restart_plan = |command| RestartPlan { command, count: self.broker_restarts.unwrap_or(1) };
         Ok(Options {
             kafka: self.kafka.section()?,
             nodes: self.nodes,
@@ -95,6 +105,7 @@ impl DemoArgs {
             standbys: self.standbys,
             kill_every: self.kill_every.get(),
             kills: self.kills,
+            broker_restarts: self.broker_restart_command.clone().map(restart_plan),
             rate: self.rate,
             seed: self.seed,
             data: self.data.clone(),
@@ -194,8 +205,16 @@ mod tests {
     }
 
     #[test]
+    fn a_broker_is_restarted_only_if_its_owner_supplies_the_command() {
+        let count = |line| options(line).unwrap().broker_restarts.map(|plan| plan.count);
+        assert_eq!(count(""), None);
+        assert_eq!(count("--broker-restart-command true"), Some(1));
+        assert_eq!(count("--broker-restart-command true --broker-restarts 0"), Some(0));
+    }
+
+    #[test]
     fn what_cannot_end_well_is_refused() {
-        for wrong in ["--nodes 2", "--nodes 1", "--standbys 0", "--rate 0", "--nodes 0"] {
+        for wrong in ["--nodes 2", "--nodes 1", "--standbys 0", "--rate 0", "--nodes 0", "--broker-restarts 1"] {
             assert!(options(wrong).is_err(), "{wrong}");
         }
         assert!(options("--nodes 1 --kills 0").is_ok());

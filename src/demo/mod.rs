@@ -1,6 +1,7 @@
 //! The demonstration: nodes as child processes on a real Kafka, real readings, and a SIGKILL every few seconds; measured
 //! is what a `read_committed` reader of the output sees, and in the end everything is verified.
 
+mod broker;
 mod load;
 mod nodes;
 mod prometheus;
@@ -17,6 +18,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+pub use broker::{BrokerRestart, RestartPlan};
 pub use report::{Kill, Report};
 pub use run::run;
 
@@ -47,6 +49,8 @@ pub struct Options {
     pub kill_every: Duration,
     /// Number of kills.
     pub kills: u32,
+    /// Restarts of the broker after the kills; `None` leaves the broker alone.
+    pub broker_restarts: Option<RestartPlan>,
     /// Records a second.
     pub rate: f64,
     /// From which the choice of victims comes.

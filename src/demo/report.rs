@@ -8,7 +8,7 @@ use std::{
 
 use serde::Serialize;
 
-use super::{Options, status::Failover, victim::Role};
+use super::{BrokerRestart, Options, status::Failover, victim::Role};
 use crate::{generate::feed::Fed, outage::Summary, verify};
 
 /// One kill.
@@ -116,6 +116,8 @@ pub struct Report {
     pub phases_median_ms: BTreeMap<String, f64>,
     /// Each kill with everything about it.
     pub kills: Vec<Kill>,
+    /// Each restart of the broker. The outage figures do not include them.
+    pub broker_restarts: Vec<BrokerRestart>,
     /// The load.
     pub load: Fed,
     /// What verification found.
@@ -133,6 +135,7 @@ pub struct Report {
 /// What is found out one after the other.
 pub(super) struct Facts {
     pub(super) kills: Vec<Kill>,
+    pub(super) broker_restarts: Vec<BrokerRestart>,
     pub(super) load: Fed,
     pub(super) verify: verify::Report,
     pub(super) exit_codes: Vec<Option<i32>>,
@@ -140,7 +143,7 @@ pub(super) struct Facts {
 
 impl Report {
     pub(super) fn of(facts: Facts, settings: Settings) -> Self {
-        let Facts { kills, load, verify, exit_codes } = facts;
+        let Facts { kills, broker_restarts, load, verify, exit_codes } = facts;
         let failures = failures(&load, &verify, &exit_codes);
         let failovers = || kills.iter().flat_map(|kill| &kill.failovers);
         Self {
@@ -155,6 +158,7 @@ impl Report {
             outages: outages(&kills),
             phases_median_ms: medians(failovers()),
             kills,
+            broker_restarts,
             load,
             verify,
             exit_codes,
@@ -180,6 +184,12 @@ impl Report {
         let shown =
             phases.iter().filter_map(|phase| Some(format!("{phase} {:.1}", self.phases_median_ms.get(*phase)?)));
         writeln!(out, "median of each phase in ms: {}", shown.collect::<Vec<_>>().join(", "))?;
+        for BrokerRestart { broker_back_ms, healthy_ms } in &self.broker_restarts {
+            writeln!(
+                out,
+                "broker restart: back after {broker_back_ms:.0} ms, cluster healthy after {healthy_ms:.0} ms"
+            )?;
+        }
         let Fed { acknowledged, elapsed_s, .. } = self.load;
         writeln!(
             out,
@@ -278,7 +288,11 @@ pub(super) fn command(options: &Options) -> String {
         options.seed
     );
     let certificate = options.kafka_property("ssl.certificate.location").map_or("", |_| " --client-certificates");
-    again + &security.concat() + certificate
+    let restarts = match options.broker_restarts.as_ref().map_or(0, |plan| plan.count) {
+        1 => String::new(),
+        count => format!(" --broker-restarts {count}"),
+    };
+    again + &restarts + &security.concat() + certificate
 }
 
 #[cfg(test)]

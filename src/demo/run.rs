@@ -12,6 +12,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     DemoError, Options,
+    broker::{BrokerRestart, RestartPlan, RestartProcess},
     load::{Load, Plan},
     nodes::Nodes,
     report::{Facts, Kill, Report, Settings, command},
@@ -28,6 +29,7 @@ use crate::{
 const STEP: Duration = Duration::from_millis(2);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const START_WITHIN: Duration = Duration::from_secs(60);
+const BROKER_BACK_WITHIN: Duration = Duration::from_secs(180);
 const HEALTHY_WITHIN: Duration = Duration::from_secs(90);
 const OUTPUT_WITHIN: Duration = Duration::from_secs(60);
 const HISTORY_WITHIN: Duration = Duration::from_secs(10);
@@ -66,12 +68,15 @@ pub fn run(options: &Options) -> Result<Report, DemoError> {
     let reader = OutputReader::start(&config).map_err(|error| DemoError::Kafka(error.to_string()))?;
     let load = Load::start(options, readings, plan)?;
     run.screen.event(format!("load: {} records a second by about {devices} devices", options.rate));
-    run.wait("every partition gives outputs", OUTPUT_WITHIN, |run| {
-        run.check_load(&load)?;
-        let gives = |partition| reader.watch(|watch| watch.outputs(PartitionId(partition))) > 0;
-        Ok((0..options.partitions).all(gives).then_some(()))
-    })?;
+    run.wait_for_outputs(&reader, &load)?;
     run.kill_all(&reader, &load)?;
+    // After the kills, so that a broker with a cold JVM does not count in their outages.
+    let mut broker_restarts = Vec::new();
+    if let Some(RestartPlan { command, count }) = &options.broker_restarts {
+        for _ in 0..*count {
+            broker_restarts.push(run.restart_broker(command, &reader, &load)?);
+        }
+    }
     let sent = load.acknowledged();
     run.screen.event(format!("ending the load after {sent} records, waiting until all is consumed"));
     let load = load.finish()?;
@@ -82,12 +87,16 @@ pub fn run(options: &Options) -> Result<Report, DemoError> {
     run.screen.event("SIGTERM to all nodes");
     run.draw();
     let exit_codes = run.nodes.shut_down(SHUT_DOWN_WITHIN);
-    let facts = Facts { kills: std::mem::take(&mut run.kills), load, verify, exit_codes };
+    let facts = Facts { kills: std::mem::take(&mut run.kills), broker_restarts, load, verify, exit_codes };
     let mut report = Report::of(facts, settings(options, plan, devices));
     if options.keep || !report.is_pass() {
         report.kept = run.nodes.keep();
     }
     Ok(report)
+}
+
+fn ms(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1000.0
 }
 
 fn settings(options: &Options, plan: Plan, devices: u32) -> Settings {
@@ -249,6 +258,38 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Waits until every partition has published another output.
+    fn wait_for_outputs(&mut self, reader: &OutputReader, load: &Load) -> Result<(), DemoError> {
+        let partitions = (0..self.options.partitions).map(PartitionId);
+        let outputs = |partition| reader.watch(|watch| watch.outputs(partition));
+        let before: Vec<_> = partitions.map(|partition| (partition, outputs(partition))).collect();
+        self.wait("every partition gives outputs", OUTPUT_WITHIN, |run| {
+            run.check_load(load)?;
+            Ok(before.iter().all(|(partition, count)| outputs(*partition) > *count).then_some(()))
+        })
+    }
+
+    /// Restarts the broker under load and waits until the cluster is healthy.
+    fn restart_broker(
+        &mut self,
+        command: &str,
+        reader: &OutputReader,
+        load: &Load,
+    ) -> Result<BrokerRestart, DemoError> {
+        self.screen.event("restarting the broker");
+        let begin = Instant::now();
+        let mut process = RestartProcess::spawn(command)?;
+        self.wait("the broker is back", BROKER_BACK_WITHIN, |run| {
+            run.look();
+            Ok(process.is_done()?.then_some(()))
+        })?;
+        let broker_back_ms = ms(begin.elapsed());
+        self.wait_for_outputs(reader, load)?;
+        self.wait_healthy(HEALTHY_WITHIN)?;
+        self.screen.event("the broker is back, all partitions have outputs and warm standbys");
+        Ok(BrokerRestart { broker_back_ms, healthy_ms: ms(begin.elapsed()) })
+    }
+
     fn victim(&self, turn: usize, chance: u64) -> Option<Victim> {
         let status = self.status.as_ref()?;
         let leader = status.leader.as_deref().and_then(|slot| self.nodes.by_slot(slot));
@@ -292,7 +333,6 @@ impl Run<'_> {
         self.status = None;
         self.looked_at = None;
         self.wait_healthy(HEALTHY_WITHIN)?;
-        let ms = |duration: Duration| duration.as_secs_f64() * 1000.0;
         let kill = Kill {
             slot,
             role: victim.role,
