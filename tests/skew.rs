@@ -1,4 +1,5 @@
-//! Nodes of two versions side by side. `HOTSPARE_TEST_OLD_NODE` names the program of the version before.
+//! Nodes of two versions side by side. The released programs are `COMMIT/hotspare` in the folder `HOTSPARE_TEST_RELEASES`
+//! (default: `../shared/releases`, relative to the checkout).
 
 #![allow(missing_docs, unreachable_pub, reason = "a test")]
 
@@ -12,9 +13,14 @@ use harness::broker::Broker;
 use harness::cluster::TestCluster;
 use harness::node::Node;
 use harness::workload::{MESSY, Workload};
+use hotspare_cluster::FORMAT_LEVEL;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
 const WITHIN: Duration = Duration::from_secs(90);
+
+/// Each round costs a failover, and here that is no flapping.
+const PATIENT: &str = "[replication]\nstandbys = 2\n\
+                       [failover]\npromote_timeout = \"60s\"\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
 
 const ADMIN: &str = "carol-0123456789-0123456789-0123456789";
 
@@ -80,14 +86,13 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     let (tokens, token) = tokens(dir.path());
     let config =
         format!("[drill]\nenabled = true\n[auth]\ntokens_file = {tokens:?}\n[cluster]\nslot_takeover_after = \"2s\"");
-    // Each round costs a failover, and here that is no flapping.
-    let patient = "[replication]\nstandbys = 2\n\
-                   [failover]\npromote_timeout = \"60s\"\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
-    let mut cluster = TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(patient).config(&config).start();
+    let mut cluster = TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(PATIENT).config(&config).start();
     let mut workload = Workload::new(92, 1);
-    let (newer, known) = ("version=0.2.0;format_level=5", Some("version=0.2.0;format_level=5"));
+    let next = FORMAT_LEVEL + 1;
+    let newer = format!("version=0.2.0;format_level={next}");
+    let known = Some(newer.as_str());
     let (_, said) = upgrade(&cluster, &token, &["status"]);
-    assert!(said.contains("format level of the cluster: 4\nnothing to do"), "{said}");
+    assert!(said.contains(&format!("format level of the cluster: {FORMAT_LEVEL}\nnothing to do")), "{said}");
     // Up, back, and up again: until the level is raised that works both ways, and each serves under the other.
     for (node, what) in [(0, known), (1, known), (1, None), (1, known)] {
         becomes(&mut cluster, node, what);
@@ -96,7 +101,10 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     let (_, said) = upgrade(&cluster, &token, &["status"]);
     assert!(said.contains("next: hotspare-2 (") && said.contains("to version 0.2.0"), "{said}");
     let (code, said) = upgrade(&cluster, &token, &["finalize"]);
-    assert!(code == 3 && said.contains("hotspare-2 (version 0.1.0) knows level 4"), "{code} {said}");
+    assert!(
+        code == 3 && said.contains(&format!("hotspare-2 (version 0.1.0) knows level {FORMAT_LEVEL}")),
+        "{code} {said}"
+    );
     cluster.nodes[2].sigterm();
     cluster.nodes[2].wait_exit_code(0, WITHIN);
     let (code, said) = upgrade(&cluster, &token, &["finalize"]);
@@ -106,11 +114,11 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     cluster.wait_ready();
     let said = cluster.wait_until("all know the new level", WITHIN, |cluster| {
         let (_, said) = upgrade(cluster, &token, &["status"]);
-        said.contains("hotspare upgrade finalize raises the format level to 5").then_some(said)
+        said.contains(&format!("hotspare upgrade finalize raises the format level to {next}")).then_some(said)
     });
     assert_eq!(said.matches("0.2.0").count(), 3, "{said}");
     let (code, said) = upgrade(&cluster, &token, &["finalize", "--reason", "calm for a day", "--wait", "60s"]);
-    assert!(code == 0 && said.contains("format level 4 → 5"), "{code} {said}");
+    assert!(code == 0 && said.contains(&format!("format level {FORMAT_LEVEL} → {next}")), "{code} {said}");
     one_dies(&mut cluster, &mut workload);
     // No way back: not on a volume that was there, nor on an empty one.
     cluster.nodes[0].sigterm();
@@ -119,8 +127,11 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     cluster.nodes[0].start();
     cluster.nodes[0].wait_exit_code(1, WITHIN);
     let log = cluster.nodes[0].log_tail(5);
-    assert!(log.contains("knows formats up to level 4, but the cluster was raised to level 5"), "{log}");
-    assert!(log.contains("Repair: run a program here that knows level 5"), "{log}");
+    assert!(
+        log.contains(&format!("knows formats up to level {FORMAT_LEVEL}, but the cluster was raised to level {next}")),
+        "{log}"
+    );
+    assert!(log.contains(&format!("Repair: run a program here that knows level {next}")), "{log}");
     let kept_out = |cluster: &mut TestCluster<'_>, why: &str| {
         let counted =
             |cluster: &TestCluster<'_>| cluster.nodes[1].metric("hotspare_peer_rejected_total", "reason=\"version\"");
@@ -135,9 +146,9 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     std::fs::remove_dir_all(cluster.dir().join("hotspare-0/data")).expect("the volume is lost");
     kept_out(&mut cluster, "run a newer version there");
     // Nor two minor versions apart, whatever it knows.
-    pretends(&mut cluster, 0, Some("version=0.4.0;format_level=5"));
+    pretends(&mut cluster, 0, Some(&format!("version=0.4.0;format_level={next}")));
     kept_out(&mut cluster, "only neighbouring minor versions work together");
-    pretends(&mut cluster, 0, Some(newer));
+    pretends(&mut cluster, 0, known);
     cluster.nodes[0].start();
     cluster.wait_ready();
     cluster.wait_until("it has the vote of the lost one", WITHIN, |cluster| {
@@ -150,19 +161,34 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
 }
 
 #[test]
-fn two_versions_work_side_by_side_through_deaths_an_upgrade_and_a_downgrade() {
-    let Ok(old) = std::env::var("HOTSPARE_TEST_OLD_NODE") else {
-        return harness::skip(
-            "two versions side by side",
-            "HOTSPARE_TEST_OLD_NODE names no program of the version before",
-        );
-    };
+fn a_rolling_upgrade_from_format_level_3_changes_no_output() {
+    upgrade_from_release("3f09420", 3);
+}
+
+#[test]
+fn a_rolling_upgrade_from_format_level_4_changes_no_output() {
+    upgrade_from_release("7219f4c", 4);
+}
+
+fn upgrade_from_release(commit: &str, level: u32) {
+    let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    if !folder.is_dir() {
+        let reason = format!("there is no folder {}; HOTSPARE_TEST_RELEASES names another", folder.display());
+        return harness::skip(&format!("the rolling upgrade from release {commit}"), &reason);
+    }
+    let old = folder.join(commit).join("hotspare");
+    assert!(old.is_file(), "the released program {} is missing", old.display());
+    rolling_upgrade(old.display().to_string(), level);
+}
+
+/// Two versions work side by side through deaths, an upgrade and a downgrade. Then the format level is raised.
+fn rolling_upgrade(old: String, level: u32) {
     let new = std::env::var("HOTSPARE_TEST_NODE").unwrap_or_else(|_| env!("CARGO_BIN_EXE_hotspare").to_owned());
     let dir = tempfile::tempdir().expect("a folder");
     let (tokens, token) = tokens(dir.path());
-    let config =
-        format!("[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"\n[auth]\ntokens_file = {tokens:?}");
-    let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(&config).prepare();
+    let config = format!("[auth]\ntokens_file = {tokens:?}");
+    let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(PATIENT).config(&config).prepare();
     cluster.nodes = cluster.nodes.iter().map(|node| node.run_by(&old)).collect();
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.wait_ready();
@@ -184,10 +210,13 @@ fn two_versions_work_side_by_side_through_deaths_an_upgrade_and_a_downgrade() {
         cluster.nodes[active].start();
         cluster.wait_ready();
     }
-    cluster.wait_until("all know the new level", WITHIN, |cluster| {
-        (upgrade(cluster, &token, &["finalize", "--reason", "calm for a day", "--wait", "60s"]).0 == 0).then_some(())
+    let said = cluster.wait_until("all know the new level", WITHIN, |cluster| {
+        let (code, said) = upgrade(cluster, &token, &["finalize", "--reason", "calm for a day", "--wait", "60s"]);
+        (code == 0).then_some(said)
     });
+    assert!(said.contains(&format!("format level {level} → {FORMAT_LEVEL}")), "{said}");
     // From now on the leader asks for the token, and takes the name from its own file.
     act_through_each(&cluster, &token);
+    one_dies(&mut cluster, &mut workload);
     cluster.wait_clean();
 }
