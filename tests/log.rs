@@ -6,6 +6,8 @@ mod harness;
 
 #[path = "log/cluster.rs"]
 mod cluster;
+#[path = "log/losses.rs"]
+mod losses;
 #[path = "log/model.rs"]
 mod model;
 #[path = "log/real.rs"]
@@ -19,6 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::{Trace, WITHIN, message};
+use harness::broker::Broker;
 use harness::records::Rec;
 use harness::unique_name;
 use hotspare::kafka::{CommitError, Committed, Event, Log, Message, Topic, Topics, Writer};
@@ -29,8 +32,8 @@ use rdkafka::mocking::MockCluster;
 use real::{Real, broker};
 
 /// Runs a scenario on both and compares what they answered.
-fn agree(scenario: fn(&mut Trace<'_>)) {
-    let (mut model, mut real) = (Model::new(), Real::new());
+fn agree(broker: &Broker, scenario: fn(&mut Trace<'_>)) {
+    let (mut model, mut real) = (Model::new(), Real::new(broker));
     let mut expected = Trace::new(&mut real);
     scenario(&mut expected);
     let expected = expected.lines;
@@ -53,7 +56,7 @@ macro_rules! agree {
     ($($scenario:ident),* $(,)?) => {
         $(#[test]
         fn $scenario() {
-            agree(scenarios::$scenario);
+            agree(broker(), scenarios::$scenario);
         })*
     };
 }
@@ -85,6 +88,16 @@ agree!(
     a_transaction_is_seen_whole_in_all_topics_or_not_at_all,
     a_missing_topic_has_no_partitions,
 );
+
+#[test]
+fn reading_back_shows_markers_and_undecided_records() {
+    agree(broker(), losses::reading_back);
+}
+
+#[test]
+fn readers_and_writers_notice_lost_tails_and_markers() {
+    agree(&Broker::start(&[]), losses::power_cut);
+}
 
 const P0: PartitionId = PartitionId(0);
 
@@ -154,13 +167,8 @@ fn a_reader_that_was_kept_warm_leaves_nothing_out() {
 /// The connections that were prepared for a fence are gone by then.
 #[test]
 fn a_broker_that_came_back_fences_like_one_that_stayed() {
-    let broker = harness::broker::Broker::start(&[]);
-    let bootstrap = broker.bootstrap().to_owned();
-    let cluster = unique_name("log");
-    let options = KafkaOptions {
-        clients: Arc::new(move |_| Ok(Properties::from([("bootstrap.servers".to_owned(), bootstrap.clone())]))),
-        ..real::options(&cluster)
-    };
+    let broker = Broker::start(&[]);
+    let options = real::options_for(&broker, &unique_name("log"));
     for topic in [&options.topics.changelog, &options.topics.output, &options.topics.dead_letters] {
         broker.create_topic(topic, 1, &[]);
     }

@@ -56,6 +56,14 @@ impl std::fmt::Debug for Broker {
     }
 }
 
+/// The size of a partition's log at one moment; see [`Broker::truncate`].
+#[derive(Clone, Debug)]
+pub struct LogSize {
+    /// The segment that was active.
+    segment: PathBuf,
+    bytes: u64,
+}
+
 #[derive(Debug)]
 struct Running {
     /// The script, which has become the broker (`exec`).
@@ -152,6 +160,28 @@ impl Broker {
         self.start_again();
     }
 
+    /// Notes how much of a partition is on this broker's disk.
+    pub fn log_size(&self, topic: &str, partition: i32) -> LogSize {
+        let folder = self.data.path().join(format!("log/{topic}-{partition}"));
+        let segments = files(&folder).filter(|file| file.extension().is_some_and(|extension| extension == "log"));
+        let segment = segments.max().expect("a partition has a segment");
+        LogSize { bytes: segment.metadata().expect("the segment exists").len(), segment }
+    }
+
+    /// Drops what a partition has received since [`Broker::log_size`], as a power cut does. Call it between [`Broker::kill9`] and
+    /// [`Broker::start_again`]: Kafka recovers its logs only after an unclean shutdown.
+    pub fn truncate(&self, size: &LogSize) {
+        assert!(self.pid().is_none(), "the broker {} is running", self.bootstrap());
+        let base_offset = |file: &Path| file.file_stem()?.to_str()?.parse::<u64>().ok();
+        for file in files(size.segment.parent().expect("the partition's folder")) {
+            if base_offset(&file) > base_offset(&size.segment) {
+                std::fs::remove_file(file).expect("a newer segment or snapshot can be removed");
+            }
+        }
+        let segment = std::fs::File::options().write(true).open(&size.segment);
+        segment.and_then(|segment| segment.set_len(size.bytes)).expect("the segment can be truncated");
+    }
+
     /// Freezes the broker (SIGSTOP): its connections stay open, nothing answers.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
@@ -175,7 +205,7 @@ impl Broker {
         let pid = Pid::from_child(&running.child);
         kill_process(pid, signal).expect("the broker takes the signal");
         kill_process(pid, Signal::CONT).expect("the broker takes the signal");
-        wait_until("the broker has ended", Duration::from_secs(20), || {
+        wait_until("the broker has ended", Duration::from_secs(60), || {
             running.child.try_wait().expect("a child can be waited for")
         })
     }
@@ -201,6 +231,11 @@ impl Drop for Broker {
             let _ = running.child.wait();
         }
     }
+}
+
+fn files(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    entries.flatten().map(|entry| entry.path())
 }
 
 fn security_arguments(security: &str) -> Vec<String> {

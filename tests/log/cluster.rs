@@ -58,6 +58,10 @@ pub trait Cluster {
     /// Lets the cleaner work until so many records are left.
     fn compact(&mut self, topic: &str, left: usize);
     fn delete_before(&mut self, topic: &str, offset: i64);
+    /// Notes where a topic ends, for [`Cluster::cut_power`].
+    fn note_end(&mut self, topic: &str);
+    /// Restarts the broker without what the noted topics have received since.
+    fn cut_power(&mut self);
     /// A log as a node has it, on the topics `readings`, `changelog`, `windows`, `dead-letters`.
     fn log(&self) -> Box<dyn Log>;
 }
@@ -313,6 +317,7 @@ fn event_text(event: &Event<'_>) -> String {
         Event::End(_, offset) => format!("end {}", offset.0),
         Event::Undecided(_, offset) => format!("undecided behind {}", offset.0),
         Event::Error(_, LogError::OffsetOutOfRange { .. }) => "out of range".to_owned(),
+        Event::Error(_, LogError::Truncated { offset }) => format!("truncated at {offset}"),
         Event::Error(_, LogError::CreatedAnew { .. }) => "another topic".to_owned(),
         Event::Error(_, error) => panic!("{error}"),
     }

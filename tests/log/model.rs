@@ -16,12 +16,13 @@ use crate::harness::records::{Isolation, Rec};
 pub struct Model {
     kafka: Arc<Mutex<Kafka>>,
     world: Arc<Seeded>,
+    noted_ends: Vec<(String, i64)>,
 }
 
 impl Model {
     pub fn new() -> Self {
         let world = Arc::new(Seeded::new(0, 0, 1_800_000_000_000));
-        Self { kafka: Arc::default(), world }
+        Self { kafka: Arc::default(), world, noted_ends: Vec::new() }
     }
 
     fn ask<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, i16> {
@@ -144,6 +145,17 @@ impl Cluster for Model {
 
     fn delete_before(&mut self, topic: &str, offset: i64) {
         self.ask(|kafka| kafka.delete_before(topic, 0, offset)).expect("records are deleted");
+    }
+
+    fn note_end(&mut self, topic: &str) {
+        let (_, _, end) = self.ends(topic).expect("the topic exists");
+        self.noted_ends.push((topic.to_owned(), end));
+    }
+
+    fn cut_power(&mut self) {
+        for (topic, end) in std::mem::take(&mut self.noted_ends) {
+            self.ask(|kafka| kafka.truncate(&topic, 0, end)).expect("the topic exists");
+        }
     }
 
     fn log(&self) -> Box<dyn Log> {

@@ -9,7 +9,7 @@ use hotspare::kafka::{KafkaLog, KafkaOptions, Properties};
 
 use super::cluster::{Cluster, Ends, Owner, Settings, WITHIN};
 use super::wire::Wire;
-use crate::harness::broker::Broker;
+use crate::harness::broker::{Broker, LogSize};
 use crate::harness::records::{Isolation, Rec};
 use crate::harness::{unique_name, wait_until};
 
@@ -25,8 +25,12 @@ pub fn broker() -> &'static Broker {
 }
 
 pub fn options(cluster: &str) -> KafkaOptions {
+    options_for(broker(), cluster)
+}
+
+pub fn options_for(broker: &Broker, cluster: &str) -> KafkaOptions {
     let topic = |role: &str| format!("{cluster}-{role}");
-    let properties = Properties::from([("bootstrap.servers".to_owned(), broker().bootstrap().to_owned())]);
+    let properties = Properties::from([("bootstrap.servers".to_owned(), broker.bootstrap().to_owned())]);
     KafkaOptions {
         clients: Arc::new(move |_| Ok(properties.clone())),
         group_id: cluster.to_owned(),
@@ -48,16 +52,16 @@ pub fn options(cluster: &str) -> KafkaOptions {
 }
 
 /// Topics and transactional ids of one scenario.
-pub struct Real {
-    broker: &'static Broker,
+pub struct Real<'b> {
+    broker: &'b Broker,
+    noted_sizes: Vec<(String, LogSize)>,
     wire: Wire,
     name: String,
 }
 
-impl Real {
-    pub fn new() -> Self {
-        let broker = broker();
-        Self { broker, wire: Wire::open(broker.bootstrap()), name: unique_name("log") }
+impl<'b> Real<'b> {
+    pub fn new(broker: &'b Broker) -> Self {
+        Self { broker, noted_sizes: Vec::new(), wire: Wire::open(broker.bootstrap()), name: unique_name("log") }
     }
 
     fn full(&self, short: &str) -> String {
@@ -65,7 +69,7 @@ impl Real {
     }
 }
 
-impl Cluster for Real {
+impl Cluster for Real<'_> {
     fn now_ms(&self) -> i64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
         i64::try_from(now.as_millis()).expect("a date")
@@ -161,7 +165,21 @@ impl Cluster for Real {
         self.broker.delete_records(&self.full(topic), offset);
     }
 
+    fn note_end(&mut self, topic: &str) {
+        self.noted_sizes.push((topic.to_owned(), self.broker.log_size(&self.full(topic), 0)));
+    }
+
+    fn cut_power(&mut self) {
+        self.broker.kill9();
+        self.noted_sizes.iter().for_each(|(_, size)| self.broker.truncate(size));
+        self.broker.start_again();
+        self.wire = Wire::open(self.broker.bootstrap());
+        for (topic, _) in std::mem::take(&mut self.noted_sizes) {
+            wait_until("the topic is served", WITHIN, || self.ends(&topic).ok());
+        }
+    }
+
     fn log(&self) -> Box<dyn Log> {
-        Box::new(KafkaLog::new(options(&self.name)).expect("a log"))
+        Box::new(KafkaLog::new(options_for(self.broker, &self.name)).expect("a log"))
     }
 }

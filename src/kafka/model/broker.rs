@@ -1,12 +1,12 @@
 //! The requests of the modelled broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use super::{
     Code,
-    coordinator::{Coordinator, Marker},
+    coordinator::{Coordinator, Marker, Place},
     partition::{Entry, Isolation, NewRecord, Partition, Producer, TopicConfig},
 };
 
@@ -37,6 +37,9 @@ pub struct Kafka {
     topics: BTreeMap<String, Topic>,
     topics_created: u128,
     coordinator: Coordinator,
+    /// Partitions that will miss their next commit marker (true) or abort marker (false).
+    markers_to_lose: BTreeSet<(Place, bool)>,
+    markers_lost: u64,
 }
 
 impl Kafka {
@@ -103,7 +106,7 @@ impl Kafka {
             .collect()
     }
 
-    fn partition(&self, topic: &str, partition: u32) -> Result<&Partition, Code> {
+    pub(super) fn partition(&self, topic: &str, partition: u32) -> Result<&Partition, Code> {
         let topic = self.topics.get(topic).ok_or(Code::UnknownTopicOrPartition)?;
         topic.partitions.get(partition as usize).ok_or(Code::UnknownTopicOrPartition)
     }
@@ -120,6 +123,11 @@ impl Kafka {
     /// [`Code::ConcurrentTransactions`] as long as the transaction of whoever had the id is being ended; ask again.
     pub fn init_producer_id(&mut self, transactional_id: &str, timeout_ms: i64) -> Result<Producer, Code> {
         self.coordinator.init(transactional_id, timeout_ms)
+    }
+
+    /// `InitProducerId` of a client that wants the next epoch of its producer (KIP-360).
+    pub(super) fn bump_epoch(&mut self, transactional_id: &str, producer: Producer) -> Result<Producer, Code> {
+        self.coordinator.bump_epoch(transactional_id, producer)
     }
 
     /// `AddPartitionsToTxn` with one partition.
@@ -204,10 +212,65 @@ impl Kafka {
         }
     }
 
+    /// Makes the coordinator skip the next commit or abort marker of a partition, as it does while the partition has no leader.
+    /// The transaction completes, and the producer's next marker in that partition decides the hanging records.
+    pub fn lose_next_marker(&mut self, topic: &str, partition: u32, commit: bool) {
+        self.markers_to_lose.insert(((topic.to_owned(), partition), commit));
+    }
+
+    /// Cancels each [`Kafka::lose_next_marker`] that has not met its marker.
+    pub fn stop_losing_markers(&mut self) {
+        self.markers_to_lose.clear();
+    }
+
+    /// How many markers the coordinator has skipped.
+    #[must_use]
+    pub fn markers_lost(&self) -> u64 {
+        self.markers_lost
+    }
+
+    /// A controlled shutdown. Partitions lose their leader before the coordinator stops, so all pending markers are skipped.
+    pub fn shut_down(&mut self) {
+        for marker in self.coordinator.markers() {
+            self.markers_lost += 1;
+            self.coordinator.marked(&marker);
+        }
+        self.unavailable = true;
+    }
+
+    /// Starts the broker after [`Kafka::shut_down`]. Every partition gets a new leader epoch.
+    pub fn start(&mut self) {
+        self.topics.values_mut().flat_map(|topic| &mut topic.partitions).for_each(Partition::elect_leader);
+        self.unavailable = false;
+    }
+
+    /// Loses the tail of a partition from the batch that holds this offset, as a power cut or an unclean election does, and starts
+    /// a new leader epoch. Segments that the cleaner has rewritten stay. Returns the new end.
+    ///
+    /// # Errors
+    /// [`Code::UnknownTopicOrPartition`].
+    pub fn truncate(&mut self, topic: &str, partition: u32, offset: i64) -> Result<i64, Code> {
+        let (log, _) = self.partition_mut(topic, partition)?;
+        log.truncate(offset);
+        log.elect_leader();
+        Ok(log.end)
+    }
+
+    /// Deletes a topic and creates it again with the same settings, empty and with a new id.
+    ///
+    /// # Errors
+    /// [`Code::UnknownTopicOrPartition`].
+    pub fn recreate_topic(&mut self, name: &str) -> Result<(), Code> {
+        let topic = self.topics.remove(name).ok_or(Code::UnknownTopicOrPartition)?;
+        self.create_topic(name, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX), topic.config)
+    }
+
     fn mark(&mut self, marker: &Marker) {
         let now_ms = self.now_ms;
         let (topic, partition) = &marker.place;
-        if let Ok((log, config)) = self.partition_mut(topic, *partition) {
+        if self.markers_to_lose.remove(&(marker.place.clone(), marker.commit)) {
+            self.markers_lost += 1;
+        } else if let Ok((log, config)) = self.partition_mut(topic, *partition) {
             log.mark(marker.producer, marker.commit, config, now_ms);
         }
         self.coordinator.marked(marker);

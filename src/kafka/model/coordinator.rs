@@ -44,6 +44,8 @@ pub(super) struct Marker {
 pub(super) struct Coordinator {
     transactions: BTreeMap<String, Transaction>,
     next_producer_id: i64,
+    /// By transactional id, the producer before and after its last own epoch bump, so that a retry gets the same response.
+    bumps: BTreeMap<String, (Producer, Producer)>,
 }
 
 impl Coordinator {
@@ -76,6 +78,17 @@ impl Coordinator {
                 Ok(transaction.producer)
             }
         }
+    }
+
+    /// `InitProducerId` with the client's own producer, which fences no successor.
+    pub(super) fn bump_epoch(&mut self, transactional_id: &str, producer: Producer) -> Result<Producer, Code> {
+        if let Some((_, after)) = self.bumps.get(transactional_id).copied().filter(|(before, _)| *before == producer) {
+            return self.owned(transactional_id, after).map(|_| after);
+        }
+        let timeout_ms = self.owned(transactional_id, producer)?.timeout_ms;
+        let after = self.init(transactional_id, timeout_ms)?;
+        self.bumps.insert(transactional_id.to_owned(), (producer, after));
+        Ok(after)
     }
 
     fn owned(&mut self, transactional_id: &str, producer: Producer) -> Result<&mut Transaction, Code> {

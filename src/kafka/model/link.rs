@@ -11,6 +11,9 @@ use crate::kafka::LogError;
 /// Between attempts of a request that was not answered or may be asked again.
 const RETRY_GAP: Duration = Duration::from_millis(5);
 
+/// Max events of one poll, as with the real reader.
+const BATCH_EVENTS: usize = 1024;
+
 /// Why a request has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Failure {
@@ -80,6 +83,14 @@ impl Link {
                 }
                 result => return result,
             }
+        }
+    }
+
+    /// How many records the next response may hold.
+    pub(super) fn response_size(&self) -> usize {
+        match self.world.choose(Choice::Answer, 20) {
+            0 => BATCH_EVENTS,
+            few => few,
         }
     }
 

@@ -8,12 +8,14 @@ use std::{
 use hotspare_cluster::{Offset, PartitionId};
 
 use super::{
-    Kafka, World,
+    Bounds, Code, Content, Entry, Kafka, World,
     link::Link,
     reader::{self, ModelReader},
     writer::ModelWriter,
 };
-use crate::kafka::{Fenced, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
+use crate::kafka::{
+    Chunk, Fenced, Log, LogEntry, LogError, LogIdentity, OwnedRecord, Reader, Topic, TopicNames, Topics, Writer as _,
+};
 
 /// What a [`ModelLog`] needs to know; the names mean the same as in [`KafkaOptions`](crate::kafka::KafkaOptions).
 #[derive(Debug, Clone)]
@@ -58,6 +60,14 @@ impl Topics for ModelLog {
         reader::bounds(&self.link, self.options.topics.of(topic), partition, self.options.operation_timeout)
     }
 
+    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        Ok(self.link.persist(self.options.operation_timeout, |kafka| {
+            let log = kafka.partition(self.options.topics.of(topic), partition.0)?;
+            let first = log.entries().find(|entry| entry.data().is_some_and(|data| data.timestamp_ms >= time_ms));
+            Ok(Offset(first.map_or(log.end, |entry| entry.offset).min(log.stable())))
+        })?)
+    }
+
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(self.options.topics.of(topic)));
         let found = self.link.persist(self.options.operation_timeout, describe)?;
@@ -85,27 +95,19 @@ impl Log for ModelLog {
         Ok(())
     }
 
-    /// Like the real one: the id is taken once to end what is open, once more for the handle, and then the ends must agree.
     fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
-        let options = &self.options;
-        let id = options.transactional_id(partition);
-        let timeout_ms = i64::try_from(options.transaction_timeout.as_millis()).unwrap_or(i64::MAX);
-        let init = || self.link.persist(options.operation_timeout, |kafka| kafka.init_producer_id(&id, timeout_ms));
-        init()?;
-        let producer = init()?;
-        let mut changelog_end = Offset(0);
-        for topic in [Topic::Changelog, Topic::Output, Topic::DeadLetters] {
-            let ask = |kafka: &mut Kafka| kafka.bounds(options.topics.of(topic), partition.0);
-            let bounds = self.link.persist(options.operation_timeout, ask)?;
-            if bounds.stable < bounds.end {
-                return Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")));
-            }
-            if topic == Topic::Changelog {
-                changelog_end = Offset(bounds.stable);
-            }
-        }
-        let writer = ModelWriter::new(self.link.clone(), Arc::clone(options), partition, producer, changelog_end);
-        Ok(Fenced { writer: Box::new(writer), changelog_end, method: "direct" })
+        let writer = ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition)?;
+        Ok(Fenced { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
+    }
+
+    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        let entries_max = self.link.response_size();
+        Ok(self.link.persist(self.options.operation_timeout, |kafka| {
+            let read = |(topic, from): &(Topic, Offset)| {
+                chunk(kafka, self.options.topics.of(*topic), partition, from.0, entries_max)
+            };
+            from.iter().map(read).collect()
+        })?)
     }
 
     fn keep_warm(&self, _partitions: &[PartitionId]) {}
@@ -117,5 +119,35 @@ impl Log for ModelLog {
             kafka_cluster_id: "model".to_owned(),
             changelog_topic_id: found.map(|(id, _)| id.to_string()).unwrap_or_default(),
         })
+    }
+}
+
+fn chunk(kafka: &Kafka, topic: &str, partition: PartitionId, from: i64, entries_max: usize) -> Result<Chunk, Code> {
+    let (topic_id, _) = kafka.describe(topic).ok_or(Code::UnknownTopicOrPartition)?;
+    let Bounds { start, stable, end } = kafka.bounds(topic, partition.0)?;
+    let (entries, next) = if (start..=end).contains(&from) {
+        let mut rest = kafka.partition(topic, partition.0)?.entries_from(from);
+        let entries = rest.by_ref().take(entries_max).map(log_entry).collect();
+        (entries, rest.next().map_or(end, |entry| entry.offset))
+    } else {
+        (Vec::new(), from.clamp(start, end))
+    };
+    let [start, stable, end, next] = [start, stable, end, next].map(Offset);
+    Ok(Chunk { topic_id: topic_id.to_string(), start, stable, end, next, is_denied: false, entries })
+}
+
+fn log_entry(entry: &Entry) -> LogEntry {
+    let producer_id = entry.producer.id;
+    match &entry.content {
+        Content::Marker { commit } => LogEntry::Marker { producer_id, is_commit: *commit },
+        Content::Data(data) => LogEntry::Record {
+            producer_id: (producer_id >= 0).then_some(producer_id),
+            timestamp_ms: data.timestamp_ms,
+            record: OwnedRecord {
+                key: data.key.as_deref().map(Vec::from),
+                value: data.value.as_deref().map(Vec::from),
+                headers: data.headers.clone(),
+            },
+        },
     }
 }

@@ -19,11 +19,13 @@
 //! - topics that are created anew under a transaction or a reader, which then reads nothing of the new one, and records deleted from
 //!   the front;
 //! - transactional ids that are forgotten after long silence;
+//! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;
+//! - leader epochs, and tails that are lost together with their producer state (KIP-101, KIP-320);
 //! - requests and answers that get lost, and spells without any answer.
 //!
 //! # What is not
 //!
-//! More than one broker (leaders, replication, the high watermark), consumer groups, quotas, authorization, idempotent producers
+//! More than one broker (replication, the high watermark), consumer groups, quotas, authorization, idempotent producers
 //! without transactions, compression and sizes of envelopes, removal of markers and of empty batches by the cleaner (no reader can
 //! tell), deletion by retention time.
 

@@ -59,6 +59,8 @@ pub struct Entry {
     pub offset: i64,
     /// Whose transaction it belongs to; id -1 for none.
     pub producer: Producer,
+    /// Epoch of the leader that appended it.
+    pub leader_epoch: i32,
     /// What it is.
     pub content: Content,
     /// When the cleaner may remove a tombstone; set when it first meets it.
@@ -143,6 +145,21 @@ pub(super) struct Aborted {
     last: i64,
 }
 
+/// What log recovery needs to know of a batch to rebuild the producer state.
+#[derive(Debug, Clone, Copy)]
+struct BatchHeader {
+    producer: Producer,
+    first: i64,
+    kind: BatchKind,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum BatchKind {
+    Plain,
+    Transactional { sequence: i32, last_sequence: i32 },
+    Marker { commit: bool },
+}
+
 /// See the module.
 #[derive(Debug, Clone)]
 pub(super) struct Partition {
@@ -156,6 +173,10 @@ pub(super) struct Partition {
     open: BTreeMap<i64, i64>,
     aborted: Vec<Aborted>,
     producers: BTreeMap<i64, Latest>,
+    batches: Vec<BatchHeader>,
+    leader_epoch: i32,
+    /// The leader epoch cache: the first offset of each epoch.
+    epoch_starts: BTreeMap<i32, i64>,
 }
 
 impl Partition {
@@ -168,12 +189,15 @@ impl Partition {
             open: BTreeMap::new(),
             aborted: Vec::new(),
             producers: BTreeMap::new(),
+            batches: Vec::new(),
+            leader_epoch: 0,
+            epoch_starts: BTreeMap::from([(0, 0)]),
         }
     }
 
     /// The last stable offset: before it every transaction is decided.
     pub(super) fn stable(&self) -> i64 {
-        self.open.values().copied().min().unwrap_or(self.end)
+        self.open.values().copied().min().unwrap_or(self.end).max(self.start)
     }
 
     pub(super) fn is_open(&self, producer_id: i64) -> bool {
@@ -196,9 +220,7 @@ impl Partition {
             return Ok(first);
         }
         let first = self.put_records(producer, records, config, now_ms);
-        self.open.entry(producer.id).or_insert(first);
-        let batch = Some((sequence, last_sequence, first));
-        self.producers.insert(producer.id, Latest { epoch: producer.epoch, batch });
+        self.track(BatchHeader { producer, first, kind: BatchKind::Transactional { sequence, last_sequence } });
         Ok(first)
     }
 
@@ -210,6 +232,7 @@ impl Partition {
         now_ms: i64,
     ) -> Result<i64, Code> {
         check_records(records, config, now_ms)?;
+        self.track(BatchHeader { producer: Producer::NONE, first: self.end, kind: BatchKind::Plain });
         Ok(self.put_records(Producer::NONE, records, config, now_ms))
     }
 
@@ -242,17 +265,64 @@ impl Partition {
 
     /// Ends the transaction of a producer here. Occupies an offset also where it wrote nothing.
     pub(super) fn mark(&mut self, producer: Producer, commit: bool, config: &TopicConfig, now_ms: i64) {
-        let last = self.end;
+        self.track(BatchHeader { producer, first: self.end, kind: BatchKind::Marker { commit } });
         self.put(producer, vec![Content::Marker { commit }], config, now_ms);
-        if let Some(first) = self.open.remove(&producer.id)
-            && !commit
-        {
-            self.aborted.push(Aborted { producer_id: producer.id, first, last });
+    }
+
+    /// Applies a batch to the producer state.
+    fn track(&mut self, header: BatchHeader) {
+        self.batches.push(header);
+        let BatchHeader { producer, first: offset, kind } = header;
+        match kind {
+            BatchKind::Plain => {}
+            BatchKind::Transactional { sequence, last_sequence } => {
+                self.open.entry(producer.id).or_insert(offset);
+                let batch = Some((sequence, last_sequence, offset));
+                self.producers.insert(producer.id, Latest { epoch: producer.epoch, batch });
+            }
+            BatchKind::Marker { commit } => {
+                if let Some(first) = self.open.remove(&producer.id)
+                    && !commit
+                {
+                    self.aborted.push(Aborted { producer_id: producer.id, first, last: offset });
+                }
+                let known = self.producers.entry(producer.id).or_insert(Latest { epoch: producer.epoch, batch: None });
+                if producer.epoch > known.epoch {
+                    *known = Latest { epoch: producer.epoch, batch: None };
+                }
+            }
         }
-        let known = self.producers.entry(producer.id).or_insert(Latest { epoch: producer.epoch, batch: None });
-        if producer.epoch > known.epoch {
-            *known = Latest { epoch: producer.epoch, batch: None };
+    }
+
+    /// Starts the next leader epoch at the end of the log. Epochs without records leave the cache.
+    pub(super) fn elect_leader(&mut self) {
+        self.leader_epoch += 1;
+        self.epoch_starts.retain(|_, start| *start < self.end);
+        self.epoch_starts.insert(self.leader_epoch, self.end);
+    }
+
+    /// The newest leader epoch of the log that is not above this one, and its end offset (KIP-101).
+    pub(super) fn epoch_end(&self, epoch: i32) -> (i32, i64) {
+        let common = self.epoch_starts.range(..=epoch).next_back().map_or(epoch, |(common, _)| *common);
+        (common, self.epoch_starts.range(epoch + 1..).next().map_or(self.end, |(_, start)| *start))
+    }
+
+    /// Drops the batch that holds an offset and all later ones, and rebuilds the producer state from the rest. Cleaned segments
+    /// stay, because the cleaner has synced them.
+    pub(super) fn truncate(&mut self, offset: i64) {
+        if offset >= self.end {
+            return;
         }
+        let batches = std::mem::take(&mut self.batches);
+        let batch_start = batches.iter().rfind(|batch| batch.first <= offset).map_or(0, |batch| batch.first);
+        let end = batch_start.max(self.start).max(self.dirty_from);
+        self.end = end;
+        self.segments.retain(|segment| segment.base <= end);
+        for segment in &mut self.segments {
+            segment.entries.retain(|entry| entry.offset < end);
+        }
+        (self.open, self.aborted, self.producers) = Default::default();
+        batches.into_iter().filter(|batch| batch.first < end).for_each(|batch| self.track(batch));
     }
 
     fn put(&mut self, producer: Producer, batch: Vec<Content>, config: &TopicConfig, now_ms: i64) {
@@ -270,8 +340,9 @@ impl Partition {
         }
         let Some(active) = self.segments.last_mut() else { return };
         active.first_ms.get_or_insert(batch_ms);
+        let leader_epoch = self.leader_epoch;
         for content in batch {
-            active.entries.push(Entry { offset: self.end, producer, content, delete_horizon_ms: None });
+            active.entries.push(Entry { offset: self.end, producer, leader_epoch, content, delete_horizon_ms: None });
             self.end += 1;
         }
     }
@@ -319,7 +390,7 @@ impl Partition {
         self.segments.iter().flat_map(|segment| &segment.entries)
     }
 
-    fn entries_from(&self, from: i64) -> impl Iterator<Item = &Entry> {
+    pub(super) fn entries_from(&self, from: i64) -> impl Iterator<Item = &Entry> {
         let is_before = move |segment: &&Segment| segment.entries.last().is_none_or(|last| last.offset < from);
         let segments = self.segments.iter().skip_while(is_before);
         segments.flat_map(move |segment| {

@@ -6,24 +6,78 @@ use hotspare_cluster::{Offset, PartitionId};
 use uuid::Uuid;
 
 use super::{
-    Bounds, Choice, Code, Entry, Isolation,
+    Bounds, Choice, Code, Entry, Isolation, Kafka,
     link::{Failure, Link},
 };
-use crate::kafka::{Event, Headers, LogError, Producer, Reader, Record};
-
-/// Most events of one call, as with the real one.
-const BATCH_EVENTS: usize = 1024;
+use crate::kafka::{Event, Headers, LogError, Producer, Reader, Record, leader_epochs::LeaderEpochs};
 
 /// Reads one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Position {
     next: i64,
+    epochs: LeaderEpochs,
+    /// The epoch of the first fetch, which the real reader sends as soon as it is assigned.
+    first_epoch: Option<i32>,
+    has_fetched: bool,
     /// The end that was told last; each is told once.
     told_end: Option<i64>,
     /// The end behind which records without a decision were told last.
     told_undecided: Option<i64>,
     /// An error was told. After an offset that the log has not, nothing is read any more until it is assigned anew.
     told_error: Option<Code>,
+}
+
+enum Response {
+    Records {
+        found: Vec<Entry>,
+        next: i64,
+        bounds: Bounds,
+        /// Offset and leader epoch of everything up to `next`, including markers and aborted records.
+        epochs: Vec<(i64, i32)>,
+    },
+    /// The last leader epoch in common, and its end offset.
+    Diverged(i32, i64),
+}
+
+impl Position {
+    /// Records the leader epochs of a response. Returns the offset from which the log has lost what was read, if it has.
+    fn check_epochs(&mut self, response: &Response) -> Option<i64> {
+        self.has_fetched = true;
+        match response {
+            Response::Records { epochs, .. } => {
+                epochs.iter().find(|(offset, epoch)| !self.epochs.push(*offset, *epoch)).map(|(offset, _)| *offset)
+            }
+            Response::Diverged(epoch, end) => {
+                let lost_from = Some(self.epochs.divergence(*epoch, *end)).filter(|offset| *offset < self.next);
+                if lost_from.is_none() {
+                    self.epochs = LeaderEpochs::default();
+                }
+                lost_from
+            }
+        }
+    }
+}
+
+fn fetch(
+    kafka: &Kafka,
+    topic: &str,
+    partition: PartitionId,
+    position: &Position,
+    most: usize,
+) -> Result<Response, Code> {
+    let (log, from) = (kafka.partition(topic, partition.0)?, position.next);
+    let last_epoch = if position.has_fetched { position.epochs.before(from) } else { position.first_epoch };
+    if let Some(last_epoch) = last_epoch.filter(|_| from >= log.start) {
+        let (common, end) = log.epoch_end(last_epoch);
+        if common < last_epoch || end < from {
+            return Ok(Response::Diverged(common, end));
+        }
+    }
+    let (found, next) = log.fetch(from, Isolation::Committed, most)?;
+    let fetched = log.entries_from(from).take_while(|entry| entry.offset < next);
+    let epochs = fetched.map(|entry| (entry.offset, entry.leader_epoch)).collect();
+    let bounds = kafka.bounds(topic, partition.0)?;
+    Ok(Response::Records { found: found.into_iter().cloned().collect(), next, bounds, epochs })
 }
 
 pub(super) struct ModelReader {
@@ -46,10 +100,7 @@ impl ModelReader {
     fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let partitions: Vec<_> = self.positions.keys().copied().collect();
         let first = self.link.world.choose(Choice::Partition, partitions.len());
-        let most = match self.link.world.choose(Choice::Answer, 20) {
-            0 => BATCH_EVENTS,
-            few => few,
-        };
+        let most = self.link.response_size();
         let mut left = most;
         for partition in partitions.iter().cycle().skip(first).take(partitions.len()) {
             if left > 0 {
@@ -69,14 +120,20 @@ impl ModelReader {
             if *self.topic_id.get_or_insert(id) != id {
                 return Err(Code::UnknownTopicId);
             }
-            let (found, next) = kafka.fetch(&self.topic, partition.0, position.next, Isolation::Committed, most)?;
-            let bounds = kafka.bounds(&self.topic, partition.0)?;
-            Ok((found.into_iter().cloned().collect::<Vec<_>>(), next, bounds))
+            fetch(kafka, &self.topic, partition, position, most)
         });
         let (found, next, Bounds { stable, end, .. }) = match answer {
-            Ok(answer) => answer,
+            Ok(response) => {
+                if let Some(offset) = position.check_epochs(&response) {
+                    position.told_error = Some(Code::OffsetOutOfRange);
+                    sink(Event::Error(partition, LogError::Truncated { offset }));
+                    return 1;
+                }
+                let Response::Records { found, next, bounds, .. } = response else { return 0 };
+                (found, next, bounds)
+            }
             Err(Failure::Refused(code)) if position.told_error != Some(code) => {
-                position.told_error = Some(code);
+                (position.told_error, position.has_fetched) = (Some(code), true);
                 let error = match code {
                     Code::OffsetOutOfRange => LogError::OffsetOutOfRange { offset: position.next },
                     Code::UnknownTopicId => {
@@ -124,12 +181,26 @@ fn record(entry: &Entry) -> Option<Record<'_>> {
 
 impl Reader for ModelReader {
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
+        self.unassign(partition)?;
+        self.resume(partition, offset, None)
+    }
+
+    fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
+        if let Some(ahead) = self.positions.get_mut(&partition).filter(|it| !it.has_fetched && it.next <= next.0) {
+            ahead.epochs.resume(next.0, leader_epoch);
+            return Ok(());
+        }
         if std::mem::take(&mut self.is_told_anew) {
             self.topic_id = None;
         }
-        let position = Position { next: offset.0, told_end: None, told_undecided: None, told_error: None };
+        let mut position = Position { next: next.0, first_epoch: leader_epoch, ..Position::default() };
+        position.epochs.resume(next.0, leader_epoch);
         self.positions.insert(partition, position);
         Ok(())
+    }
+
+    fn leader_epoch(&self, partition: PartitionId, next: Offset) -> Option<i32> {
+        self.positions.get(&partition)?.epochs.before(next.0)
     }
 
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {

@@ -1,15 +1,21 @@
-//! [`Writer`] on the model.
+//! [`Writer`] on the model. It takes the same steps as the real one.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use hotspare_cluster::{Offset, PartitionId};
 
 use super::{
-    Code, ModelOptions, NewRecord, Producer,
+    Bounds, Code, ModelOptions, NewRecord, Producer,
     link::{Failure, Link},
 };
-use crate::kafka::{CommitError, Committed, Message, Topic, Writer};
+use crate::kafka::{CommitError, Committed, LogError, Message, Topic, Writer, transaction::OURS};
+
+/// How often a fence aborts what earlier writers left open.
+const ABORTS_MAX: usize = 5;
+
+/// One value for each topic of [`OURS`].
+type ByTopic<T> = [T; OURS.len()];
 
 pub(super) struct ModelWriter {
     link: Link,
@@ -17,57 +23,81 @@ pub(super) struct ModelWriter {
     partition: PartitionId,
     transactional_id: String,
     producer: Producer,
-    /// Next sequence number by topic.
-    sequences: BTreeMap<String, i32>,
-    /// Where the changelog ends if nobody else has written since; none where that is not known.
-    changelog_end: Option<i64>,
-    /// The transaction is known to the broker.
-    is_open: bool,
+    /// The next sequence number.
+    sequences: ByTopic<i32>,
+    /// See [`Writer::end`].
+    ends: ByTopic<i64>,
     broken: Option<CommitError>,
 }
 
+fn index_of(topic: Topic) -> usize {
+    OURS.iter().position(|ours| *ours == topic).unwrap_or(0)
+}
+
 impl ModelWriter {
-    pub(super) fn new(
-        link: Link,
-        options: Arc<ModelOptions>,
-        partition: PartitionId,
-        producer: Producer,
-        changelog_end: Offset,
-    ) -> Self {
-        let transactional_id = options.transactional_id(partition);
-        let (sequences, changelog_end) = (BTreeMap::new(), Some(changelog_end.0));
-        let (is_open, broken) = (false, None);
-        Self { link, options, partition, transactional_id, producer, sequences, changelog_end, is_open, broken }
+    /// Fences every earlier writer, and aborts the records that still hang because a marker was lost.
+    pub(super) fn fence(link: Link, options: Arc<ModelOptions>, partition: PartitionId) -> Result<Self, LogError> {
+        let (transactional_id, producer) = (options.transactional_id(partition), Producer::NONE);
+        let (sequences, ends, broken) = Default::default();
+        let mut writer = Self { link, options, partition, transactional_id, producer, sequences, ends, broken };
+        writer.producer = writer.init_producer()?;
+        for _ in 0..ABORTS_MAX {
+            let open = OURS.into_iter().zip(writer.refresh_ends()?).filter(|(_, bounds)| bounds.stable < bounds.end);
+            let messages: Vec<_> = open.map(|(topic, _)| Message::to_abort(topic)).collect();
+            if messages.is_empty() {
+                return Ok(writer);
+            }
+            let sent = writer.send(&messages);
+            writer.abort().map_err(class).and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
+        }
+        Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")))
     }
 
-    /// The broker may have forgotten the transactional id. If nobody has written since, this writer takes it anew.
-    fn add(&mut self, name: &str) -> Result<(), Failure> {
-        let (link, timeout) = (self.link.clone(), self.options.transaction_timeout);
-        let (id, partition) = (self.transactional_id.clone(), self.partition.0);
-        let add = |producer| link.persist(timeout, |kafka| kafka.add_partition(&id, producer, name, partition));
-        let added = add(self.producer);
-        let (Err(Failure::Refused(Code::InvalidProducerIdMapping)), Some(end)) = (&added, self.changelog_end) else {
+    fn init_producer(&self) -> Result<Producer, Failure> {
+        let timeout_ms = i64::try_from(self.options.transaction_timeout.as_millis()).unwrap_or(i64::MAX);
+        self.link
+            .persist(self.options.operation_timeout, |kafka| kafka.init_producer_id(&self.transactional_id, timeout_ms))
+    }
+
+    fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
+        self.link.persist(self.options.operation_timeout, |kafka| {
+            OURS.iter().map(|topic| kafka.bounds(self.options.topics.of(*topic), self.partition.0)).collect()
+        })
+    }
+
+    fn refresh_ends(&mut self) -> Result<Vec<Bounds>, Failure> {
+        let bounds = self.bounds()?;
+        self.ends = std::array::from_fn(|index| bounds[index].end);
+        Ok(bounds)
+    }
+
+    fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
+        self.link.persist(self.options.transaction_timeout, |kafka| {
+            let mut names = topics.iter().map(|topic| self.options.topics.of(*topic));
+            names
+                .try_for_each(|name| kafka.add_partition(&self.transactional_id, self.producer, name, self.partition.0))
+        })
+    }
+
+    /// The broker may have forgotten the transactional id. If nobody has written since, this writer registers it again.
+    fn begin(&mut self, topics: &[Topic]) -> Result<(), Failure> {
+        let added = self.add_partitions(topics);
+        let changelog = index_of(Topic::Changelog);
+        let has_moved = || self.bounds().map(|bounds| bounds[changelog].end != self.ends[changelog]);
+        if added != Err(Failure::Refused(Code::InvalidProducerIdMapping)) || has_moved()? {
             return added;
-        };
-        let changelog = &self.options.topics.changelog;
-        let has_moved =
-            || Ok::<_, Failure>(link.persist(timeout, |kafka| kafka.bounds(changelog, partition))?.end != end);
+        }
+        let producer = self.init_producer()?;
         if has_moved()? {
             return added;
         }
-        let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
-        let producer = link.persist(timeout, |kafka| kafka.init_producer_id(&id, timeout_ms))?;
-        if has_moved()? {
-            return added;
-        }
-        self.producer = producer;
-        self.sequences.clear();
-        add(producer)
+        (self.producer, self.sequences) = (producer, Default::default());
+        self.add_partitions(topics)
     }
 
-    /// Writes the messages of one topic, given with their places in the transaction. What is too large together goes in
-    /// halves, so that a message is blamed only for its own size. Gives the offset of the last one.
-    fn produce(&mut self, topic: Topic, batch: &[(usize, &Message<'_>)]) -> Result<i64, CommitError> {
+    /// Writes the messages of one topic, given with their indexes in the transaction, at or after `expected`. A batch that is too
+    /// large is split, so that a message is blamed only for its own size. Returns the offset after the last message.
+    fn produce(&mut self, topic: Topic, batch: &[(usize, &Message<'_>)], expected: i64) -> Result<i64, CommitError> {
         let name = self.options.topics.of(topic);
         let timestamp_ms = self.link.world.now_ms();
         let record = |(_, message): &(usize, &Message<'_>)| NewRecord {
@@ -77,94 +107,80 @@ impl ModelWriter {
             headers: message.headers.to_vec(),
         };
         let records: Vec<_> = batch.iter().map(record).collect();
-        let sequence = self.sequences.get(name).copied().unwrap_or(0);
-        let answer = self.link.persist(self.options.transaction_timeout, |kafka| {
+        let sequence = self.sequences[index_of(topic)];
+        let answer = self.link.persist(self.options.transaction_timeout / 2, |kafka| {
             kafka.produce(&self.transactional_id, self.producer, name, self.partition.0, (sequence, &records))
         });
         match answer {
+            Ok(first) if first < expected => Err(CommitError::Aborted(format!(
+                "topic \"{name}\" appended at offset {first}, but it had reached {expected}"
+            ))),
             Ok(first) => {
                 let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
-                self.sequences.insert(name.to_owned(), sequence.saturating_add(count));
-                Ok(first + i64::from(count) - 1)
+                self.sequences[index_of(topic)] = sequence.saturating_add(count);
+                Ok(first + i64::from(count))
             }
             Err(Failure::Refused(Code::MessageTooLarge)) => match batch {
                 [] => Err(CommitError::Fatal("an empty batch is too large".to_owned())),
                 [(index, message)] => Err(CommitError::TooLarge { index: *index, bytes: message.bytes() }),
                 _ => {
                     let (one, other) = batch.split_at(batch.len() / 2);
-                    self.produce(topic, one)?;
-                    self.produce(topic, other)
+                    let next = self.produce(topic, one, expected)?;
+                    self.produce(topic, other, next)
                 }
             },
-            // A client would have to find out which sequence number is next.
-            Err(Failure::NoAnswer) => Err(CommitError::Fatal("messages not acknowledged".to_owned())),
             Err(failure) => Err(class(failure)),
         }
     }
 
-    /// The changelog offset of the last message; -1 for none.
-    fn write(&mut self, messages: &[Message<'_>]) -> Result<i64, CommitError> {
-        let mut changelog_last = -1;
-        for topic in [Topic::Changelog, Topic::Output, Topic::DeadLetters, Topic::Input] {
+    /// Writes all messages into a transaction that stays open. Returns the offset after the last one in each topic.
+    fn send(&mut self, messages: &[Message<'_>]) -> Result<ByTopic<Option<i64>>, CommitError> {
+        let is_written = |topic: &Topic| messages.iter().any(|message| message.topic == *topic);
+        let topics: Vec<_> = OURS.into_iter().filter(is_written).collect();
+        self.begin(&topics).map_err(class)?;
+        // The real writer sends to all topics before it reads a response.
+        let (mut next, mut first_error) = (ByTopic::default(), None);
+        for topic in topics {
             let batch: Vec<_> = messages.iter().enumerate().filter(|(_, message)| message.topic == topic).collect();
-            if batch.is_empty() {
-                continue;
-            }
-            let name = self.options.topics.of(topic).to_owned();
-            self.is_open = true;
-            self.add(&name).map_err(class)?;
-            let last = self.produce(topic, &batch)?;
-            if topic == Topic::Changelog {
-                changelog_last = last;
+            match self.produce(topic, &batch, self.ends[index_of(topic)]) {
+                Ok(offset) => next[index_of(topic)] = Some(offset),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        Ok(changelog_last)
+        first_error.map_or(Ok(next), Err)
     }
 
-    fn end(&mut self, commit: bool, within: Duration) -> Result<(), Failure> {
-        let answer =
-            self.link.persist(within, |kafka| kafka.end_transaction(&self.transactional_id, self.producer, commit));
-        self.is_open = false;
-        match answer {
-            // Decided; its markers are missing.
-            Err(Failure::Refused(Code::ConcurrentTransactions)) => Ok(()),
-            answer => answer,
+    fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
+        let within = 2 * self.options.transaction_timeout;
+        self.link.persist(within, |kafka| kafka.end_transaction(&self.transactional_id, self.producer, commit))
+    }
+
+    /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
+    fn abort(&mut self) -> Result<(), Failure> {
+        match self.end_transaction(false) {
+            // None of the partitions was added.
+            Ok(()) | Err(Failure::Refused(Code::InvalidTxnState)) => {}
+            Err(failure) => return Err(failure),
         }
+        let within = 2 * self.options.transaction_timeout;
+        self.producer = self.link.persist(within, |kafka| kafka.bump_epoch(&self.transactional_id, self.producer))?;
+        self.sequences = Default::default();
+        Ok(())
     }
 
     fn attempt(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
-        let timeout = self.options.transaction_timeout;
-        match self.write(messages) {
-            Ok(last) => {
-                if self.is_open {
-                    self.end(true, 2 * timeout).map_err(|failure| match class(failure) {
-                        CommitError::Aborted(text) => CommitError::Fatal(text),
-                        error => error,
-                    })?;
-                }
-                // Behind the last record stands the mark of the commit.
-                self.changelog_end = Some(last + 2);
-                Ok(Committed { changelog_next: Offset(last + 1) })
+        match self.send(messages) {
+            Ok(next) => {
+                self.end_transaction(true).map_err(fatal)?;
+                // The commit marker follows the last record.
+                self.ends = std::array::from_fn(|index| next[index].map_or(self.ends[index], |next| next + 1));
+                Ok(Committed { changelog_next: Offset(next[index_of(Topic::Changelog)].unwrap_or(0)) })
             }
             Err(error @ (CommitError::Fenced(_) | CommitError::Fatal(_))) => Err(error),
             Err(error) => {
-                if self.is_open {
-                    self.abort()?;
-                }
+                self.abort().and_then(|()| self.refresh_ends()).map_err(fatal)?;
                 Err(error)
             }
-        }
-    }
-
-    fn abort(&mut self) -> Result<(), CommitError> {
-        self.changelog_end = None;
-        match self.end(false, 2 * self.options.transaction_timeout) {
-            // None of the partitions was added.
-            Ok(()) | Err(Failure::Refused(Code::InvalidTxnState)) => Ok(()),
-            Err(failure) => Err(match class(failure) {
-                CommitError::Aborted(text) => CommitError::Fatal(text),
-                error => error,
-            }),
         }
     }
 }
@@ -172,8 +188,15 @@ impl ModelWriter {
 fn class(failure: Failure) -> CommitError {
     match failure {
         Failure::Refused(code) if code.is_fenced() => CommitError::Fenced(failure.to_string()),
-        Failure::Refused(Code::OutOfOrderSequence | Code::InvalidTxnState) => CommitError::Fatal(failure.to_string()),
         failure => CommitError::Aborted(failure.to_string()),
+    }
+}
+
+/// Classifies a failure after which the outcome of the transaction is unknown.
+fn fatal(failure: Failure) -> CommitError {
+    match class(failure) {
+        CommitError::Aborted(text) => CommitError::Fatal(text),
+        error => error,
     }
 }
 
@@ -187,5 +210,13 @@ impl Writer for ModelWriter {
             self.broken = Some(error.clone());
         }
         result
+    }
+
+    fn end(&self, topic: Topic) -> Offset {
+        Offset(self.ends[index_of(topic)])
+    }
+
+    fn producer_id(&self) -> i64 {
+        self.producer.id
     }
 }
