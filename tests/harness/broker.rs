@@ -168,6 +168,25 @@ impl Broker {
         LogSize { bytes: segment.metadata().expect("the segment exists").len(), segment }
     }
 
+    /// The size of a partition without its last batch, if that batch is a transaction marker.
+    pub fn size_without_last_marker(&self, topic: &str, partition: i32) -> Option<LogSize> {
+        // In the header of a record batch: its length field, the low byte of its attributes, and the control flag.
+        const LENGTH: std::ops::Range<usize> = 8..12;
+        const ATTRIBUTES: usize = 22;
+        const CONTROL: u8 = 0x20;
+        let LogSize { segment, .. } = self.log_size(topic, partition);
+        let log = std::fs::read(&segment).expect("the segment can be read");
+        let mut batch = log.as_slice();
+        loop {
+            let length = u32::from_be_bytes(batch.get(LENGTH)?.try_into().ok()?);
+            match batch.get(LENGTH.end + length as usize..)? {
+                [] => break,
+                rest => batch = rest,
+            }
+        }
+        (batch.get(ATTRIBUTES)? & CONTROL != 0).then_some(LogSize { segment, bytes: (log.len() - batch.len()) as u64 })
+    }
+
     /// Drops what a partition has received since [`Broker::log_size`], as a power cut does. Call it between [`Broker::kill9`] and
     /// [`Broker::start_again`]: Kafka recovers its logs only after an unclean shutdown.
     pub fn truncate(&self, size: &LogSize) {

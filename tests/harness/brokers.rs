@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::broker::{Broker, Site, wanted_security};
+use super::broker::{Broker, LogSize, Site, wanted_security};
 use super::network::Place;
 use super::ports::Port;
 use super::wait_until;
@@ -89,6 +89,27 @@ impl Brokers {
             starting.into_iter().map(|started| started.join().expect("a broker")).collect()
         });
         Brokers { all, _seats: seats }
+    }
+
+    /// Kills all brokers, truncates each to the size that `kept` returns for its index, and starts them again. Returns whether
+    /// every broker was truncated.
+    pub fn cut_power(&self, kept: impl Fn(usize, &Broker) -> Option<LogSize>) -> bool {
+        self.all.iter().for_each(Broker::pause);
+        let mut truncated = 0;
+        for (index, broker) in self.all.iter().enumerate() {
+            broker.kill9();
+            if let Some(size) = kept(index, broker) {
+                broker.truncate(&size);
+                truncated += 1;
+            }
+        }
+        // A broker responds only when a majority runs.
+        std::thread::scope(|scope| {
+            for broker in &self.all {
+                scope.spawn(|| broker.start_again());
+            }
+        });
+        truncated == self.all.len()
     }
 
     /// What a cluster must be told about copies of its topics.

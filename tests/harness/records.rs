@@ -111,9 +111,14 @@ impl Broker {
 
     /// Deletes a topic and waits until the broker does not know it any more.
     pub fn delete_topic(&self, name: &str) {
+        self.request_topic_deletion(name);
+        wait_until(&format!("topic {name} is gone"), TIMEOUT, || (!self.topics().contains_key(name)).then_some(()));
+    }
+
+    /// Deletes a topic without waiting until it is gone, for a topic that nodes recreate.
+    pub fn request_topic_deletion(&self, name: &str) {
         let results = block_on(self.admin().delete_topics(&[name], &admin_options())).expect("the broker answers");
         results[0].as_ref().unwrap_or_else(|(name, error)| panic!("topic {name} was not deleted: {error}"));
-        wait_until(&format!("topic {name} is gone"), TIMEOUT, || (!self.topics().contains_key(name)).then_some(()));
     }
 
     /// Deletes the records of partition 0 before an offset.

@@ -8,7 +8,7 @@ use std::{
 
 use hotspare::config::Config;
 use hotspare::kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
-use hotspare::kafka::{Fenced, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
+use hotspare::kafka::{Chunk, Fenced, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
 use hotspare::{Offset, PartitionId};
 use hotspare_system::{
     simulation::{HostId, faults::Dice},
@@ -127,6 +127,10 @@ impl Topics for NodeLog {
         self.log.bounds(topic, partition)
     }
 
+    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        self.log.before(topic, partition, time_ms)
+    }
+
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         self.log.partitions(topic)
     }
@@ -147,6 +151,10 @@ impl Log for NodeLog {
 
     fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
         self.log.fence(partition)
+    }
+
+    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        self.log.read_back(partition, from)
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {

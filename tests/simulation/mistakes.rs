@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use hotspare::kafka::{
-    CommitError, Committed, Event, Fenced, Log, LogError, LogIdentity, Message, Reader, Topic, Topics, Writer,
+    Chunk, CommitError, Committed, Event, Fenced, Log, LogError, LogIdentity, Message, Reader, Topic, Topics, Writer,
 };
 use hotspare::{Offset, PartitionId};
 
@@ -72,6 +72,10 @@ impl Topics for Mistaken {
         self.log.bounds(topic, partition)
     }
 
+    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        self.log.before(topic, partition, time_ms)
+    }
+
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         self.log.partitions(topic)
     }
@@ -96,6 +100,10 @@ impl Log for Mistaken {
 
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
         self.log.prepare(partition)
+    }
+
+    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        self.log.read_back(partition, from)
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {
@@ -146,6 +154,14 @@ impl Sloppy {
 }
 
 impl Writer for Sloppy {
+    fn end(&self, topic: Topic) -> Offset {
+        self.writer.end(topic)
+    }
+
+    fn producer_id(&self) -> i64 {
+        self.writer.producer_id()
+    }
+
     fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
         match self.mistake {
             Mistake::StateBeforeOutputs => self.in_two(messages, true),
@@ -175,6 +191,15 @@ struct Hasty {
 }
 
 impl Reader for Hasty {
+    fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
+        self.assigned.push(partition);
+        self.reader.resume(partition, next, leader_epoch)
+    }
+
+    fn leader_epoch(&self, partition: PartitionId, next: Offset) -> Option<i32> {
+        self.reader.leader_epoch(partition, next)
+    }
+
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
         self.assigned.push(partition);
         self.reader.assign(partition, offset)
@@ -227,6 +252,16 @@ struct Counting {
 }
 
 impl Reader for Counting {
+    fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
+        self.next = next.0;
+        self.reader.unassign(partition)?;
+        self.reader.resume(partition, next, leader_epoch)
+    }
+
+    fn leader_epoch(&self, partition: PartitionId, next: Offset) -> Option<i32> {
+        self.reader.leader_epoch(partition, next)
+    }
+
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
         self.next = offset.0;
         self.reader.assign(partition, offset)
