@@ -13,6 +13,7 @@ use super::error::CheckpointError;
 use super::format::Header;
 use super::read::{read_header, scan};
 use super::refusal::{Expect, Reason, Refused};
+use super::set_aside;
 use super::write::{EntryError, EntrySink, FileWriter, Snapshot, collect};
 use crate::atomic_file::{self, AtomicFile};
 
@@ -47,6 +48,14 @@ pub struct Listed {
     pub created_at_ms: i64,
 }
 
+impl Listed {
+    /// The header, or `None` if it cannot be read. The entries are not checked.
+    #[must_use]
+    pub fn header(&self) -> Option<Header> {
+        Loaded::open_header(&self.path).ok().map(|loaded| loaded.header)
+    }
+}
+
 /// A checkpoint that was written.
 #[derive(Clone, Debug)]
 pub struct Written {
@@ -76,7 +85,15 @@ impl Loaded {
     /// # Errors
     /// The file cannot be read or is not a sound checkpoint.
     pub fn open(path: &Path) -> Result<Loaded, Refused> {
-        Loaded::open_if(path, |_| Ok(()))?.check()
+        Loaded::open_header(path)?.check()
+    }
+
+    /// Opens a checkpoint and checks only its header.
+    ///
+    /// # Errors
+    /// The file cannot be read, or its header is damaged.
+    pub fn open_header(path: &Path) -> Result<Loaded, Refused> {
+        Loaded::open_if(path, |_| Ok(()))
     }
 
     /// Only the header is read: a foreign file of many gigabytes is refused at once.
@@ -156,7 +173,7 @@ pub struct Directory {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Files found damaged, the first to go when there are too many.
+    /// Files found damaged. They never take the place of a sound file.
     damaged: BTreeSet<PathBuf>,
 }
 
@@ -212,6 +229,13 @@ impl Directory {
         Ok(found)
     }
 
+    /// All checkpoint files, including those that were set aside. A folder that cannot be read counts as empty.
+    #[must_use]
+    pub fn list_with_set_aside(&self) -> Vec<Listed> {
+        let aside = Directory::open_to_read(set_aside::folder(&self.path));
+        [self.list(), aside.list()].into_iter().flatten().flatten().collect()
+    }
+
     /// What could be loaded from the checkpoint with the highest changelog offset that is sound and fits, and those passed over
     /// before it was found. `load` finds out whether one is sound: each is read once.
     ///
@@ -261,6 +285,17 @@ impl Directory {
     ) -> Result<Written, CheckpointError> {
         // One writer at a time, for two would share a temporary file.
         let mut state = self.state();
+        let (path, bytes) = self.write_file(header, blocks)?;
+        state.damaged.remove(&path);
+        let removed = self.prune(&mut state, &path, header);
+        Ok(Written { path, bytes, removed })
+    }
+
+    fn write_file(
+        &self,
+        header: &Header,
+        blocks: impl FnOnce(&mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> Result<(u64, u128), EntryError>,
+    ) -> Result<(PathBuf, u64), CheckpointError> {
         let path = self.path.join(name_of(header));
         let io_error = |source| CheckpointError::Io { action: "write", path: path.clone(), source };
         let mut writer = FileWriter::create(&path, header, self.settings.bytes_per_s_max).map_err(io_error)?;
@@ -284,52 +319,72 @@ impl Directory {
         fail::fail_point!("checkpoint_before_rename");
         file.persist().map_err(io_error)?;
         fail::fail_point!("checkpoint_after_rename");
-        state.damaged.remove(&path);
-        let removed = self.prune_locked(&mut state, self.settings.keep, Some((&path, header)));
-        Ok(Written { path, bytes, removed })
+        Ok((path, bytes))
     }
 
-    /// Deletes all but the `keep` best checkpoints (at least 1); returns those deleted. [`Directory::write`] does it by
-    /// itself.
-    pub fn prune(&self, keep: usize) -> Vec<PathBuf> {
-        self.prune_locked(&mut self.state(), keep, None)
-    }
-
-    /// Deletes all checkpoints: those of a replica whose state turned out to be wrong.
+    /// Writes a checkpoint among the set-aside files, without a rate limit.
     ///
     /// # Errors
-    /// The folder cannot be read or changed; some may be deleted already.
-    pub fn clear(&self) -> io::Result<()> {
+    /// As [`Directory::write`].
+    pub fn write_aside(
+        &self,
+        header: &Header,
+        fill: impl FnOnce(&mut EntrySink<'_>),
+    ) -> Result<PathBuf, CheckpointError> {
         let _one_at_a_time = self.state();
-        for listed in self.list()? {
-            fs::remove_file(&listed.path)?;
-        }
-        atomic_file::sync_folder(&self.path)
+        let aside = Directory::open(set_aside::folder(&self.path), Settings { bytes_per_s_max: 0, ..self.settings })?;
+        let (path, _) = aside.write_file(header, |write_block| collect(fill, write_block))?;
+        set_aside::prune(aside.path());
+        Ok(path)
     }
 
-    /// A failure to delete costs space only, so it is logged here and goes no further.
-    fn prune_locked(&self, state: &mut State, keep: usize, written: Option<(&Path, &Header)>) -> Vec<PathBuf> {
-        let mut removed = Vec::new();
-        let mut ranked: Vec<(Rank, PathBuf)> = match self.list() {
-            Ok(listed) => listed.into_iter().map(|l| (rank(&l, state, written), l.path)).collect(),
-            Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "checkpoints not pruned");
-                return removed;
+    /// Sets a checkpoint aside: restores and peers no longer use it, but `hotspare state reseed` can. A failure is logged.
+    pub fn set_aside(&self, path: &Path) {
+        self.set_aside_locked(&mut self.state(), path);
+    }
+
+    /// Sets all checkpoints aside. A failure is logged.
+    pub fn set_all_aside(&self) {
+        let mut state = self.state();
+        for listed in self.list_or_log() {
+            self.set_aside_locked(&mut state, &listed.path);
+        }
+    }
+
+    fn set_aside_locked(&self, state: &mut State, path: &Path) {
+        match set_aside::move_file(&self.path, path, state.damaged.contains(path)) {
+            Ok(target) => {
+                state.damaged.remove(path);
+                tracing::info!(path = %target.display(), "checkpoint set aside");
             }
-        };
-        ranked.sort_by(|a, b| b.cmp(a));
-        for (_, path) in ranked.into_iter().skip(keep.max(1)) {
-            match fs::remove_file(&path) {
-                Ok(()) => {
-                    state.damaged.remove(&path);
-                    removed.push(path);
-                }
-                Err(error) => {
-                    tracing::warn!(path = %path.display(), %error, "old checkpoint not deleted")
-                }
+            Err(error) => tracing::error!(path = %path.display(), %error, "checkpoint not set aside"),
+        }
+    }
+
+    /// Deletes the oldest predecessors of the checkpoint just written, and sets aside the files that are no predecessors.
+    fn prune(&self, state: &mut State, written: &Path, newest: &Header) -> Vec<PathBuf> {
+        let precedes =
+            |header: Header| header.same_history(newest) && header.changelog_offset <= newest.changelog_offset;
+        let (mut kept, mut removed) = (1, Vec::new());
+        for listed in self.list_or_log().into_iter().filter(|listed| listed.path != written) {
+            if state.damaged.contains(&listed.path) || !listed.header().is_some_and(precedes) {
+                self.set_aside_locked(state, &listed.path);
+            } else if kept < self.settings.keep {
+                kept += 1;
+            } else if let Err(error) = fs::remove_file(&listed.path) {
+                tracing::warn!(path = %listed.path.display(), %error, "old checkpoint not deleted");
+            } else {
+                removed.push(listed.path);
             }
         }
         removed
+    }
+
+    pub(super) fn list_or_log(&self) -> Vec<Listed> {
+        self.list().unwrap_or_else(|error| {
+            tracing::warn!(path = %self.path.display(), %error, "checkpoints cannot be listed");
+            Vec::new()
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -337,40 +392,11 @@ impl Directory {
     }
 }
 
-/// How much a file is worth keeping; the higher the better.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    Damaged(Offset, i64),
-    /// Of another topic, cluster or configuration than the one just written, or ahead of it: ahead is what a changelog
-    /// that lost records leaves behind, and must not push out what is valid now.
-    Foreign(Offset, i64),
-    Usable(Offset, i64),
-    JustWritten,
-}
-
-fn rank(listed: &Listed, state: &State, written: Option<(&Path, &Header)>) -> Rank {
-    let (offset, at_ms) = (listed.changelog_offset, listed.created_at_ms);
-    let header = || -> Option<Header> {
-        let file = File::open(&listed.path).ok()?;
-        let bytes = file.metadata().ok()?.len();
-        read_header(file, bytes).ok()
-    };
-    match (header(), written) {
-        _ if written.is_some_and(|(path, _)| path == listed.path) => Rank::JustWritten,
-        _ if state.damaged.contains(&listed.path) => Rank::Damaged(offset, at_ms),
-        (None, _) => Rank::Damaged(offset, at_ms),
-        (Some(this), Some((_, newest))) if !this.same_history(newest) || offset > newest.changelog_offset => {
-            Rank::Foreign(offset, at_ms)
-        }
-        _ => Rank::Usable(offset, at_ms),
-    }
-}
-
 /// Checks the temporary file; from the device where the system permits, not from the page cache.
 fn read_back(file: &mut AtomicFile) -> Result<(), Reason> {
     let path = file.sync().map_err(|error| Reason::Io { error: error.to_string() })?;
     let check = || {
-        let loaded = Loaded::open_if(path, |_| Ok(()))?;
+        let loaded = Loaded::open_header(path)?;
         // Only advice: without it the check still finds a wrong writer, if not a wrong disk.
         let _ = rustix::fs::fadvise(&loaded.file, 0, None, rustix::fs::Advice::DontNeed);
         loaded.check()

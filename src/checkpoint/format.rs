@@ -4,8 +4,11 @@ use hotspare_cluster::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Format version written, and the newest one read.
-pub const FORMAT: u32 = 1;
+use crate::changelog::{Origin, Progress};
+use crate::kafka::LogIdentity;
+
+/// The newest format version. A checkpoint without an origin is written in format 1.
+pub const FORMAT: u32 = 2;
 /// Oldest format version read.
 pub(super) const FORMAT_OLDEST: u32 = 1;
 
@@ -52,6 +55,8 @@ pub struct Header {
     /// is counted from here, because tombstones after that moment may be gone before they were read: a replica that lags
     /// gives the time at which it was last level, not the time of writing.
     pub created_at_ms: i64,
+    /// The origin of the commit: settings, input topic id and receipts. `None` in format 1.
+    pub origin: Option<Origin>,
 }
 
 /// The header on disk: numbers beyond 2^53 and bytes as hexadecimal text, so that any JSON reader shows them right.
@@ -68,9 +73,41 @@ struct HeaderJson {
     entries: u64,
     digest: String,
     created_at_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    origin: Option<Origin>,
 }
 
 impl Header {
+    /// The header for the state of a commit, dated now and without an origin.
+    #[must_use]
+    pub fn new(
+        cluster: &str,
+        identity: &LogIdentity,
+        partition: PartitionId,
+        changelog_offset: Offset,
+        progress: &Progress,
+    ) -> Header {
+        Header {
+            cluster: cluster.to_owned(),
+            kafka_cluster_id: identity.kafka_cluster_id.clone(),
+            changelog_topic_id: identity.changelog_topic_id.clone(),
+            partition,
+            semantics_hash: progress.semantics_hash,
+            changelog_offset,
+            progress: progress.encode(),
+            entries: progress.entries,
+            digest: progress.digest,
+            created_at_ms: hotspare_system::wall_clock_ms(),
+            origin: None,
+        }
+    }
+
+    /// The oldest format version that can hold this header.
+    #[must_use]
+    pub fn format(&self) -> u32 {
+        if self.origin.is_some() { FORMAT } else { FORMAT_OLDEST }
+    }
+
     pub(super) fn to_json(&self) -> Result<Vec<u8>, serde_json::Error> {
         serde_json::to_vec(&HeaderJson {
             cluster: self.cluster.clone(),
@@ -83,6 +120,7 @@ impl Header {
             entries: self.entries,
             digest: format!("{:032x}", self.digest),
             created_at_ms: self.created_at_ms,
+            origin: self.origin.clone(),
         })
     }
 
@@ -100,6 +138,7 @@ impl Header {
             entries: json.entries,
             digest: u128::from_str_radix(&json.digest, 16).ok()?,
             created_at_ms: json.created_at_ms,
+            origin: json.origin,
         })
     }
 
@@ -109,7 +148,6 @@ impl Header {
             && self.kafka_cluster_id == other.kafka_cluster_id
             && self.changelog_topic_id == other.changelog_topic_id
             && self.partition == other.partition
-            && self.semantics_hash == other.semantics_hash
     }
 }
 
@@ -123,11 +161,11 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Magic, format, length, header and its checksum.
-pub(super) fn encode_start(header_json: &[u8]) -> Vec<u8> {
+pub(super) fn encode_start(format: u32, header_json: &[u8]) -> Vec<u8> {
     let length = u32::try_from(header_json.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + header_json.len() + 4);
     bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&FORMAT.to_le_bytes());
+    bytes.extend_from_slice(&format.to_le_bytes());
     bytes.extend_from_slice(&length.to_le_bytes());
     bytes.extend_from_slice(header_json);
     let crc = crc32fast::hash(&bytes);

@@ -3,7 +3,7 @@
 //! This room works on bytes: it knows keys and values, no store. A file is refused, with a reason, if it is truncated at
 //! any byte, if any bit differs, or if it belongs to another cluster, topic, partition, configuration or time.
 //!
-//! Numbers are little-endian. Layout of format 1:
+//! Numbers are little-endian. Format 2 differs from format 1 only in the header, which also holds the origin of the commit.
 //!
 //! ```text
 //! magic 8 | format u32 | header length u32 | header (JSON) | crc32 of all before u32
@@ -23,6 +23,7 @@ mod format;
 mod lend;
 mod read;
 mod refusal;
+mod set_aside;
 mod write;
 
 #[cfg(test)]

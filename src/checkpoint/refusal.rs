@@ -229,6 +229,24 @@ pub enum Reason {
         /// The log's first offset.
         log_start: Offset,
     },
+    /// The changelog has lost the checkpoint's commit, or has another commit with that number.
+    #[error(
+        "it holds commit {commit}, which the changelog does not have (its newest commit is {newest}): the changelog lost records"
+    )]
+    CommitNotInChangelog {
+        /// The checkpoint's commit.
+        commit: u64,
+        /// The newest commit in the changelog, or 0 if there is none.
+        newest: u64,
+    },
+    /// The changelog was reseeded later, so its records do not continue the checkpoint.
+    #[error("it holds commit {commit}, and the changelog was reseeded at commit {reseeded_at}")]
+    BeforeReseed {
+        /// The checkpoint's commit.
+        commit: u64,
+        /// The commit that ended the reseed.
+        reseeded_at: u64,
+    },
     /// The file cannot be read.
     #[error("it cannot be read: {error}")]
     Io {
@@ -255,12 +273,15 @@ impl Reason {
             Reason::Partition { .. } => "partition",
             Reason::Semantics { .. } => "semantics",
             Reason::Age { .. } | Reason::FromTheFuture { .. } => "age",
-            Reason::BeyondLogEnd { .. } | Reason::OffsetBelowLogStart { .. } => "offset",
+            Reason::BeyondLogEnd { .. }
+            | Reason::OffsetBelowLogStart { .. }
+            | Reason::CommitNotInChangelog { .. }
+            | Reason::BeforeReseed { .. } => "offset",
             Reason::Io { .. } => "io",
         }
     }
 
-    /// Whether the file itself is bad, whoever would use it; such a file is the first to be deleted.
+    /// Whether the file itself is bad, whoever would use it.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         self.label() == "checksum"

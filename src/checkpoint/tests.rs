@@ -11,6 +11,7 @@ use super::*;
 mod damage;
 mod foreign;
 mod in_a_child;
+mod retention;
 
 type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -38,6 +39,7 @@ fn header_of(entries: &Entries, offset: i64) -> Header {
         entries: entries.len() as u64,
         digest: digest_of(entries),
         created_at_ms: 1_700_000_000_000 + offset,
+        origin: None,
     }
 }
 
@@ -147,10 +149,6 @@ fn two_are_kept_and_the_newest_is_used() {
         directory.newest_valid(&expect(), Loaded::check).unwrap().0.unwrap().header.changelog_offset,
         Offset(40)
     );
-    assert_eq!(directory.prune(1).len(), 1);
-    assert_eq!(offsets(&directory), [40]);
-    directory.clear().unwrap();
-    assert_eq!(offsets(&directory), [0; 0]);
 }
 
 #[test]
@@ -171,7 +169,7 @@ fn one_that_is_deleted_while_in_use_can_still_be_read() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, ..) = one_small_checkpoint(folder.path());
     let mut loaded = directory.newest_valid(&expect(), Loaded::check).unwrap().0.unwrap();
-    directory.clear().unwrap();
+    fs::remove_file(&loaded.path).unwrap();
     assert_eq!(read(&mut loaded), some_entries(3, 5));
 }
 
@@ -184,4 +182,15 @@ fn golden_bytes_of_format_1_are_written_and_read() {
     assert_eq!(hex, include_str!("golden-format-1.hex").trim());
     assert_eq!(Loaded::open(&path).unwrap().header, header_of(&some_entries(3, 5), 10));
     drop(directory);
+}
+
+#[test]
+fn a_checkpoint_with_an_origin_has_format_2() {
+    let folder = tempfile::tempdir().unwrap();
+    let entries = some_entries(3, 5);
+    let origin = crate::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
+    let header = Header { origin: Some(origin), ..header_of(&entries, 10) };
+    let path = write(&open(folder.path()), &header, &entries).unwrap().path;
+    assert_eq!(fs::read(&path).unwrap()[8..12], [2, 0, 0, 0]);
+    assert_eq!(Loaded::open(&path).unwrap().header, header);
 }

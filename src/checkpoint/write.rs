@@ -140,7 +140,7 @@ pub(super) struct FileWriter {
 impl FileWriter {
     pub(super) fn create(path: &Path, header: &Header, bytes_per_s_max: u64) -> io::Result<FileWriter> {
         let json = header.to_json().map_err(io::Error::from)?;
-        let start = encode_start(&json);
+        let start = encode_start(header.format(), &json);
         let mut writer = FileWriter {
             file: AtomicFile::create(path)?,
             whole: Xxh3::new(),

@@ -13,13 +13,13 @@ use hotspare_system::{thread, wall_clock_ms};
 use super::{
     fetch::{Peers, WORTH_RECORDS, fetch},
     machine::Replica,
-    newest::followed,
+    newest::{Newest, followed},
     snapshot::{CheckpointRules, Checkpoints},
     status::Statuses,
 };
 use crate::{
     changelog::Progress,
-    checkpoint::{Directory, Expect, Loaded, Refused},
+    checkpoint::{Directory, Expect, Header, Loaded, Reason, Refused},
     kafka::{Log, LogError, Topic},
     metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS},
     semantics::Semantics,
@@ -89,17 +89,15 @@ impl Restore {
         None
     }
 
-    /// Throws the checkpoints of a partition away, because a replica made from them turned out to be wrong or too old.
+    /// Sets the checkpoints of a partition aside, because a replica made from them turned out to be wrong or too old.
     ///
     /// Nor is the next one taken from a peer: whose copy is the wrong one, only the changelog can tell.
     pub fn distrust(&self, partition: PartitionId) {
         self.distrusted().insert(partition);
         let folder = self.rules.folder.join(partition.to_string());
-        let cleared = Directory::open(folder, self.rules.files).map(|directory| directory.clear());
-        match cleared {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%partition, %error, "checkpoints cannot be removed"),
-            Err(error) => tracing::error!(%partition, %error, "checkpoints cannot be removed"),
+        match Directory::open(folder, self.rules.files) {
+            Ok(directory) => directory.set_all_aside(),
+            Err(error) => tracing::error!(%partition, %error, "checkpoints cannot be set aside"),
         }
     }
 
@@ -117,7 +115,6 @@ impl Restore {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \
                 the changelog, which count; hotspare config diff shows the values");
         }
-        let origin = newest.as_ref().and_then(|newest| newest.origin.clone());
         let checkpoints = Checkpoints::open(&self.rules, identity, partition, &self.statuses)?;
         let expect = Expect {
             cluster: self.rules.cluster.clone(),
@@ -130,8 +127,7 @@ impl Restore {
             log_start: Some(log_start),
             log_end: Some(log_end),
         };
-        if let Some(mut replica) = self.newest_checkpoint(semantics, &checkpoints, &expect) {
-            replica.note_origin(origin);
+        if let Some(replica) = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref()) {
             return Ok(((replica, checkpoints), "checkpoint"));
         }
         let worth = log_end.0.saturating_sub(log_start.0) >= WORTH_RECORDS;
@@ -140,11 +136,10 @@ impl Restore {
             let mut replica = None;
             let folder = checkpoints.directory().path().to_owned();
             let fetched = fetch(peers, partition, &folder, wanted, || {
-                replica = self.newest_checkpoint(semantics, &checkpoints, &expect);
+                replica = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref());
                 replica.is_some()
             });
-            if let Some(mut replica) = replica {
-                replica.note_origin(origin);
+            if let Some(replica) = replica {
                 return Ok(((replica, checkpoints), "peer"));
             }
             if !fetched {
@@ -162,9 +157,16 @@ impl Restore {
         semantics: &Arc<Semantics>,
         checkpoints: &Checkpoints,
         expect: &Expect,
+        newest: Option<&Newest>,
     ) -> Option<Replica> {
         let partition = expect.partition;
-        let load = |loaded| self.load(semantics, partition, loaded);
+        let load = |loaded: Loaded| {
+            check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
+            let origin = loaded.header.origin.clone().or_else(|| newest?.origin.clone());
+            let mut replica = self.load(semantics, partition, loaded)?;
+            replica.note_origin(origin);
+            Ok(replica)
+        };
         let (replica, refused) = checkpoints.directory().newest_valid(expect, load).unwrap_or_else(|error| {
             tracing::error!(%partition, %error, "folder of the checkpoints cannot be read");
             self.statuses.meters().count(&CHECKPOINT_FAILURES, &["load"]);
@@ -173,6 +175,7 @@ impl Restore {
         for refusal in refused {
             self.statuses.meters().count(&CHECKPOINTS_DISCARDED, &[refusal.reason.label()]);
             tracing::warn!(%partition, path = %refusal.path.display(), reason = %refusal.reason, "checkpoint refused");
+            checkpoints.directory().set_aside(&refusal.path);
         }
         let replica = replica?;
         checkpoints.loaded(replica.next());
@@ -191,6 +194,17 @@ impl Restore {
         tracing::info!(%partition, offset = %next, entries = loaded.header.entries, "restored from a checkpoint");
         Ok(Replica::from_store(store, next))
     }
+}
+
+/// Checks that the changelog continues the checkpoint. Offsets cannot show this: a truncated changelog grows again.
+fn check_commit(header: &Header, newest: Option<&Newest>) -> Result<(), Reason> {
+    let progress = Progress::decode(&header.progress)?;
+    let commit = progress.commit;
+    let Some(newest) = newest.filter(|newest| commit < newest.progress.commit || progress == newest.progress) else {
+        return Err(Reason::CommitNotInChangelog { commit, newest: newest.map_or(0, |newest| newest.progress.commit) });
+    };
+    let reseeded_at = newest.origin.as_ref().map_or(0, |origin| origin.reseeded_at);
+    if commit < reseeded_at { Err(Reason::BeforeReseed { commit, reseeded_at }) } else { Ok(()) }
 }
 
 /// Puts what a checkpoint holds into an empty store.
@@ -279,6 +293,23 @@ mod tests {
             peers: Some(Arc::clone(peers) as Arc<dyn Peers>),
             distrusted: Arc::default(),
         }
+    }
+
+    #[test]
+    fn a_checkpoint_is_refused_unless_the_changelog_continues_its_commit() {
+        let semantics = Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap());
+        let first = Store::new(semantics, PartitionId(0)).batch(crate::Epoch(1), Offset(0)).progress;
+        let progress = |commit, digest| Progress { commit, digest, ..first.clone() };
+        let identity = crate::kafka::LogIdentity::default();
+        let header = Header::new("plant", &identity, PartitionId(0), Offset(70), &progress(7, 1));
+        let check = |commit, digest, reseeded_at| {
+            let origin = Some(crate::changelog::Origin { reseeded_at, ..Default::default() });
+            check_commit(&header, Some(&Newest { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }))
+        };
+        let missing = |newest| Err(Reason::CommitNotInChangelog { commit: 7, newest });
+        assert_eq!([check(7, 1, 7), check(9, 2, 0)], [Ok(()), Ok(())]);
+        assert_eq!([check(6, 1, 0), check(7, 2, 0), check_commit(&header, None)], [6, 7, 0].map(missing));
+        assert_eq!(check(9, 2, 8), Err(Reason::BeforeReseed { commit: 7, reseeded_at: 8 }));
     }
 
     #[test]

@@ -14,10 +14,13 @@ use hotspare_system::{thread, wall_clock_ms};
 
 use super::{machine::Replica, status::Statuses};
 use crate::{
-    checkpoint::{CheckpointError, Directory, Header, Settings, Snapshot},
+    checkpoint::{CheckpointError, Directory, Header, Listed, Settings, Snapshot},
     kafka::LogIdentity,
     metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS},
 };
+
+/// From this format level on, all nodes can read checkpoints that carry an origin.
+const ORIGIN_FORMAT_LEVEL: u32 = 5;
 
 /// How checkpoints are taken.
 #[derive(Debug, Clone)]
@@ -44,7 +47,8 @@ pub struct Checkpoints {
     identity: LogIdentity,
     partition: PartitionId,
     busy: Arc<AtomicBool>,
-    last: Arc<Mutex<(Instant, Offset)>>,
+    /// Time and changelog offset of the last checkpoint. Without a time, the next one is due at once.
+    last: Arc<Mutex<(Option<Instant>, Offset)>>,
     statuses: Statuses,
 }
 
@@ -67,7 +71,7 @@ impl Checkpoints {
             partition,
             busy: Arc::default(),
             // Spread over the partitions, so that a node does not write all of them at once.
-            last: Arc::new(Mutex::new((Instant::now() - spread(partition, rules.interval), Offset(0)))),
+            last: Arc::new(Mutex::new((Some(Instant::now() - spread(partition, rules.interval)), Offset(0)))),
             statuses: statuses.clone(),
         })
     }
@@ -95,6 +99,39 @@ impl Checkpoints {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).1 = offset;
     }
 
+    /// The changelog was reseeded or replaced: sets the existing files aside and makes the next checkpoint due at once. An empty
+    /// id leaves the topic id as it is.
+    pub fn changelog_changed(&mut self, changelog_topic_id: &str) {
+        if !changelog_topic_id.is_empty() {
+            changelog_topic_id.clone_into(&mut self.identity.changelog_topic_id);
+        }
+        self.directory.set_all_aside();
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = (None, Offset(0));
+    }
+
+    /// Writes the state of the replica's last commit among the set-aside files. Blocks, and only logs a failure.
+    ///
+    /// The file carries the origin at every format level, because older programs never look into that folder.
+    pub fn save_aside(&self, replica: &Replica) {
+        let Some(header) = self.header(replica) else { return };
+        let (partition, store) = (self.partition, replica.store());
+        match self.directory.write_aside(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value))) {
+            Ok(path) => tracing::info!(%partition, path = %path.display(), "state saved"),
+            Err(error) => {
+                tracing::error!(%partition, %error, "checkpoint not written");
+                self.statuses.meters().count(&CHECKPOINT_FAILURES, &[error.stage()]);
+            }
+        }
+    }
+
+    /// Whether this node has a checkpoint of this cluster name and partition, set aside or not. Reads the disk.
+    #[must_use]
+    pub fn had_state(&self) -> bool {
+        let files = self.directory.list_with_set_aside();
+        let mut headers = files.iter().filter_map(Listed::header);
+        headers.any(|header| header.cluster == self.rules.cluster && header.partition == self.partition)
+    }
+
     /// Takes a checkpoint if one is due: something came since the last, and that was long ago or much came. To be called when
     /// the state is that of a progress record, and again and again where nothing comes any more.
     pub fn take_if_due(&self, replica: &Replica) {
@@ -106,7 +143,7 @@ impl Checkpoints {
     pub(super) fn is_due(&self, replica: &Replica) -> bool {
         let (at, offset) = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let news = replica.next().0.saturating_sub(offset.0);
-        news > 0 && (at.elapsed() >= self.rules.interval || news >= self.rules.changelog_records)
+        news > 0 && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || news >= self.rules.changelog_records)
     }
 
     /// For the simulation, which has to find it: a checkpoint of a state that is not committed, where that is armed.
@@ -115,25 +152,16 @@ impl Checkpoints {
     }
 
     fn take(&self, replica: &Replica) {
-        let Some(progress) = replica.progress() else { return };
+        let Some(mut header) = self.header(replica) else { return };
+        if self.statuses.format_level() < ORIGIN_FORMAT_LEVEL {
+            header.origin = None;
+        }
         if self.busy.swap(true, Ordering::AcqRel) {
             return;
         }
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = (Instant::now(), replica.next());
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = (Some(Instant::now()), replica.next());
         let mut snapshot = Snapshot::new();
         replica.store().for_each_entry(|key, value| snapshot.entry(key, value));
-        let header = Header {
-            cluster: self.rules.cluster.clone(),
-            kafka_cluster_id: self.identity.kafka_cluster_id.clone(),
-            changelog_topic_id: self.identity.changelog_topic_id.clone(),
-            partition: self.partition,
-            semantics_hash: progress.semantics_hash,
-            changelog_offset: replica.next(),
-            progress: progress.encode(),
-            entries: progress.entries,
-            digest: progress.digest,
-            created_at_ms: wall_clock_ms() - self.level_age_ms(),
-        };
         let this = self.clone();
         thread::spawn(move || {
             let (meters, begin) = (this.statuses.meters(), Instant::now());
@@ -156,6 +184,14 @@ impl Checkpoints {
             }
             this.busy.store(false, Ordering::Release);
         });
+    }
+
+    fn header(&self, replica: &Replica) -> Option<Header> {
+        Some(Header {
+            created_at_ms: wall_clock_ms() - self.level_age_ms(),
+            origin: replica.origin().map(|origin| (**origin).clone()),
+            ..Header::new(&self.rules.cluster, &self.identity, self.partition, replica.next(), replica.progress()?)
+        })
     }
 
     /// How long ago everything in the changelog was known to be applied: an older tombstone may be gone unread.

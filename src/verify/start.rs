@@ -139,6 +139,7 @@ pub(super) fn save(
         entries: progress.entries,
         digest: progress.digest,
         created_at_ms: wall_clock_ms(),
+        origin: None,
     };
     let settings = Settings { keep: 1, bytes_per_s_max: 0, read_back: true };
     let written = Directory::open(folder.join(store.partition().to_string()), settings).and_then(|directory| {

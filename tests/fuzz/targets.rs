@@ -144,6 +144,7 @@ pub fn checkpoint(bytes: &[u8]) {
         entries: entries.len() as u64,
         digest: 0,
         created_at_ms: TIMESTAMP_MS,
+        origin: None,
     };
     let (header, path) = written(folder.path(), &header, &entries);
     let mut loaded = Loaded::open(&path).expect("sound");

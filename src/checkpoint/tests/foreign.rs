@@ -16,9 +16,10 @@ fn one_of_a_recreated_topic_does_not_push_out_the_one_just_written() {
         .unwrap();
     }
     write(&directory, &header_of(&entries, 7), &entries).unwrap();
-    assert_eq!(offsets(&directory), [2000, 7]);
+    assert_eq!(offsets(&directory), [7]);
     write(&directory, &header_of(&entries, 8), &entries).unwrap();
     assert_eq!(offsets(&directory), [8, 7]);
+    assert_eq!(directory.list_with_set_aside().len(), 4, "the old ones are set aside");
 }
 
 #[test]
@@ -90,7 +91,9 @@ fn one_that_belongs_elsewhere_is_refused_with_the_reason_and_the_next_one_is_use
         let directory = open(folder.path());
         let entries = some_entries(3, 5);
         write(&directory, &header_of(&entries, 10), &entries).unwrap();
-        let path = write(&directory, &header, &entries).unwrap().path;
+        let foreign = write(&open(&folder.path().join("other")), &header, &entries).unwrap().path;
+        let path = directory.path().join(foreign.file_name().unwrap());
+        fs::rename(foreign, &path).unwrap();
         let (loaded, refused) = directory
             .newest_valid(&Expect { log_start: Some(Offset(5)), log_end: Some(Offset(500)), ..expect() }, Loaded::check)
             .unwrap();
@@ -121,10 +124,10 @@ fn one_of_a_newer_format_is_refused_with_both_numbers() {
     bytes[8] = 9;
     fs::write(&path, bytes).unwrap();
     let (_, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
-    assert_eq!(refused[0].reason, Reason::Format { found: 9, supported: 1 });
+    assert_eq!(refused[0].reason, Reason::Format { found: 9, supported: 2 });
     assert_eq!(
         refused[0].reason.to_string(),
-        "it has format 9, this version reads 1 to 1: it was written by another version of hotspare"
+        "it has format 9, this version reads 1 to 2: it was written by another version of hotspare"
     );
 }
 
