@@ -231,6 +231,7 @@ pub fn run(command: &OperateCommand, out: &mut dyn Write, err: &mut dyn Write) -
             ("pause", common, ActBody { partition, lasts: Some(*lasts), ..ActBody::default() })
         }
         OperateCommand::RestartInput { which, from, common } => {
+            writeln!(err, "{}", crate::partition::amendment::MIRROR_WARNING)?;
             let from = Some(if *from == From::Start { InputPlace::Start } else { InputPlace::End });
             ("restart-input", common, ActBody { from, ..which.body() })
         }

@@ -1,7 +1,8 @@
 //! An operator's word about where a changelog stands: a progress record that follows the newest one, written as an active writes. The
 //! state that the entries tell stays as it is.
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_cluster::{InputPlace, Offset, PartitionId, WallTime};
+use hotspare_system::wall_clock_ms;
 
 use super::newest::{Newest, newest};
 use crate::{
@@ -20,13 +21,81 @@ pub enum AmendError {
     Commit(#[from] CommitError),
 }
 
-/// Has the input read on at this offset of the topic with this id. Open windows and counters stay.
-pub fn read_on(progress: &mut Progress, origin: &mut Origin, at: Offset, topic_id: &str) {
-    if at != progress.next_input_offset || topic_id != origin.input_topic_id {
-        origin.begun_anew_at = progress.commit;
+/// What both spellings of `restart-input` print before they read a replaced topic.
+pub const MIRROR_WARNING: &str = "warning: if the input topic was replaced by a copy (a mirror or a restore), --from start counts \
+    readings twice and --from end skips readings. For a copy, use hotspare state import (docs/backup.md)";
+
+/// A move of the input offset that an operator asked for with `restart-input`. Open windows stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InputRestart {
+    /// The next input offset of the last commit.
+    pub from: Offset,
+    /// Where reading resumes.
+    pub to: Offset,
+    /// Whether `from` belongs to the topic that exists now.
+    pub is_same_topic: bool,
+    /// Log time of the last commit, in milliseconds.
+    since_ms: i64,
+}
+
+impl InputRestart {
+    /// Plans the restart after a commit, for the input with this id and these bounds. `None`: the commit's offset can be read.
+    #[must_use]
+    pub fn plan(
+        progress: &Progress,
+        origin: Option<&Origin>,
+        topic_id: &str,
+        (first, end): (Offset, Offset),
+        place: InputPlace,
+    ) -> Option<Self> {
+        let restart = Self::new(progress, origin, topic_id, (first, end), place);
+        (!restart.is_same_topic || !(first..=end).contains(&restart.from)).then_some(restart)
     }
-    progress.next_input_offset = at;
-    topic_id.clone_into(&mut origin.input_topic_id);
+
+    /// As [`InputRestart::plan`], but also where the commit's offset can be read.
+    #[must_use]
+    pub fn new(
+        progress: &Progress,
+        origin: Option<&Origin>,
+        topic_id: &str,
+        (first, end): (Offset, Offset),
+        place: InputPlace,
+    ) -> Self {
+        let from = progress.next_input_offset;
+        let is_same_topic = origin.is_none_or(|origin| origin.replaced(topic_id, from).is_none());
+        let to = match place {
+            InputPlace::Start => first,
+            InputPlace::End => end,
+        };
+        Self { from, to, is_same_topic, since_ms: progress.log_time_ms }
+    }
+
+    /// Records the restart in the origin of the commit that makes it, and returns the number of lost records for the counters.
+    #[must_use]
+    pub fn record(&self, origin: &mut Origin, commit: u64) -> u64 {
+        origin.begun_anew_at = commit;
+        origin.input_leader_epoch = None;
+        self.lost()
+    }
+
+    /// Records that will never be read. The number is unknown, and 0, for a topic that is gone.
+    #[must_use]
+    pub fn lost(&self) -> u64 {
+        if self.is_same_topic { u64::try_from(self.to.0 - self.from.0).unwrap_or(0) } else { 0 }
+    }
+
+    /// What is lost, for the operator. `until_ms` is the timestamp of the first record after the gap, if it is known.
+    #[must_use]
+    pub fn describe(&self, until_ms: Option<i64>) -> String {
+        let Self { from, to, since_ms, is_same_topic } = *self;
+        let (since, until) = (WallTime(since_ms), WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms)));
+        let what = match self.lost() {
+            _ if !is_same_topic => format!("the input topic was created anew after offset {from}"),
+            0 => format!("the input ends before offset {from}"),
+            lost => format!("{lost} input records from offset {from} on were deleted unread"),
+        };
+        format!("{what}; read on at {to}. Windows between {since} and {until} may lack readings")
+    }
 }
 
 /// Fences the active of a partition, if it has one, and writes the newest progress record that can be read once more, changed. Gives what
@@ -49,4 +118,26 @@ pub fn amend(
         Message { topic: Topic::Changelog, key: Some(Progress::key()), value: Some(&value), headers: &headers };
     writer.transact(&[record])?;
     Ok(Some(Newest { origin: Some(origin), ..newest }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_names_the_lost_records_and_the_windows_that_lack_them() {
+        let lost =
+            InputRestart { from: Offset(100), to: Offset(350), is_same_topic: true, since_ms: 1_700_000_000_000 };
+        assert_eq!(
+            lost.describe(Some(1_700_000_060_000)),
+            "250 input records from offset 100 on were deleted unread; read on at 350. Windows between 2023-11-14T22:13:20.000Z \
+             and 2023-11-14T22:14:20.000Z may lack readings"
+        );
+        assert!(
+            InputRestart { is_same_topic: false, ..lost }
+                .describe(None)
+                .starts_with("the input topic was created anew")
+        );
+        assert!(InputRestart { to: Offset(50), ..lost }.describe(None).starts_with("the input ends before offset 100"));
+    }
 }

@@ -3,14 +3,15 @@
 
 use std::io::{self, Write};
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_cluster::{InputPlace, PartitionId};
 
 use super::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
 use crate::{
+    changelog::Origin,
     config::Config,
     kafka::{KafkaLog, KafkaOptions, Log, LogError, Topic, Topics as _},
     partition::{
-        amendment::{AmendError, amend, read_on},
+        amendment::{AmendError, InputRestart, MIRROR_WARNING, amend},
         newest::{Newest, newest},
     },
 };
@@ -46,7 +47,7 @@ struct Change {
     /// What is found, and what comes of it.
     words: String,
     /// Where the input is read on, and the id of the topic.
-    input: Option<(Offset, String)>,
+    input: Option<(InputRestart, String)>,
 }
 
 type Ask<'a> = &'a mut dyn FnMut(&str) -> bool;
@@ -92,39 +93,55 @@ pub(super) fn restart_input(
         let Some(Newest { progress, origin, is_last, .. }) = newest(log, partition)? else { return Ok(Ok(None)) };
         let topic_id = log.input_reader(partition)?.topic_id();
         let (first, end) = log.bounds(Topic::Input, partition)?;
-        let next = progress.next_input_offset;
-        let is_same = origin.is_none_or(|origin| origin.replaced(&topic_id, next).is_none());
-        if is_same && is_last && (first..=end).contains(&next) {
-            return Ok(Ok(None));
-        }
-        let what = match (is_same, is_last) {
-            (false, _) => "of a topic that was deleted",
-            (true, true) => "which is not there",
-            (true, false) => "as the last commit says that can be read",
-        };
-        let to = match from {
-            Place::Start => first,
-            Place::End => end,
-            Place::Last if !is_same || !(first..=end).contains(&next) => {
+        let (next, origin) = (progress.next_input_offset, origin.as_ref());
+        let place = if from == Place::End { InputPlace::End } else { InputPlace::Start };
+        let (restart, what) = match (InputRestart::plan(&progress, origin, &topic_id, (first, end), place), from) {
+            (None, _) if is_last => return Ok(Ok(None)),
+            (None, Place::Last) => (None, format!("the last readable commit ends at offset {next}")),
+            (None, _) => (
+                Some(InputRestart::new(&progress, origin, &topic_id, (first, end), place)),
+                format!(
+                    "the last readable commit ends at offset {next}; any other offset counts readings twice or skips some"
+                ),
+            ),
+            (Some(_), Place::Last) => {
                 return Ok(Err(format!(
-                    "partition {partition} was read up to offset {next}, {what}: it can go on from start or end only"
+                    "partition {partition} was read up to offset {next}, which this input topic does not have: it can go on \
+                     from start or end only"
                 )));
             }
-            Place::Last => next,
+            (Some(restart), _) => (Some(restart), restart.describe(None)),
         };
-        let words = format!(
-            "partition {partition}: read up to offset {next}, {what}; the topic has offsets {first} to {end}, and is read on at {to}"
-        );
-        Ok(Ok(Some(Change { partition, words, input: Some((to, topic_id)) })))
+        let to = restart.map_or(next, |restart| restart.to);
+        let mut words =
+            format!("partition {partition}: {what}\n  the topic has offsets {first} to {end}, and is read on at {to}");
+        if restart.is_some_and(|restart| !restart.is_same_topic) {
+            words = format!("{words}\n  {MIRROR_WARNING}");
+        }
+        if restart.is_some_and(|restart| restart.lost() > 0) && !origin.is_some_and(can_count_lost) {
+            words +=
+                "\n  note: the lost records are not counted, because older nodes may be unable to read that counter";
+        }
+        Ok(Ok(Some(Change { partition, words, input: restart.map(|restart| (restart, topic_id)) })))
     };
-    let question = "Go on so, with the open windows as they are?";
+    let question = "Resume there, and keep the open windows?";
     run(config, args, question, found, (out, err, ask), |log, change| {
         amend(log, change.partition, |progress, origin| {
-            if let Some((to, topic_id)) = &change.input {
-                read_on(progress, origin, *to, topic_id);
+            if let Some((restart, topic_id)) = &change.input {
+                progress.next_input_offset = restart.to;
+                let lost = restart.record(origin, progress.commit);
+                if can_count_lost(origin) {
+                    progress.counters.lost += lost;
+                }
+                topic_id.clone_into(&mut origin.input_topic_id);
             }
         })
     })
+}
+
+/// Programs before format level 4 cannot decode a progress record that counts lost records.
+fn can_count_lost(origin: &Origin) -> bool {
+    origin.format_level >= 4
 }
 
 /// Shows what would be changed, asks, and does it.
