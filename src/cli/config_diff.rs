@@ -40,6 +40,8 @@ struct Looked {
     found: BTreeMap<Found, Vec<PartitionId>>,
     /// Those of a partition that has others than the configuration.
     other: Option<Arc<Semantics>>,
+    /// A line for each partition whose rules have changed, or are older than those of this program.
+    rules: Vec<String>,
 }
 
 /// Runs `config diff`. Blocks.
@@ -74,6 +76,7 @@ pub fn run(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Res
             }
         }
     }
+    looked.rules.iter().try_for_each(|line| writeln!(out, "{line}"))?;
     Ok(code)
 }
 
@@ -114,7 +117,7 @@ pub fn apply(config: &Config, args: &ActArgs, out: &mut dyn Write, err: &mut dyn
         return Ok(EXIT_REFUSED);
     }
     let body = ActBody {
-        settings: serde_json::from_str(own.written()).ok(),
+        settings: Some(own.settings_json()),
         before: Some(format!("{:016x}", cluster.settings_hash())),
         reason: args.reason.clone(),
         dry_run: args.dry_run,
@@ -133,9 +136,10 @@ fn unbounded(config: &Config) -> Option<String> {
 fn look(config: &Config) -> Result<Looked, LogError> {
     let log = KafkaLog::new(KafkaOptions::from_config(config))?;
     let own = config.semantics();
-    let mut looked = Looked { found: BTreeMap::new(), other: None };
+    let mut looked = Looked { found: BTreeMap::new(), other: None, rules: Vec::new() };
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
         let (newest, settings) = followed(&log, own, partition)?;
+        looked.rules.extend(rules(&settings).map(|rules| format!("partition {partition}: {rules}")));
         let what = match newest.map(|newest| newest.progress.semantics_hash) {
             None => Found::Nothing,
             Some(hash) if hash != settings.hash() => Found::Untold,
@@ -149,6 +153,17 @@ fn look(config: &Config) -> Result<Looked, LogError> {
         looked.found.entry(what).or_default().push(partition);
     }
     Ok(looked)
+}
+
+/// The rules in force, if they have changed or will change.
+fn rules(settings: &Arc<Semantics>) -> Option<String> {
+    let rules = settings.describe_rules();
+    if settings.has_rules_upgrade() {
+        return Some(format!("{rules}; this program has newer rules, see hotspare upgrade status"));
+    }
+    let mut changes = settings.lineage().filter_map(|settings| settings.before());
+    let before = changes.find(|before| before.settings.describe_rules() != rules)?;
+    Some(format!("{rules}, from input offset {} on", before.change.offset))
 }
 
 /// The settings that differ, with what comes of each if it is applied.

@@ -8,8 +8,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hotspare_cluster::{Act, InputPlace, Offset, OperationId, PromotionPhases, Task};
+use hotspare_cluster::{Act, InputPlace, Liveness, Offset, OperationId, PromotionPhases, Task, View};
 use hotspare_system::mpsc::{Receiver, Sender, channel};
+
+use crate::semantics::{RULES_FORMAT_LEVEL, program_rules};
+
+/// Whether the format level permits this program's rules, and every node is live and reports the same rules.
+#[must_use]
+pub fn all_nodes_know_rules(view: &View) -> bool {
+    let rules = program_rules();
+    view.format_level >= RULES_FORMAT_LEVEL
+        && view.nodes.iter().all(|node| {
+            node.state == Liveness::Live && node.report.as_ref().is_some_and(|report| report.rules == rules)
+        })
+}
 
 /// What others ask of the thread.
 #[derive(Debug)]
@@ -17,6 +29,8 @@ pub struct Control {
     stop: AtomicBool,
     finish: AtomicBool,
     checkpoint: AtomicBool,
+    new_rules_allowed: AtomicBool,
+    rules_checked: AtomicBool,
     tell_left: Sender<Left>,
     left: Mutex<Receiver<Left>>,
     task: Mutex<Option<Task>>,
@@ -25,8 +39,8 @@ pub struct Control {
 impl Default for Control {
     fn default() -> Self {
         let (tell_left, left) = channel();
-        let (stop, finish, checkpoint, task) = Default::default();
-        Self { stop, finish, checkpoint, tell_left, left: Mutex::new(left), task }
+        let (stop, finish, checkpoint, new_rules_allowed, rules_checked, task) = Default::default();
+        Self { stop, finish, checkpoint, new_rules_allowed, rules_checked, tell_left, left: Mutex::new(left), task }
     }
 }
 
@@ -55,6 +69,25 @@ impl Control {
     /// Whether this active takes checkpoints itself, because no standby does.
     pub fn set_checkpoint(&self, alone: bool) {
         self.checkpoint.store(alone, Ordering::Release);
+    }
+
+    /// Reports the result of [`all_nodes_know_rules`].
+    pub fn allow_new_rules(&self, is_allowed: bool) {
+        self.new_rules_allowed.store(is_allowed, Ordering::Release);
+    }
+
+    pub(super) fn allows_new_rules(&self) -> bool {
+        self.new_rules_allowed.load(Ordering::Acquire)
+    }
+
+    /// Whether the active should look for newer rules now. True once, and once more after each [`Control::recheck_rules`].
+    pub(super) fn take_rules_check(&self) -> bool {
+        self.allows_new_rules() && !self.rules_checked.swap(true, Ordering::AcqRel)
+    }
+
+    /// New settings may use another zone.
+    pub(super) fn recheck_rules(&self) {
+        self.rules_checked.store(false, Ordering::Release);
     }
 
     /// The active before has stopped.

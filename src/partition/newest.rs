@@ -45,15 +45,17 @@ pub fn followed(
 ) -> Result<(Option<Newest>, Arc<Semantics>), LogError> {
     let told = |newest: &Newest| {
         let hash = newest.progress.semantics_hash;
-        if hash == own.hash() { None } else { newest.origin.as_ref()?.semantics(hash, own) }
+        own.with_hash(hash).or_else(|| newest.origin.as_ref()?.semantics(hash, own).map(Arc::new))
     };
     let found = newest(log, partition)?;
     let settings = match &found {
         Some(newest) => told(newest),
         None if partition == PartitionId(0) => None,
-        None => newest(log, PartitionId(0))?.as_ref().and_then(told).and_then(|settings| settings.afresh()),
+        None => {
+            newest(log, PartitionId(0))?.as_ref().and_then(told).and_then(|settings| settings.afresh()).map(Arc::new)
+        }
     };
-    Ok((found, settings.map_or_else(|| Arc::clone(own), Arc::new)))
+    Ok((found, settings.unwrap_or_else(|| Arc::clone(own))))
 }
 
 /// The epoch of the newest progress record; epochs only grow, so it is the highest. 0 where there is none.

@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use hotspare_cluster::Offset;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Difference, FormatRules, InputRules, NumberRules, Semantics, WindowKind, WindowRules, written::Tables};
-
-/// The most changes of one cluster, for every commit names them all.
-const CHANGES_MAX: usize = 100;
+use super::{
+    Difference, FormatRules, InputRules, NumberRules, Semantics, WindowKind, WindowRules, lineage, rules::Rules,
+    written::Tables, zones,
+};
+use crate::window::Shape;
 
 /// The place in the log of a partition from which on other settings count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,14 +32,23 @@ pub struct Before {
     pub change: Change,
 }
 
-/// Windows of a definition that began before its grace was changed.
+/// Windows of a definition that began before its grace was changed. From one era to the next, neither time falls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Era {
+pub(super) struct Era {
     /// They began up to this time.
-    until_ms: i64,
-    grace_ms: i64,
+    pub(super) until_ms: i64,
+    pub(super) grace_ms: i64,
     /// The watermark at which the last of them closes. No later window closes before.
-    last_due_ms: i64,
+    pub(super) last_due_ms: i64,
+}
+
+/// Calendar windows that began before the data of their zone changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ZoneEra {
+    /// The end of the last of these windows.
+    end_ms: i64,
+    /// The zone data; `None` for the baseline.
+    data: Option<String>,
 }
 
 /// Why the state cannot go on with other settings.
@@ -48,11 +57,9 @@ pub enum Refusal {
     /// These need a state that has begun with them.
     #[error("the state cannot go on with {}. Repair: a second cluster beside this one (docs/new-results.md)", listed(.0))]
     Settings(Vec<Difference>),
-    /// Each change costs room in every commit.
-    #[error(
-        "the settings were changed {CHANGES_MAX} times. Repair: a second cluster beside this one (docs/new-results.md)"
-    )]
-    TooMany,
+    /// This program cannot compile the settings with the rules of the partition.
+    #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
+    Rules,
 }
 
 fn listed(differences: &[Difference]) -> String {
@@ -116,10 +123,10 @@ impl Semantics {
         self.lineage().any(|settings| settings.hash == hash)
     }
 
-    /// The same settings for a state that begins with them.
+    /// The same settings and rules for a state that begins with them.
     #[must_use]
     pub fn afresh(&self) -> Option<Self> {
-        self.tables().compile().ok()
+        self.tables().compile().ok()?.with_rules(self.rules.clone())
     }
 
     /// The settings of `wanted` with which the state cannot go on.
@@ -130,6 +137,7 @@ impl Semantics {
     }
 
     /// The settings of `wanted` from this place of the log on. What they were before still holds for windows that have begun.
+    /// The rules stay, whichever rules `wanted` has.
     ///
     /// # Errors
     /// See [`Refusal`].
@@ -138,16 +146,24 @@ impl Semantics {
         if !refused.is_empty() {
             return Err(Refusal::Settings(refused));
         }
-        let (written, changes) = write(self, wanted, change);
-        if changes > CHANGES_MAX {
-            return Err(Refusal::TooMany);
-        }
+        let wanted = wanted.clone().with_rules(self.rules.with_new_zones(&wanted.rules));
+        wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(Refusal::Rules)
+    }
+
+    /// Appends `next`, with its own rules, to the lineage. `None` if recorded zone data is invalid.
+    pub(super) fn followed_by(self: &Arc<Self>, mut next: Self, change: Change) -> Option<Self> {
+        let written = lineage::write(self, &next, change);
         let Change { log_time_ms, newest_ms, .. } = change;
-        let mut next = wanted.clone();
-        for (place, rules) in next.windows.iter_mut().enumerate() {
-            match self.windows.get(place) {
-                Some(before) => rules.follow(before, newest_ms),
-                None => rules.since_ms = newest_ms,
+        next.given_up_ms = self.oldest_end_ms(log_time_ms);
+        // A restored replica does not know the times of forgotten series, but the changelog may still hold their windows.
+        let begun_ms = newest_ms.max(next.given_up_ms.saturating_sub(1));
+        for (index, window) in next.windows.iter_mut().enumerate() {
+            match self.windows.get(index) {
+                Some(before) => {
+                    window.follow(before, newest_ms);
+                    window.set_zone_eras(before.zone_eras_after(&self.rules, &next.rules, begun_ms))?;
+                }
+                None => window.since_ms = newest_ms,
             }
         }
         let mut known = self.input.clone();
@@ -158,65 +174,17 @@ impl Semantics {
         // Silence counts from when it first matters. What is known of a series is not forgotten later.
         let is_first = next.judges_silence() && !self.judges_silence();
         next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
-        let given_up_ms = self.retention_ms.map_or(i64::MIN, |ms| log_time_ms.saturating_sub(ms));
-        next.given_up_ms = self.given_up_ms.max(given_up_ms);
-        let hashed = [self.hash.cast_signed(), wanted.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
+        next.changes = self.changes.checked_add(1)?;
+        let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
         (next.written, next.before) = (written, Some(Before { settings: Arc::clone(self), change }));
-        Ok(next)
+        Some(next)
     }
-
-    /// Reads what [`Semantics::written`] gave; none if it is none, or of a later version.
-    #[must_use]
-    pub fn read(written: &str) -> Option<Self> {
-        let mut text: Map<String, Value> = serde_json::from_str(written).ok()?;
-        let changes = text.remove("changes").unwrap_or_else(|| Value::Array(Vec::new()));
-        let changes: Vec<Written> = serde_json::from_value(changes).ok()?;
-        let compile = |text: &Map<String, Value>| Self::from_json(Value::Object(text.clone())).ok();
-        let mut wanted = Vec::with_capacity(changes.len());
-        for Written { change, was } in changes.into_iter().rev() {
-            wanted.push((compile(&text)?, change));
-            text.extend(was);
-        }
-        let mut settings = compile(&text)?;
-        for (next, change) in wanted.into_iter().rev() {
-            settings = Arc::new(settings).changed(&next, change).ok()?;
-        }
-        Some(settings)
-    }
-}
-
-/// A change as it is written.
-#[derive(Serialize, Deserialize)]
-struct Written {
-    #[serde(flatten)]
-    change: Change,
-    /// The tables that were others, as they were.
-    was: Map<String, Value>,
-}
-
-/// The new settings with all changes that led to them, and how many these are.
-fn write(old: &Semantics, new: &Semantics, change: Change) -> (String, usize) {
-    let read = |semantics: &Semantics| serde_json::from_str::<Map<_, _>>(&semantics.written).unwrap_or_default();
-    let (mut before, mut text) = (read(old), read(new));
-    let mut changes = match before.remove("changes") {
-        Some(Value::Array(changes)) => changes,
-        _ => Vec::new(),
-    };
-    let table =
-        |text: &Map<String, Value>, name: &str| text.get(name).cloned().unwrap_or_else(|| Value::Object(Map::new()));
-    let differs = |name: &&str| table(&before, name) != table(&text, name);
-    let was = ["input", "window", "output"].into_iter().filter(differs);
-    let was = was.map(|name| (name.to_owned(), table(&before, name))).collect();
-    changes.extend(serde_json::to_value(Written { change, was }));
-    let count = changes.len();
-    text.insert("changes".to_owned(), Value::Array(changes));
-    (Value::Object(text).to_string(), count)
 }
 
 impl InputRules {
     /// The values that are read, each with the time after which its windows begin.
-    fn sinces(&mut self) -> Vec<(&str, &mut i64)> {
+    pub(super) fn sinces(&mut self) -> Vec<(&str, &mut i64)> {
         fn of<'a>(name: &'a str, numbers: &'a mut NumberRules) -> (&'a str, &'a mut i64) {
             (name, &mut numbers.since_ms)
         }
@@ -243,13 +211,46 @@ impl WindowRules {
         before.shape.windows_of(newest_ms, &mut |start_ms, end_ms| {
             last_due_ms = last_due_ms.max(before.due_ms(start_ms, end_ms));
         });
-        self.eras.push(Era { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms });
+        let last_due_ms = self.eras.last().map_or(last_due_ms, |last| last.last_due_ms.max(last_due_ms));
+        match self.eras.last_mut() {
+            Some(last) if last.until_ms >= newest_ms => last.last_due_ms = last_due_ms,
+            _ => self.eras.push(Era { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms }),
+        }
+    }
+
+    /// The zone eras after a change of rules: windows that began up to `begun_ms` keep their bounds.
+    fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
+        let mut eras = self.zone_eras.clone();
+        if let Shape::Calendar(calendar) = &self.shape
+            && old.data_of(&calendar.zone) != new.data_of(&calendar.zone)
+            && let Some((_, end_ms)) = calendar.window_of(begun_ms)
+            && eras.last().is_none_or(|last| last.end_ms < end_ms)
+        {
+            eras.push(ZoneEra { end_ms, data: old.data_of(&calendar.zone).map(str::to_owned) });
+        }
+        eras
+    }
+
+    /// `None` if the zone data of an era is invalid.
+    pub(super) fn set_zone_eras(&mut self, eras: Vec<ZoneEra>) -> Option<()> {
+        if let Shape::Calendar(calendar) = &mut self.shape {
+            let load = |era: &ZoneEra| Some((era.end_ms, zones::load(&calendar.zone, era.data.as_deref())?));
+            calendar.earlier = eras.iter().map(load).collect::<Option<_>>()?;
+        }
+        self.zone_eras = eras;
+        Some(())
+    }
+
+    /// The index of the era of the window with this start; the number of eras if the window has the current grace.
+    #[inline]
+    fn era_of(&self, start_ms: i64) -> usize {
+        self.eras.partition_point(|era| start_ms > era.until_ms)
     }
 
     /// The grace of the windows that begin there.
     #[inline]
     pub(crate) fn grace_of(&self, start_ms: i64) -> i64 {
-        self.eras.iter().find(|era| start_ms <= era.until_ms).map_or(self.grace_ms, |era| era.grace_ms)
+        self.eras.get(self.era_of(start_ms)).map_or(self.grace_ms, |era| era.grace_ms)
     }
 
     /// The watermark at which a window closes.
@@ -258,8 +259,8 @@ impl WindowRules {
         if self.eras.is_empty() {
             return end_ms.saturating_add(self.grace_ms);
         }
-        let before = self.eras.iter().take_while(|era| start_ms > era.until_ms).map(|era| era.last_due_ms);
-        end_ms.saturating_add(self.grace_of(start_ms)).max(before.fold(i64::MIN, i64::max))
+        let before = self.eras[..self.era_of(start_ms)].last();
+        end_ms.saturating_add(self.grace_of(start_ms)).max(before.map_or(i64::MIN, |era| era.last_due_ms))
     }
 }
 

@@ -4,10 +4,13 @@ mod change;
 mod compile;
 mod duration;
 mod fingerprint;
+mod lineage;
 mod output;
 mod pointer;
+mod rules;
 mod sections;
 mod written;
+mod zones;
 
 use jiff::tz::TimeZone;
 use serde::Deserialize;
@@ -20,9 +23,10 @@ pub use sections::{
 };
 
 pub use change::{Before, Change, Refusal};
+pub use rules::{RULES_FORMAT_LEVEL, program_rules};
 pub use written::Difference;
 
-pub(crate) use change::Era;
+use change::{Era, ZoneEra};
 pub(crate) use output::{Chosen, OutputRules, Parts, Percentile, PointRules};
 pub(crate) use pointer::{Pointer, Token};
 
@@ -55,6 +59,9 @@ pub struct Semantics {
     settings_hash: u64,
     written: String,
     before: Option<Before>,
+    /// The number of changes that led to these settings, folded ones included.
+    changes: usize,
+    rules: rules::Rules,
     /// Where settings before kept series, or silence did not always matter: no series counts as active before this log time.
     series_since_ms: Option<i64>,
     /// Windows with ends up to this one were given up by a retention before.
@@ -243,6 +250,8 @@ pub(crate) struct WindowRules {
     grace_ms: i64,
     /// Windows with other graces, the oldest first.
     eras: Vec<Era>,
+    /// Calendar windows with older zone data, the oldest first.
+    zone_eras: Vec<ZoneEra>,
     /// There are only windows that begin after this time.
     pub(crate) since_ms: i64,
     /// Open windows of a silent series are closed after so much log time; None: never.
@@ -304,14 +313,14 @@ impl Semantics {
         self.emit
     }
 
-    /// A number that differs when the meaning differs: a hash of all settings that are not at their defaults and, if
-    /// a time zone is named, of the version of the zone rules. How a setting is written does not matter.
+    /// A number that differs when the meaning differs: a hash of all settings that are not at their defaults, of the
+    /// recorded rules and of earlier changes. How a setting is written does not matter.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The same number for the settings alone, whatever counted before them: that of a file which says the same.
+    /// The same number for the settings alone, without rules and earlier changes. Every program gives it to a file that says the same.
     #[must_use]
     pub fn settings_hash(&self) -> u64 {
         self.settings_hash

@@ -99,16 +99,22 @@ fn named<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a Section) 
 }
 
 impl Semantics {
-    /// The settings of which this was made, without those at their defaults.
+    /// The text that commits record: the settings without their defaults, the rules and the lineage.
     #[must_use]
     pub fn written(&self) -> &str {
         &self.written
     }
 
-    pub(super) fn tables(&self) -> Tables {
+    /// The three tables alone, as [`Semantics::from_json`] takes them.
+    #[must_use]
+    pub fn settings_json(&self) -> Value {
         let mut text: Map<String, Value> = serde_json::from_str(&self.written).unwrap_or_default();
-        text.remove("changes");
-        serde_json::from_value(Value::Object(text)).unwrap_or_default()
+        text.retain(|name, _| ["input", "window", "output"].contains(&name.as_str()));
+        Value::Object(text)
+    }
+
+    pub(super) fn tables(&self) -> Tables {
+        serde_json::from_value(self.settings_json()).unwrap_or_default()
     }
 
     /// Reads the three tables from a JSON object.

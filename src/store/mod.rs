@@ -118,8 +118,13 @@ impl Store {
     /// # Errors
     /// See [`Refusal`].
     pub fn changed_rules(&self, wanted: &Semantics, offset: Offset) -> Result<Arc<Semantics>, Refusal> {
-        let change = Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.active.newest_ms };
-        self.semantics.changed(wanted, change).map(Arc::new)
+        self.semantics.changed(wanted, self.change_at(offset)).map(Arc::new)
+    }
+
+    /// The position of a change of settings or rules before the input record with this offset.
+    #[must_use]
+    pub fn change_at(&self, offset: Offset) -> Change {
+        Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.active.newest_ms }
     }
 
     /// Makes room for so many entries, which are about to come.

@@ -16,11 +16,46 @@ pub(crate) struct Calendar {
     pub(crate) zone: TimeZone,
     /// The zone's name, for the hash.
     pub(crate) zone_name: String,
+    /// Older rules of the zone, the oldest first, each with the end of its last window in milliseconds.
+    pub(crate) earlier: Vec<(i64, TimeZone)>,
 }
 
 impl Calendar {
+    pub(crate) fn new(unit: CalendarUnit, zone: TimeZone, zone_name: &str) -> Self {
+        Self { unit, zone, zone_name: zone_name.to_owned(), earlier: Vec::new() }
+    }
+
     /// Start and end of the window that holds the time; None outside of the years that a clock can show.
     pub(crate) fn window_of(&self, time_ms: i64) -> Option<(i64, i64)> {
+        let (past, rest) = self.earlier.split_at(self.earlier.partition_point(|(end_ms, _)| *end_ms <= time_ms));
+        let clock = LocalClock { unit: self.unit, zone: rest.first().map_or(&self.zone, |(_, zone)| zone) };
+        let (start_ms, end_ms) = clock.window_of(time_ms)?;
+        match past.last() {
+            Some(&(switch_ms, _)) if start_ms.saturating_sub(switch_ms) < end_ms - start_ms => {
+                let first_end_ms = clock.first_end_after(switch_ms)?;
+                Some(if time_ms < first_end_ms { (switch_ms, first_end_ms) } else { (start_ms, end_ms) })
+            }
+            _ => Some((start_ms, end_ms)),
+        }
+    }
+}
+
+/// The windows under one version of a zone's rules.
+struct LocalClock<'a> {
+    unit: CalendarUnit,
+    zone: &'a TimeZone,
+}
+
+impl LocalClock<'_> {
+    /// The end of the first window after a switch to these rules. If midnight moves by an hour, the first day has 23 or 25 hours,
+    /// never 1 hour. Hours are cut at the switch, as at any change of offset.
+    fn first_end_after(&self, switch_ms: i64) -> Option<i64> {
+        let (start_ms, end_ms) = self.window_of(switch_ms)?;
+        let is_remainder = self.unit != CalendarUnit::Hour && end_ms - switch_ms < switch_ms - start_ms;
+        Some(if is_remainder { self.window_of(end_ms)?.1 } else { end_ms })
+    }
+
+    fn window_of(&self, time_ms: i64) -> Option<(i64, i64)> {
         match self.unit {
             CalendarUnit::Hour => self.hour_of(time_ms),
             CalendarUnit::Day | CalendarUnit::Week | CalendarUnit::Month => self.dates_of(time_ms),
@@ -123,7 +158,7 @@ mod tests {
 
     fn calendar(unit: CalendarUnit, zone: &str) -> Calendar {
         let rules = TimeZoneDatabase::bundled().get(zone).expect("a zone");
-        Calendar { unit, zone: rules, zone_name: zone.to_owned() }
+        Calendar::new(unit, rules, zone)
     }
 
     fn ms(text: &str) -> i64 {

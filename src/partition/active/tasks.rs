@@ -43,6 +43,9 @@ impl Restarted {
 impl Running {
     /// Does what an operation asks, between two commits, and tells what came of it.
     pub(super) fn do_task(&mut self, tell: &impl Fn(TenureNews)) -> Result<(), End> {
+        if self.tenure.control.take_rules_check() && self.replica().semantics().has_rules_upgrade() {
+            self.upgrade_rules()?;
+        }
         let Some(task) = self.tenure.control.take_task() else { return Ok(()) };
         let result = match task.act {
             Act::Configure { settings, before } => self.configure(&settings, before.as_deref())?,
@@ -55,7 +58,8 @@ impl Running {
 
     /// All that was read follows the old settings, and what comes next the new ones: with a commit of their own, which tells the standbys.
     fn configure(&mut self, wanted: &str, before: Option<&str>) -> Result<Result<String, String>, End> {
-        let Some(wanted) = Semantics::read(wanted) else {
+        let Some(wanted) = serde_json::from_str(wanted).ok().and_then(|tables| Semantics::from_json(tables).ok())
+        else {
             return Ok(Err("the active does not know such settings: it has another version than who asked".to_owned()));
         };
         if self.replica().store().has_changes() { self.commit(true) } else { self.await_commit() }?;
@@ -76,12 +80,38 @@ impl Running {
             Ok(next) => next,
             Err(refusal) => return Ok(Err(refusal.to_string())),
         };
+        if next.needs_newer_program(&own) && !self.tenure.control.allows_new_rules() {
+            return Ok(Err("older programs cannot read this change, because it is the 101st or uses a new time zone. Repair: start \
+                all nodes with the same program, and run hotspare upgrade finalize"
+                .to_owned()));
+        }
         let words = told(&next);
+        self.commit_settings(next)?;
+        self.tenure.control.recheck_rules();
+        Ok(Ok(words))
+    }
+
+    /// Switches to this program's rules at the next input offset.
+    fn upgrade_rules(&mut self) -> Result<(), End> {
+        if self.replica().store().has_changes() { self.commit(true) } else { self.await_commit() }?;
+        let (partition, offset) = (self.tenure.partition, self.next_input);
+        let store = self.replica().store();
+        let Some(next) = store.semantics().upgraded(store.change_at(offset)) else {
+            tracing::error!(%partition, "the settings do not compile with the new rules; the old rules stay");
+            return Ok(());
+        };
+        let rules = next.describe_rules();
+        self.commit_settings(Arc::new(next))?;
+        tracing::info!(%partition, %offset, rules, "new rules in force");
+        Ok(())
+    }
+
+    fn commit_settings(&mut self, next: Arc<Semantics>) -> Result<(), End> {
         self.replica().change_settings(next);
         fail::fail_point!("before_settings_commit");
         self.commit(true)?;
         fail::fail_point!("after_settings_commit");
-        Ok(Ok(words))
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 use super::{
     Emit, InputSection, OutputSection, Pointer, Semantics, SemanticsError, WindowKind, WindowsSection, duration,
-    fingerprint, written,
+    fingerprint, rules::Rules, written,
 };
 
 pub(super) fn compile(
@@ -45,11 +45,13 @@ pub(super) fn compile(
                 settings_hash: 0,
                 written: written::write(input, window, output),
                 before: None,
+                changes: 0,
+                rules: Rules::default(),
                 series_since_ms: None,
                 given_up_ms: i64::MIN,
             };
-            semantics.hash = fingerprint::hash(&semantics);
-            semantics.settings_hash = semantics.hash;
+            semantics.settings_hash = fingerprint::hash(&semantics);
+            semantics.record_rules(Rules::of_program(&semantics));
             Ok(semantics)
         }
         _ => Err(errors.0),

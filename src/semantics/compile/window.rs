@@ -64,6 +64,7 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
         shape: shape?,
         grace_ms: grace_ms?,
         eras: Vec::new(),
+        zone_eras: Vec::new(),
         since_ms: i64::MIN,
         idle_close_ms: idle_close_ms?,
     };
@@ -113,7 +114,7 @@ fn calendar(section: &WindowSection, errors: &mut Errors) -> Option<Shape> {
     }
     let zone_name = section.zone.as_deref().unwrap_or("UTC");
     let zone = errors.zone("window.zone", zone_name);
-    Some(Shape::Calendar(Calendar { unit: section.unit?, zone: zone?, zone_name: zone_name.to_owned() }))
+    Some(Shape::Calendar(Calendar::new(section.unit?, zone?, zone_name)))
 }
 
 /// A length that has no default.

@@ -1,0 +1,190 @@
+//! The text in which each progress record names its settings and the changes that led to them.
+//!
+//! The text is a JSON object with the three tables and, where needed, `rules`, `changes` (oldest first) and `summary`. The summary
+//! replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::{Change, Era, Semantics, ZoneEra};
+
+/// The max number of changes in the text. Programs of format level 4 read no more.
+const CHANGES_MAX: usize = 100;
+/// The number of changes that stay in the text when older ones are folded into the summary.
+const CHANGES_KEPT: usize = 50;
+
+type Text = Map<String, Value>;
+
+#[derive(Serialize, Deserialize)]
+struct ChangeEntry {
+    #[serde(flatten)]
+    change: Change,
+    /// The old value of each table that changed.
+    was: Text,
+}
+
+/// What folded changes left in force. It holds no input offsets.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Summary {
+    changes: usize,
+    /// The hash after these changes, XOR the hash of the same settings without a lineage. So the hash still covers the tables.
+    hash_delta: u64,
+    series_since_ms: Option<i64>,
+    given_up_ms: i64,
+    values_since_ms: BTreeMap<String, i64>,
+    windows: Vec<WindowSummary>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WindowSummary {
+    since_ms: i64,
+    /// `until_ms`, `grace_ms` and `last_due_ms` of each [`Era`].
+    graces: Vec<[i64; 3]>,
+    zones: Vec<ZoneEra>,
+}
+
+impl Summary {
+    fn of(settings: &Semantics) -> Option<Self> {
+        let mut input = settings.input.clone();
+        let added = input.sinces().into_iter().filter(|(_, since_ms)| **since_ms > i64::MIN);
+        let windows = settings.windows.iter().map(|window| WindowSummary {
+            since_ms: window.since_ms,
+            graces: window.eras.iter().map(|era| [era.until_ms, era.grace_ms, era.last_due_ms]).collect(),
+            zones: window.zone_eras.clone(),
+        });
+        Some(Self {
+            changes: settings.changes,
+            hash_delta: settings.hash ^ settings.afresh()?.hash,
+            series_since_ms: settings.series_since_ms,
+            given_up_ms: settings.given_up_ms,
+            values_since_ms: added.map(|(name, since_ms)| (name.to_owned(), *since_ms)).collect(),
+            windows: windows.collect(),
+        })
+    }
+
+    /// Applies the summary to settings that have no lineage.
+    fn apply(self, mut settings: Semantics) -> Option<Semantics> {
+        let mut text = parse(&settings.written);
+        text.insert("summary".to_owned(), json!(self));
+        settings.written = Value::Object(text).to_string();
+        settings.hash ^= self.hash_delta;
+        settings.changes = self.changes;
+        (settings.series_since_ms, settings.given_up_ms) = (self.series_since_ms, self.given_up_ms);
+        for (name, since_ms) in settings.input.sinces() {
+            *since_ms = self.values_since_ms.get(name).copied().unwrap_or(i64::MIN);
+        }
+        for (window, summary) in settings.windows.iter_mut().zip(self.windows) {
+            let era = |[until_ms, grace_ms, last_due_ms]: [i64; 3]| Era { until_ms, grace_ms, last_due_ms };
+            window.since_ms = summary.since_ms;
+            window.eras = summary.graces.into_iter().map(era).collect();
+            window.set_zone_eras(summary.zones)?;
+        }
+        Some(settings)
+    }
+}
+
+fn parse(written: &str) -> Text {
+    serde_json::from_str(written).unwrap_or_default()
+}
+
+/// Compiles the three tables with the recorded rules.
+fn compile(mut text: Text) -> Option<Semantics> {
+    let rules = text.remove("rules").map(serde_json::from_value).transpose().ok()?;
+    Semantics::from_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
+}
+
+/// The text of `new` with the lineage of `old` and the change between them.
+pub(super) fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
+    let (mut before, mut text) = (parse(&old.written), parse(&new.written));
+    let mut changes = match before.remove("changes") {
+        Some(Value::Array(changes)) => changes,
+        _ => Vec::new(),
+    };
+    let table = |text: &Text, name: &str| text.get(name).cloned().unwrap_or_else(|| json!({}));
+    let differs = |name: &&str| table(&before, name) != table(&text, name);
+    let was = ["input", "window", "output", "rules"].into_iter().filter(differs);
+    let was = was.map(|name| (name.to_owned(), table(&before, name))).collect();
+    changes.push(json!(ChangeEntry { change, was }));
+    text.insert("changes".to_owned(), Value::Array(changes));
+    text.extend(before.remove_entry("summary"));
+    Value::Object(text).to_string()
+}
+
+impl Semantics {
+    /// Parses the text of [`Semantics::written`]. `None` if the text is invalid or needs a newer program.
+    #[must_use]
+    pub fn read(written: &str) -> Option<Self> {
+        let mut text: Text = serde_json::from_str(written).ok()?;
+        let summary: Option<Summary> = text.remove("summary").map(serde_json::from_value).transpose().ok()?;
+        let changes = text.remove("changes").unwrap_or_else(|| json!([]));
+        let changes: Vec<ChangeEntry> = serde_json::from_value(changes).ok()?;
+        if changes.len() > CHANGES_MAX {
+            return None;
+        }
+        let mut steps = Vec::with_capacity(changes.len());
+        for ChangeEntry { change, was } in changes.into_iter().rev() {
+            steps.push((compile(text.clone())?, change));
+            text.extend(was);
+        }
+        let mut settings = compile(text)?;
+        if let Some(summary) = summary {
+            settings = summary.apply(settings)?;
+        }
+        for (next, change) in steps.into_iter().rev() {
+            if !settings.refused(&next).is_empty() {
+                return None;
+            }
+            settings = Arc::new(settings).followed_by(next, change)?;
+        }
+        Some(settings)
+    }
+
+    /// The same settings, with the old changes folded into the summary if the lineage is too long. The hash stays.
+    pub(super) fn folded(self) -> Option<Self> {
+        if self.changes - self.folded_changes() <= CHANGES_MAX {
+            return Some(self);
+        }
+        let mut text = parse(&self.written);
+        let changes = text.get_mut("changes")?.as_array_mut()?;
+        changes.drain(..changes.len().checked_sub(CHANGES_KEPT)?);
+        let summary = Summary::of(Arc::new(self).lineage().nth(CHANGES_KEPT)?)?;
+        text.insert("summary".to_owned(), json!(summary));
+        Self::read(&Value::Object(text).to_string())
+    }
+
+    /// The number of old changes whose offsets and settings are no longer recorded.
+    #[must_use]
+    pub fn folded_changes(&self) -> usize {
+        let oldest = self.before.as_ref().and_then(|before| before.settings.lineage().last());
+        oldest.map_or(self.changes, |oldest| oldest.changes)
+    }
+
+    /// Whether a commit with this text is older than the summary, so that [`Semantics::carries_on`] cannot know its hash.
+    #[must_use]
+    pub fn supersedes(&self, written: &str) -> bool {
+        let text = Value::Object(parse(written));
+        let folded = text["summary"]["changes"].as_u64().and_then(|count| usize::try_from(count).ok());
+        let listed = text["changes"].as_array().map_or(0, Vec::len);
+        folded.unwrap_or(0).saturating_add(listed) < self.folded_changes()
+    }
+
+    /// Whether a program that can read `before` might be too old to read these settings.
+    #[must_use]
+    pub fn needs_newer_program(&self, before: &Self) -> bool {
+        self.rules != before.rules || (self.folded_changes() > 0 && before.folded_changes() == 0)
+    }
+
+    /// The same settings for a state that moves to this input topic, at any offsets. What earlier changes left in force stays.
+    /// `None` if the topic name is invalid.
+    #[must_use]
+    pub fn rebased(&self, topic: &str) -> Option<Self> {
+        let mut tables = self.tables();
+        topic.clone_into(&mut tables.input.topic);
+        let settings = tables.compile().ok()?.with_rules(self.rules.clone())?;
+        if self.changes == 0 { Some(settings) } else { Summary::of(self)?.apply(settings) }
+    }
+}

@@ -1,0 +1,162 @@
+//! What results depend on besides the settings: the version of the computation and the time zone data. SEMANTICS 10.
+//!
+//! Commits record both with the settings, so every program computes a partition alike, whichever zone database it was built with.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Change, Semantics, zones};
+use crate::window::Shape;
+
+/// The newest version of the computation. To correct a rule, raise this number and [`RULES_FORMAT_LEVEL`], and branch on
+/// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
+const RULES_VERSION: u32 = 1;
+
+/// The format level from which a cluster may switch to this program's rules. No program that lacks them can then join.
+pub const RULES_FORMAT_LEVEL: u32 = 5;
+
+/// The rules version and the zone database of this program, such as `1/2027a`.
+#[must_use]
+pub fn program_rules() -> String {
+    format!("{RULES_VERSION}/{}", zones::bundled_version())
+}
+
+/// The rules as a commit records them. The default is not recorded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Rules {
+    version: u32,
+    /// The version of the zone database that last changed a zone in use; empty for the baseline.
+    tzdb: String,
+    /// The data of each zone in use that differs from the baseline.
+    zones: BTreeMap<String, String>,
+}
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self { version: 1, tzdb: String::new(), zones: BTreeMap::new() }
+    }
+}
+
+impl Rules {
+    /// The rules of this program for the zones that the settings use.
+    pub(super) fn of_program(settings: &Semantics) -> Self {
+        let update = |name: &str| Some((name.to_owned(), zones::bundled_update(name)?));
+        let zones: BTreeMap<_, _> = settings.zone_names().filter_map(update).collect();
+        let tzdb = if zones.is_empty() { "" } else { zones::bundled_version() };
+        Self { version: RULES_VERSION, tzdb: tzdb.to_owned(), zones }
+    }
+
+    /// The recorded data of a zone; `None` for the baseline.
+    pub(super) fn data_of(&self, zone: &TimeZone) -> Option<&str> {
+        self.zones.get(zones::name_of(zone)?).map(String::as_str)
+    }
+
+    /// These rules, plus the zones of `other` that only a newer database has.
+    pub(super) fn with_new_zones(&self, other: &Self) -> Self {
+        let mut rules = self.clone();
+        for (name, data) in other.zones.iter().filter(|(name, _)| zones::baseline(name).is_none()) {
+            rules.zones.entry(name.clone()).or_insert_with(|| data.clone());
+        }
+        rules
+    }
+
+    /// These rules with whatever the program has that is newer. Older zone data never replaces newer data.
+    fn upgraded(&self, program: Self, tzdb: &str) -> Self {
+        if program.zones != self.zones && tzdb >= self.tzdb.as_str() {
+            Self { tzdb: tzdb.to_owned(), ..program }
+        } else {
+            Self { version: program.version, ..self.clone() }
+        }
+    }
+}
+
+impl Semantics {
+    /// The version of the computation that is in force, from 1.
+    #[must_use]
+    pub fn rules_version(&self) -> u32 {
+        self.rules.version
+    }
+
+    /// The rules in force, for people: `rules version 1, zone data 2027a`.
+    #[must_use]
+    pub fn describe_rules(&self) -> String {
+        let Rules { version, tzdb, .. } = &self.rules;
+        if self.zone_names().next().is_none() {
+            return format!("rules version {version}");
+        }
+        format!("rules version {version}, zone data {}", if tzdb.is_empty() { zones::baseline_version() } else { tzdb })
+    }
+
+    /// Whether this program has newer rules that matter to these settings.
+    #[must_use]
+    pub fn has_rules_upgrade(&self) -> bool {
+        self.upgraded_rules() != self.rules
+    }
+
+    /// The same settings with this program's rules from `change` on. `None` if the settings do not compile with these rules.
+    #[must_use]
+    pub fn upgraded(self: &Arc<Self>, change: Change) -> Option<Self> {
+        self.followed_by(self.afresh()?.with_rules(self.upgraded_rules())?, change)?.folded()
+    }
+
+    /// The settings for a commit or checkpoint that has only a hash: one of the lineage, or these settings with the baseline rules.
+    #[must_use]
+    pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
+        let baseline = || self.afresh()?.with_rules(Rules::default()).filter(|it| it.hash == hash).map(Arc::new);
+        self.lineage().find(|settings| settings.hash == hash).cloned().or_else(baseline)
+    }
+
+    fn upgraded_rules(&self) -> Rules {
+        self.rules.upgraded(Rules::of_program(self), zones::bundled_version())
+    }
+
+    fn zone_names(&self) -> impl Iterator<Item = &str> {
+        let calendars = self.windows.iter().filter_map(|window| match &window.shape {
+            Shape::Calendar(calendar) => Some(&calendar.zone),
+            _ => None,
+        });
+        calendars.chain(&self.input.time.zone).filter_map(zones::name_of)
+    }
+
+    /// Gives other rules to settings that have no lineage. `None` if this program cannot compute with these rules.
+    pub(super) fn with_rules(mut self, rules: Rules) -> Option<Self> {
+        if rules == self.rules {
+            return Some(self);
+        }
+        if !(1..=RULES_VERSION).contains(&rules.version) {
+            return None;
+        }
+        let calendars = self.windows.iter_mut().filter_map(|window| match &mut window.shape {
+            Shape::Calendar(calendar) => Some(&mut calendar.zone),
+            _ => None,
+        });
+        for zone in calendars.chain(&mut self.input.time.zone) {
+            *zone = zones::load(zone, rules.data_of(zone))?;
+        }
+        self.record_rules(rules);
+        Some(self)
+    }
+
+    /// Puts the rules into the hash and the text of settings that have no lineage.
+    pub(super) fn record_rules(&mut self, rules: Rules) {
+        self.hash = self.settings_hash;
+        if rules == Rules::default() && self.rules == rules {
+            return;
+        }
+        let mut text: Value = self.settings_json();
+        if rules != Rules::default() {
+            let canonical = json!([rules.version, rules.tzdb, rules.zones]).to_string();
+            self.hash = xxh3_64_with_seed(canonical.as_bytes(), self.settings_hash);
+            text["rules"] = json!(rules);
+        }
+        (self.written, self.rules) = (text.to_string(), rules);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,124 @@
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use hotspare_cluster::Offset;
+use jiff::Timestamp;
+
+use super::*;
+
+const BERLIN: &str = "Europe/Berlin";
+const DAYS: &str = "[input]\ntopic = \"t\"\n[input.time]\nzone = \"Europe/Berlin\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n\
+    [window]\nkind = \"calendar\"\nunit = \"day\"\nzone = \"Europe/Berlin\"\n";
+const HOUR_MS: i64 = 3_600_000;
+
+fn days(more: &str, rules: Rules) -> Semantics {
+    Semantics::from_toml(&format!("{DAYS}{more}")).unwrap().with_rules(rules).unwrap()
+}
+
+/// Summer time ends on the first Sunday of October instead of the last.
+fn early_winter() -> Rules {
+    let mut tzif = STANDARD.decode(zones::baseline(BERLIN).unwrap()).unwrap();
+    tzif.truncate(tzif.strip_suffix(b"M10.5.0/3\n").unwrap().len());
+    tzif.extend(b"M10.1.0/3\n");
+    Rules { version: 1, tzdb: "2099a".to_owned(), zones: [(BERLIN.to_owned(), STANDARD.encode(tzif))].into() }
+}
+
+fn october(day: i64, hour: i64) -> i64 {
+    "2024-10-01T00:00Z".parse::<Timestamp>().unwrap().as_millisecond() + ((day - 1) * 24 + hour) * HOUR_MS
+}
+
+fn change(newest_ms: i64) -> Change {
+    Change { offset: Offset(7), log_time_ms: newest_ms, newest_ms }
+}
+
+fn switched(from: Semantics, to: Rules, day: i64) -> Semantics {
+    Arc::new(from).followed_by(days("", to), change(october(day, 12))).unwrap()
+}
+
+/// The lengths in hours of the windows from 9 to 13 October. Checks that they have no gap or overlap.
+fn lengths(settings: &Semantics) -> Vec<i64> {
+    let mut windows = Vec::new();
+    for time_ms in (12..4 * 24 + 12).map(|hour| october(9, hour)) {
+        settings.windows[0].shape.windows_of(time_ms, &mut |start_ms, end_ms| {
+            assert!((start_ms..end_ms).contains(&time_ms));
+            windows.push((start_ms, end_ms));
+        });
+    }
+    windows.dedup();
+    assert!(windows.windows(2).all(|pair| pair[0].1 == pair[1].0), "{windows:?}");
+    windows.iter().map(|(start_ms, end_ms)| (end_ms - start_ms) / HOUR_MS).collect()
+}
+
+fn assert_computes_alike(one: &Semantics, other: &Semantics) {
+    assert_eq!((&one.windows, &one.input.time.zone), (&other.windows, &other.input.time.zone));
+    assert_eq!((one.series_since_ms, one.given_up_ms), (other.series_since_ms, other.given_up_ms));
+    assert_eq!(one.input.clone().sinces(), other.input.clone().sinces());
+}
+
+fn assert_round_trip(settings: &Semantics) {
+    let read = Semantics::read(settings.written()).unwrap();
+    assert_eq!((read.hash(), read.written()), (settings.hash(), settings.written()));
+    assert_computes_alike(&read, settings);
+}
+
+#[test]
+fn the_baseline_keeps_the_hash_and_the_text_of_format_level_4() {
+    let baseline = days("", Rules::default());
+    assert_eq!(baseline.hash(), 0x0);
+    assert!(!baseline.written().contains("rules"));
+    let newer = Arc::new(days("", early_winter()));
+    assert!(newer.hash() != baseline.hash() && newer.settings_hash() == baseline.hash());
+    assert_ne!(newer.input.time.zone, baseline.input.time.zone);
+    assert_computes_alike(&newer.with_hash(baseline.hash()).unwrap(), &baseline);
+    assert!(newer.with_hash(7).is_none());
+}
+
+#[test]
+fn open_windows_keep_their_bounds_and_the_next_window_absorbs_the_difference() {
+    let later = switched(days("", Rules::default()), early_winter(), 10);
+    assert_eq!(lengths(&later), [24, 24, 25, 24, 24]);
+    assert_eq!(lengths(&switched(later.clone(), Rules::default(), 10)), [24; 5]);
+    let back = switched(later, Rules::default(), 11);
+    assert_eq!(lengths(&back), [24, 24, 25, 23, 24]);
+    assert_round_trip(&back);
+}
+
+#[test]
+fn neither_an_older_program_nor_a_change_of_settings_takes_zone_data_back() {
+    let newer = Arc::new(days("", early_winter()));
+    assert_eq!(newer.upgraded_rules().zones, early_winter().zones);
+    assert_eq!(Rules::default().upgraded(early_winter(), "2099a"), early_winter());
+    assert_eq!(Rules::default().upgraded(Rules::default(), "2099a"), Rules::default());
+    let changed = newer.changed(&days("grace = \"1h\"\n", Rules::default()), change(0)).unwrap();
+    assert_eq!(changed.afresh().unwrap().rules, early_winter());
+}
+
+#[test]
+fn unknown_versions_and_damaged_zone_data_are_refused() {
+    let newer = days("", early_winter());
+    assert_round_trip(&newer);
+    for (from, to) in [("\"version\":1", "\"version\":999"), ("VFppZ", "AAAAA")] {
+        assert!(Semantics::read(&newer.written().replace(from, to)).is_none(), "{to}");
+    }
+}
+
+#[test]
+fn folding_and_rebasing_keep_all_that_is_in_force() {
+    let first = Arc::new(switched(days("", Rules::default()), early_winter(), 10));
+    let (mut folded, mut whole) = (Arc::clone(&first), Arc::clone(&first));
+    for step in 0..160 {
+        let retention = if step == 3 { "retention = \"1d\"\n" } else { "" };
+        let more = format!("grace = \"{}h\"\n{retention}[[input.value]]\nname = \"b\"\npointer = \"/b\"\n", step % 7);
+        let (wanted, change) = (days(&more, early_winter()), change(october(12, step)));
+        let next = Arc::new(folded.changed(&wanted, change).unwrap());
+        assert!(next.carries_on(folded.hash()) && !folded.supersedes(next.written()));
+        assert_eq!(next.needs_newer_program(&folded), step == 99);
+        (folded, whole) = (next, Arc::new(whole.followed_by(wanted, change).unwrap()));
+    }
+    assert_eq!((folded.hash(), folded.folded_changes(), folded.lineage().count()), (whole.hash(), 102, 60));
+    assert!(whole.lineage().all(|old| folded.carries_on(old.hash()) != folded.supersedes(old.written())));
+    let moved = folded.rebased("other").unwrap();
+    assert!(moved.topic() == "other" && moved.before().is_none() && moved.hash() != folded.hash());
+    for settings in [&*folded, &moved] {
+        assert_computes_alike(settings, &whole);
+        assert_round_trip(settings);
+    }
+}
