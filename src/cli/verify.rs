@@ -174,6 +174,8 @@ fn exit_code(error: &VerifyError) -> u8 {
         | VerifyError::OtherSemantics { .. }
         | VerifyError::State { .. } => EXIT_USAGE,
         VerifyError::Deleted { .. }
+        | VerifyError::StartedEmpty { .. }
+        | VerifyError::Reseeding { .. }
         | VerifyError::NoStart { .. }
         | VerifyError::Replaced { .. }
         | VerifyError::Changelog { .. }
@@ -212,6 +214,17 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         if let Some(since) = &part.since {
             let (partition, offset) = (part.partition, part.first_input_offset);
             writeln!(out, "partition {partition}: checked since {since}, from input offset {offset} on")?;
+        }
+        if let Some(commit) = part.input_restarted_at {
+            let (partition, lost) = (part.partition, part.input_lost);
+            let lost = if lost == 0 { String::new() } else { format!("; {lost} input records were deleted unread") };
+            writeln!(
+                out,
+                "partition {partition}: commit {commit} set the input offset, so only later commits are checked{lost}"
+            )?;
+        }
+        if let Some(commit) = part.reseeded_at {
+            writeln!(out, "partition {}: commit {commit} reseeded the changelog", part.partition)?;
         }
     }
     let examples = &report.examples;

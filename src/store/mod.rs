@@ -304,8 +304,13 @@ impl Store {
         let rules = semantics
             .windows()
             .get(usize::from(window.definition))
-            .filter(|rules| rules.shape.is_start(window.start_ms))
-            .ok_or_else(|| ChangelogError::corrupt(key, value, "the configuration has no such window"))?;
+            .filter(|rules| rules.shape.is_start(window.start_ms));
+        let rules = match (rules, value) {
+            (Some(rules), _) => rules,
+            // A reseed from an older state deletes the windows of later settings.
+            (None, None) => return Ok(applied(value)),
+            (None, Some(_)) => return Err(ChangelogError::corrupt(key, value, "the configuration has no such window")),
+        };
         let parts = semantics.output().parts_of(window.metric);
         let fields = value.map(|value| decode_window(key, value, window.start_ms, &rules.shape, parts)).transpose()?;
         self.active.note_time(fields.as_ref().map(Fields::last_ms));

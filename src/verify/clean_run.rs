@@ -26,7 +26,9 @@ pub(super) struct CleanRun {
 impl CleanRun {
     /// Begins with this state.
     pub(super) fn after(store: Store, facts: impl Iterator<Item = (Offset, i64)>) -> Self {
-        Self { store, facts: facts.collect(), changes: VecDeque::new() }
+        // The state includes the older facts, whose offsets may be of an earlier input.
+        let facts = facts.filter(|(_, log_time_ms)| *log_time_ms > store.log_time_ms()).collect();
+        Self { store, facts, changes: VecDeque::new() }
     }
 
     /// Goes on by all settings that led from its own ones to these, each at its place.

@@ -2,7 +2,7 @@
 
 use std::{
     borrow::Cow,
-    collections::{HashMap, hash_map::Entry},
+    collections::{HashMap, HashSet, hash_map::Entry},
     ops::Range,
 };
 
@@ -25,11 +25,13 @@ struct Seen {
 pub(super) struct Letters {
     partition: PartitionId,
     seen: HashMap<i64, Seen>,
+    /// Hashes of the dead letters from before the input was restarted.
+    earlier: HashSet<u64>,
 }
 
 impl Letters {
     pub(super) fn new(partition: PartitionId) -> Self {
-        Self { partition, seen: HashMap::new() }
+        Self { partition, seen: HashMap::new(), earlier: HashSet::new() }
     }
 
     /// Takes a dead letter of the topic.
@@ -64,6 +66,11 @@ impl Letters {
         }
     }
 
+    /// Takes a dead letter from before the input was restarted. It is not judged, and need not be published again.
+    pub(super) fn read_earlier(&mut self, (key, value): (Option<&[u8]>, Option<&[u8]>), headers: &Headers<'_>) {
+        self.earlier.insert(hash(key, value, headers.iter().map(|(name, value)| (name.as_ref(), *value))));
+    }
+
     /// Takes a dead letter that the clean run gives.
     pub(super) fn expect(&mut self, letter: &DeadLetter, is_judged: bool, findings: &mut Findings) {
         let partition = self.partition;
@@ -71,15 +78,15 @@ impl Letters {
             let expected = Some(format!("input offset {}: {}", letter.offset, letter.reasons));
             Example { partition, what: "dead_letter", offset, expected, found: None, note }
         };
+        // The broker may have refused its size.
+        let hashes = [letter, &letter.without_value(), &letter.without_record()].map(hash_of);
         match self.seen.get_mut(&letter.offset.0) {
+            None if hashes.iter().any(|hash| self.earlier.contains(hash)) => {}
             None if is_judged => findings.lost(|| example(None, "the dead letter is not in the topic")),
             None => {}
             Some(seen) => {
                 seen.is_expected = true;
-                // The broker may have refused its size.
-                let is_same =
-                    [letter, &letter.without_value(), &letter.without_record()].map(hash_of).contains(&seen.hash);
-                if is_judged && !is_same {
+                if is_judged && !hashes.contains(&seen.hash) {
                     let offset = Some(seen.offset);
                     findings.wrong(|| example(offset, "the dead letter differs from the clean run's"));
                 }

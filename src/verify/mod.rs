@@ -6,6 +6,7 @@
 //! is its current state; dead letters equal; the state that the changelog tells equal, with its counters and its digest.
 //! Checked is what the newest progress record covers, so a running cluster can be checked too.
 
+mod changelog;
 mod clean_run;
 mod findings;
 mod letters;
@@ -172,6 +173,25 @@ pub enum VerifyError {
         /// The first record of the input.
         input_begin: Offset,
     },
+    /// The changelog begins with an empty state in the middle of the input, and nothing records why.
+    #[error(
+        "partition {partition} started with an empty state in the middle of its input, and no operation records why: {evidence}. \
+         Windows that were open then may lack readings. Check the time after that start with --since"
+    )]
+    StartedEmpty {
+        /// The partition.
+        partition: PartitionId,
+        /// What suggests that there was state before.
+        evidence: String,
+    },
+    /// The changelog holds a part of a reseed.
+    #[error(
+        "partition {partition}: a reseed of the changelog is unfinished; see hotspare status, and verify again afterwards"
+    )]
+    Reseeding {
+        /// The partition.
+        partition: PartitionId,
+    },
     /// A state cannot be left for the next check.
     #[error("cannot keep the state for the next check: {source}")]
     State {
@@ -271,8 +291,8 @@ fn observe(config: &Config, options: &Options) -> Result<(Observer, Options), Ve
 fn no_start(since: Option<&str>, oldest: Option<&str>, input_begin: Offset) -> String {
     match (since, oldest) {
         (Some(since), Some(oldest)) => format!(
-            "no whole state of {since} or before can be read: compaction has removed what was replaced since. The oldest is of \
-             {oldest}; choose a later --since, or keep states with --states"
+            "no whole state of {since} or before can be read: compaction has removed what was replaced since, or the input was \
+             trimmed or restarted. The oldest is of {oldest}; choose a later --since, or keep states with --states"
         ),
         _ => format!(
             "the input begins at offset {input_begin}, because retention has deleted what was before, and the changelog shows no whole \

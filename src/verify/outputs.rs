@@ -20,6 +20,11 @@ struct Identity {
 }
 
 impl Identity {
+    /// Orders the outputs of one window.
+    fn rank(self) -> u64 {
+        if self.is_final { u64::MAX } else { self.count }
+    }
+
     /// None if it is no output in this format.
     fn of(format: OutputFormat, value: &[u8]) -> Option<Self> {
         let OutputKey { window: [names, time], count, is_final } = OutputKey::of(format, value)?;
@@ -46,11 +51,20 @@ pub(super) struct Outputs {
     changes: HashMap<(u128, u64), Seen>,
     /// By window, the largest count of its changes.
     newest: HashMap<u128, u64>,
+    /// By window, the largest count that was published before the state was imported or discarded; `u64::MAX` for a final output.
+    earlier: HashMap<u128, u64>,
 }
 
 impl Outputs {
     pub(super) fn new(partition: PartitionId, format: OutputFormat) -> Self {
-        Self { partition, format, finals: HashMap::new(), changes: HashMap::new(), newest: HashMap::new() }
+        Self {
+            partition,
+            format,
+            finals: HashMap::new(),
+            changes: HashMap::new(),
+            newest: HashMap::new(),
+            earlier: HashMap::new(),
+        }
     }
 
     /// Takes them out.
@@ -106,11 +120,23 @@ impl Outputs {
         }
     }
 
+    /// Takes an output from before the state was imported or discarded. It is not judged, and need not be published again.
+    pub(super) fn read_earlier(&mut self, value: Option<&[u8]>) {
+        let Some(identity) = Identity::of(self.format, value.unwrap_or_default()) else { return };
+        let rank = self.earlier.entry(identity.window).or_default();
+        *rank = identity.rank().max(*rank);
+    }
+
+    fn was_published_earlier(&self, identity: Identity) -> bool {
+        self.earlier.get(&identity.window).is_some_and(|rank| *rank >= identity.rank())
+    }
+
     /// Takes an output that the clean run gives at this place of the input. A change need not be in the topic, for the
     /// commits decide which are; if it is there, it must be this one. With `is_judged` false a difference is no finding.
     pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_judged: bool, findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
         let what = if identity.is_final { "final" } else { "change" };
+        let is_required = is_judged && identity.is_final && !self.was_published_earlier(identity);
         let seen = if identity.is_final {
             self.finals.get_mut(&identity.window)
         } else {
@@ -122,7 +148,7 @@ impl Outputs {
             Example { partition, what, offset, expected, found: None, note }
         };
         match seen {
-            None if is_judged && identity.is_final => {
+            None if is_required => {
                 findings.lost(|| example(None, "the window's final output is not in the topic"));
             }
             None => {}
@@ -139,7 +165,7 @@ impl Outputs {
     /// Takes an open window of the clean run at its end: its state must be in the topic, as every commit gives it.
     pub(super) fn expect_current(&self, value: &[u8], findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
-        if !self.changes.contains_key(&(identity.window, identity.count)) {
+        if !self.changes.contains_key(&(identity.window, identity.count)) && !self.was_published_earlier(identity) {
             findings.lost(|| Example {
                 partition: self.partition,
                 what: "change",

@@ -1,7 +1,7 @@
 //! The check of one partition.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -11,21 +11,22 @@ use serde::Serialize;
 
 use super::{
     Findings, Options, VerifyError,
+    changelog::Changelog,
     clean_run::CleanRun,
     findings::text,
     letters::Letters,
     outputs::Outputs,
-    start::{self, Computable, Start, Whole},
+    start::{self, Computable, Start},
     state,
     tail::Tail,
 };
 use crate::{
-    changelog::{Counters, Origin, Progress, Unreadable},
+    changelog::{Counters, Progress},
     config::Config,
     kafka::{Topic, Topics},
     reading::InputRecord,
     semantics::Emit,
-    store::{Applied, Batch, Store},
+    store::{Batch, Store},
 };
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -45,6 +46,12 @@ pub struct PartitionReport {
     pub first_input_offset: Offset,
     /// When the commit was with whose state it began; none: it began with the first record of the input.
     pub since: Option<String>,
+    /// The commit at which the input offset was last set, by a repair or a late start. Nothing before it can be computed again.
+    pub input_restarted_at: Option<u64>,
+    /// The commit that completed the last reseed of the changelog.
+    pub reseeded_at: Option<u64>,
+    /// Input records that were deleted before they were read, as `restart-input` recorded them.
+    pub input_lost: u64,
     /// The input offset up to before which the clean run went.
     pub next_input_offset: Offset,
     /// End of the input.
@@ -69,17 +76,6 @@ pub struct PartitionReport {
     pub duplicated: u64,
     /// Different.
     pub wrong: u64,
-}
-
-/// What the changelog tells.
-struct Told {
-    store: Store,
-    /// The commits at which it tells the whole state.
-    whole: Vec<Whole>,
-    /// Up to where it was read.
-    end: Offset,
-    /// See [`Computable`].
-    begun_anew_at: u64,
 }
 
 /// What there was when the clean run began.
@@ -172,12 +168,19 @@ impl<'a> Check<'a> {
         let progress = changelog.progress().cloned();
         let (end, is_whole) = self.end_of_run(progress.as_ref());
         let since_ms = start.as_ref().map(|start| start.at_ms);
-        let outputs = self.read_outputs(since_ms)?;
-        self.read_letters(since_ms)?;
+        // After a reseed from an older state, the results of the replay were published before the reseed.
+        let published_ms = start.as_ref().map(|start| match told.reseeded_ms {
+            Some(_) => start.at_ms.min(start.store.log_time_ms()),
+            None => start.at_ms,
+        });
+        let restarted_ms = told.restarted_ms.min(since_ms);
+        let (outputs, last_output_ms) = self.read_outputs(published_ms, restarted_ms.min(told.reseeded_ms))?;
+        self.read_letters(published_ms, restarted_ms)?;
+        let is_replaying = end < there && told.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
         let input_end = self.tail(Topic::Input).bounds()?.1;
         let unread = if is_whole { self.unread(end, there)? } else { 0 };
         let mut begin = Begin::of(start.as_ref());
-        let clean = self.clean_run(start, end, changelog, &mut begin.open_windows)?;
+        let clean = self.clean_run(start, published_ms, end, changelog, &mut begin.open_windows)?;
         if against.output && is_whole && self.config.semantics().emit() == Emit::Changes {
             // The newest state of a window that did not change since the start may stand far back; before other settings came, it may not
             // have been given, or not so.
@@ -190,7 +193,7 @@ impl<'a> Check<'a> {
         }
         let Self { config, log, options, partition, outputs: book, letters, mut findings } = self;
         // A run that ends early does not know what comes after.
-        book.finish(since_ms.is_none(), if is_whole { sure.0 } else { 0 }, &mut findings);
+        book.finish(since_ms.is_none(), if is_whole && !is_replaying { sure.0 } else { 0 }, &mut findings);
         letters.finish(begin.next_input.0..end.0, &mut findings);
         let (topic, name) = (Topic::Output, config.topics.output());
         show_found(&Tail { log, topic, name, partition, stop: &options.stop }, &mut findings)?;
@@ -204,6 +207,9 @@ impl<'a> Check<'a> {
             commit: progress.as_ref().map_or(0, |progress| progress.commit),
             first_input_offset: begin.next_input,
             since: since_ms.map(start::shown),
+            input_restarted_at: Some(told.origin.begun_anew_at).filter(|commit| *commit > 0),
+            reseeded_at: Some(told.origin.reseeded_at).filter(|commit| *commit > 0),
+            input_lost: changelog.counters().lost,
             next_input_offset: end,
             input_end,
             unread,
@@ -221,14 +227,21 @@ impl<'a> Check<'a> {
     }
 
     /// Where the clean run begins; none: with the first record of the input.
-    fn start(&self, input_begin: Offset, told: &Told) -> Result<Option<Start>, VerifyError> {
+    fn start(&self, input_begin: Offset, told: &Changelog) -> Result<Option<Start>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
-        let computable = Computable { input_begin, begun_anew_at: told.begun_anew_at };
+        let (begun_anew_at, is_folded) = (told.origin.begun_anew_at, self.config.semantics().folded_changes() > 0);
+        let computable = Computable { input_begin, begun_anew_at };
         if options.since_ms.is_none() {
-            let saved = options.states.as_ref();
-            let saved = saved.and_then(|folder| start::load(folder, self.config, options, partition, computable));
-            if saved.is_some() || computable.is_all() {
-                return Ok(saved);
+            let saved = options.states.as_ref().and_then(|folder| start::load(folder, self.config, partition));
+            let is_recreated = saved.as_ref().is_some_and(|saved| !saved.is_of(&options.changelog_topic_id));
+            if let Some(saved) = saved.filter(|saved| saved.leads_to(told, computable, is_recreated)) {
+                return Ok(Some(saved.start));
+            }
+            if computable.is_all() && !is_folded {
+                return Ok(None);
+            }
+            if let Some(evidence) = state_loss(told, is_recreated) {
+                return Err(VerifyError::StartedEmpty { partition, evidence });
             }
         }
         let Some(whole) = computable.choose(&told.whole, options.since_ms) else {
@@ -239,10 +252,9 @@ impl<'a> Check<'a> {
         let mut store = Store::new(start::settings_of(self.config, whole.semantics_hash), partition);
         let (begin, _) = self.tail(Topic::Changelog).bounds()?;
         self.tail(Topic::Changelog).read(begin, whole.end, |record| {
-            store
-                .apply_changelog(record.key.unwrap_or_default(), record.value)
-                .map(|_| ())
-                .map_err(|source| VerifyError::Changelog { partition, offset: record.offset.0, source })
+            // The digest of this commit has shown that no unreadable record is part of its state.
+            store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
+            Ok(())
         })?;
         Ok(Some(Start { store, at_ms: whole.at_ms }))
     }
@@ -273,60 +285,13 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// The state that the changelog tells.
-    fn changelog(&mut self) -> Result<Told, VerifyError> {
-        let (mut findings, mut whole) = (Findings::default(), Vec::new());
-        let mut store = Store::new(Arc::clone(self.config.semantics()), self.partition);
-        let (mut unreadable, mut origin) = (Unreadable::default(), None);
+    fn changelog(&mut self) -> Result<Changelog, VerifyError> {
         let tail = self.tail(Topic::Changelog);
-        let (begin, end) = tail.bounds()?;
-        tail.read(begin, end, |record| {
-            let before = store.progress().map(Progress::as_commit);
-            let key = record.key.unwrap_or_default();
-            if key == Progress::key() {
-                origin = Origin::of(&record.headers());
-            }
-            let applied = store.apply_changelog(key, record.value);
-            if let Ok(Applied::Progress(progress)) = &applied {
-                let (partition, offset) = (self.partition, record.offset.0);
-                state::check_succession(partition, offset, before.as_ref(), progress, &mut findings);
-                whole.extend(Whole::of(&store, progress, Offset(offset + 1), record.timestamp_ms));
-            }
-            unreadable.note(record.offset, key, record.value, applied.err());
-            Ok(())
-        })?;
-        store.settle();
-        let begun_anew_at = self.check_origin(origin.unwrap_or_default(), &store)?;
+        let mut changelog = Changelog::read(&tail, self.config.semantics(), &self.options.input_topic_id)?;
         if self.options.against.changelog {
-            self.findings.merge(findings);
+            self.findings.merge(std::mem::take(&mut changelog.findings));
         }
-        // With other settings entries look broken; the progress record, which comes after them, tells why.
-        self.check_semantics(store.progress())?;
-        match unreadable.first() {
-            None => Ok(Told { store, whole, end, begun_anew_at }),
-            Some((offset, source)) => {
-                Err(VerifyError::Changelog { partition: self.partition, offset: offset.0, source: source.clone() })
-            }
-        }
-    }
-
-    /// Only what came of the topic that is there can be computed again. Gives the commit with which it was begun anew.
-    fn check_origin(&self, origin: Origin, changelog: &Store) -> Result<u64, VerifyError> {
-        let (partition, next) = (self.partition, changelog.progress().map(|progress| progress.next_input_offset));
-        if let Some(why) = origin.replaced(&self.options.input_topic_id, next.unwrap_or_default()) {
-            return Err(VerifyError::Replaced { partition, why });
-        }
-        Ok(origin.begun_anew_at)
-    }
-
-    fn check_semantics(&self, progress: Option<&Progress>) -> Result<(), VerifyError> {
-        let wanted = self.config.semantics().hash();
-        match progress {
-            Some(progress) if progress.semantics_hash != wanted => {
-                Err(VerifyError::OtherSemantics { partition: self.partition, found: progress.semantics_hash, wanted })
-            }
-            _ => Ok(()),
-        }
+        Ok(changelog)
     }
 
     /// Where the clean run ends, and whether that is where the progress record stands.
@@ -338,25 +303,32 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn read_outputs(&mut self, since_ms: Option<i64>) -> Result<u64, VerifyError> {
+    /// Returns the number of outputs and the time of the last one. Outputs up to `replaced_ms` are from before an import or a discard.
+    fn read_outputs(&mut self, since_ms: Option<i64>, replaced_ms: Option<i64>) -> Result<(u64, i64), VerifyError> {
         if !self.options.against.output {
-            return Ok(0);
+            return Ok((0, i64::MIN));
         }
         let mut outputs = self.outputs.take();
-        let (mut findings, mut count) = (Findings::default(), 0);
+        let (mut findings, mut count, mut last_ms) = (Findings::default(), 0, i64::MIN);
         let tail = self.tail(Topic::Output);
         let (from, end, _) = tail.since(since_ms)?;
         tail.read(from, end, |record| {
             count += 1;
-            outputs.read(record.offset.0, record.key, record.value, &mut findings);
+            last_ms = record.timestamp_ms;
+            if replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
+                outputs.read_earlier(record.value);
+            } else {
+                outputs.read(record.offset.0, record.key, record.value, &mut findings);
+            }
             Ok(())
         })?;
         self.outputs = outputs;
         self.findings.merge(findings);
-        Ok(count)
+        Ok((count, last_ms))
     }
 
-    fn read_letters(&mut self, since_ms: Option<i64>) -> Result<(), VerifyError> {
+    /// Dead letters up to `restarted_ms` name input offsets that may have been reused since.
+    fn read_letters(&mut self, since_ms: Option<i64>, restarted_ms: Option<i64>) -> Result<(), VerifyError> {
         if !self.options.against.dead_letters {
             return Ok(());
         }
@@ -365,7 +337,11 @@ impl<'a> Check<'a> {
         let tail = self.tail(Topic::DeadLetters);
         let (from, end, _) = tail.since(since_ms)?;
         tail.read(from, end, |record| {
-            letters.read(record.offset.0, (record.key, record.value), &record.headers(), &mut findings);
+            if restarted_ms.is_some_and(|restarted_ms| record.timestamp_ms <= restarted_ms) {
+                letters.read_earlier((record.key, record.value), &record.headers());
+            } else {
+                letters.read(record.offset.0, (record.key, record.value), &record.headers(), &mut findings);
+            }
             Ok(())
         })?;
         self.letters = letters;
@@ -378,11 +354,11 @@ impl<'a> Check<'a> {
     fn clean_run(
         &mut self,
         start: Option<Start>,
+        since_ms: Option<i64>,
         end: Offset,
         changelog: &Store,
         known: &mut BTreeSet<String>,
     ) -> Result<Store, VerifyError> {
-        let since_ms = start.as_ref().map(|start| start.at_ms);
         let mut outputs = self.outputs.take();
         let mut letters = std::mem::replace(&mut self.letters, Letters::new(self.partition));
         let mut findings = Findings::default();
@@ -392,11 +368,9 @@ impl<'a> Check<'a> {
             Some(start) => start.store,
             None => Store::new(Arc::clone(settings.lineage().last().unwrap_or(settings)), self.partition),
         };
-        let (begin, told) = (store.progress(), store.facts().collect::<BTreeMap<_, _>>());
-        let begin = begin.map(|progress| progress.next_input_offset).unwrap_or_default();
-        let facts = changelog.facts().filter(|(before, log_time_ms)| told.get(before) != Some(log_time_ms));
+        let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let shows_changes = against.output && settings.emit() == Emit::Changes;
-        let mut clean = CleanRun::after(store, facts).up_to(settings);
+        let mut clean = CleanRun::after(store, changelog.facts()).up_to(settings);
         let mut expect = |batch: &Batch, is_judged: bool| {
             if against.output {
                 for output in batch.outputs() {
@@ -448,6 +422,18 @@ impl<'a> Check<'a> {
         }
         Ok(())
     }
+}
+
+/// Evidence that the partition had state before this changelog began, where no repair accounts for that state.
+fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
+    if changelog.origin.reseeded_at > 0 {
+        return None;
+    }
+    if is_recreated {
+        return Some("the saved state is of an earlier changelog topic".to_owned());
+    }
+    let epoch = changelog.first_epoch.filter(|epoch| *epoch > Epoch(1) && changelog.origin.begun_anew_at == 1)?;
+    Some(format!("the first commit has epoch {epoch}, so the partition had an active before"))
 }
 
 /// Reads once more what the examples are about, for only hashes of it were kept.

@@ -6,7 +6,7 @@ use std::{io, path::Path, sync::Arc};
 use hotspare_cluster::{Offset, PartitionId, WallTime};
 use hotspare_system::wall_clock_ms;
 
-use super::{Options, VerifyError};
+use super::{Options, VerifyError, changelog::Changelog};
 use crate::{
     changelog::Progress,
     checkpoint::{Directory, Expect, Header, Settings},
@@ -80,18 +80,36 @@ pub(super) struct Start {
     pub(super) at_ms: i64,
 }
 
-/// The state that an earlier check has left in this folder, if it is there and the input goes on after it.
-pub(super) fn load(
-    folder: &Path,
-    config: &Config,
-    options: &Options,
-    partition: PartitionId,
-    computable: Computable,
-) -> Option<Start> {
+/// The state at which an earlier check ended.
+pub(super) struct SavedState {
+    pub(super) start: Start,
+    changelog_topic_id: String,
+}
+
+impl SavedState {
+    /// Whether it was read from the changelog topic with this id. True if an id is unknown.
+    pub(super) fn is_of(&self, topic_id: &str) -> bool {
+        topic_id.is_empty() || self.changelog_topic_id.is_empty() || self.changelog_topic_id == topic_id
+    }
+
+    /// Whether the changelog's state must follow from this state and the input.
+    pub(super) fn leads_to(&self, changelog: &Changelog, computable: Computable, is_recreated: bool) -> bool {
+        let Some(saved) = self.start.store.progress() else { return false };
+        let newest = changelog.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
+        let origin = &changelog.origin;
+        let is_rewound = origin.reseeded_at > 0 && saved.next_input_offset > newest;
+        // Only a reseed that keeps the input offsets carries a state into a new topic.
+        let is_carried = !is_recreated || origin.reseeded_at > origin.begun_anew_at;
+        is_carried && !is_rewound && computable.follows(saved.commit, saved.next_input_offset)
+    }
+}
+
+/// The state that an earlier check has saved in this folder.
+pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Option<SavedState> {
     let expect = Expect {
         cluster: config.cluster.name.clone(),
         kafka_cluster_id: String::new(),
-        changelog_topic_id: options.changelog_topic_id.clone(),
+        changelog_topic_id: String::new(),
         partition,
         semantics_hashes: config.semantics().lineage().map(|settings| settings.hash()).collect(),
         age_max_ms: None,
@@ -103,14 +121,14 @@ pub(super) fn load(
     let found = directory.newest_valid(&expect, |mut loaded| {
         let mut store = Store::new(settings_of(config, loaded.header.semantics_hash), partition);
         restore::fill(&mut store, &mut loaded)?;
-        Ok(Start { store, at_ms: loaded.header.created_at_ms })
+        let start = Start { store, at_ms: loaded.header.created_at_ms };
+        Ok(SavedState { start, changelog_topic_id: loaded.header.changelog_topic_id.clone() })
     });
     let (start, refused) = found.ok()?;
     for refusal in refused {
         tracing::warn!(%partition, path = %refusal.path.display(), reason = %refusal.reason, "state not used");
     }
-    let follows = |progress: &Progress| computable.follows(progress.commit, progress.next_input_offset);
-    start.filter(|start| start.store.progress().is_some_and(follows))
+    start
 }
 
 /// The settings with this hash: those of the configuration, or ones that they carry on.

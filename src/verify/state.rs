@@ -6,10 +6,11 @@ use hotspare_cluster::{
     PartitionId,
     invariants::{self, Between, Commit},
 };
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::findings::{Example, Findings};
 use crate::{
-    changelog::{Counters, Progress},
+    changelog::{Counters, Entry, Progress},
     store::Store,
 };
 
@@ -19,7 +20,9 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
         move || Example { partition, what, offset: None, expected: Some(expected), found: Some(found), note }
     };
     let (told, real) = (changelog.recompute_digest(), clean.recompute_digest());
-    if told != real || changelog.entries() != clean.entries() {
+    if (told != real || changelog.entries() != clean.entries())
+        && digest_without_facts(changelog) != digest_without_facts(clean)
+    {
         compare_entries(partition, changelog, clean, findings);
     }
     if let Some(progress) = changelog.progress()
@@ -48,6 +51,17 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
             "the progress record's log time differs from the clean run's",
         ));
     }
+}
+
+/// Log-time facts are an input of the clean run, not a result. When facts with reused offsets expire depends on the commits.
+fn digest_without_facts(store: &Store) -> u128 {
+    let mut digest = 0u128;
+    store.for_each_entry(|key, value| {
+        if !matches!(Entry::of_key(key), Some(Entry::LogTime(_))) {
+            digest = digest.wrapping_add(xxh3_128(&[key, value].concat()));
+        }
+    });
+    digest
 }
 
 /// Compares a progress record with the one before it in the changelog.

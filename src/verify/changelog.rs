@@ -1,0 +1,110 @@
+//! Reads a changelog partition: its state, the commits at which a check can start, and the repairs that it records.
+
+use std::sync::Arc;
+
+use hotspare_cluster::{Epoch, Offset};
+
+use super::{Findings, VerifyError, start::Whole, state, tail::Tail};
+use crate::{
+    changelog::{Origin, Progress, Unreadable},
+    partition::reseed::MARKER_KEY,
+    semantics::Semantics,
+    store::{Applied, Store},
+};
+
+/// The content of a changelog partition.
+pub(super) struct Changelog {
+    pub(super) store: Store,
+    /// The commits at which the changelog holds the whole state, and whose settings are still recorded.
+    pub(super) whole: Vec<Whole>,
+    /// The offset up to which it was read.
+    pub(super) end: Offset,
+    /// The origin of the newest commit.
+    pub(super) origin: Origin,
+    /// The epoch of commit 1, unless compaction has removed that commit.
+    pub(super) first_epoch: Option<Epoch>,
+    /// The time in milliseconds of the oldest remaining commit since the input offset was last moved.
+    pub(super) restarted_ms: Option<i64>,
+    /// The same for the last reseed.
+    pub(super) reseeded_ms: Option<i64>,
+    /// Progress records that do not follow from their predecessors.
+    pub(super) findings: Findings,
+}
+
+impl Changelog {
+    pub(super) fn read(tail: &Tail<'_>, settings: &Arc<Semantics>, input_topic_id: &str) -> Result<Self, VerifyError> {
+        let (partition, (begin, end)) = (tail.partition, tail.bounds()?);
+        let mut this = Self {
+            store: Store::new(Arc::clone(settings), partition),
+            whole: Vec::new(),
+            end,
+            origin: Origin::default(),
+            first_epoch: None,
+            restarted_ms: None,
+            reseeded_ms: None,
+            findings: Findings::default(),
+        };
+        let (mut unreadable, mut is_reseeding) = (Unreadable::default(), false);
+        tail.read(begin, end, |record| {
+            let key = record.key.unwrap_or_default();
+            if key == MARKER_KEY {
+                is_reseeding = record.value.is_some();
+                return Ok(());
+            }
+            let before = this.store.progress().map(Progress::as_commit);
+            let applied = this.store.apply_changelog(key, record.value);
+            if let Ok(Applied::Progress(progress)) = &applied {
+                let origin = Origin::of(&record.headers()).unwrap_or_default();
+                let before = before.map(|mut before| {
+                    if (before.number + 1..=progress.commit).contains(&origin.begun_anew_at) {
+                        before.next_input = before.next_input.min(progress.next_input_offset);
+                    }
+                    before
+                });
+                state::check_succession(partition, record.offset.0, before.as_ref(), progress, &mut this.findings);
+                this.note_commit(progress, origin, record.offset, record.timestamp_ms);
+            }
+            unreadable.note(record.offset, key, record.value, applied.err());
+            Ok(())
+        })?;
+        this.store.settle();
+        if is_reseeding {
+            return Err(VerifyError::Reseeding { partition });
+        }
+        if let Some(progress) = this.store.progress() {
+            if let Some(why) = this.origin.replaced(input_topic_id, progress.next_input_offset) {
+                return Err(VerifyError::Replaced { partition, why });
+            }
+            // With other settings the entries look damaged, so this error comes first.
+            let (found, wanted) = (progress.semantics_hash, settings.hash());
+            if found != wanted {
+                return Err(VerifyError::OtherSemantics { partition, found, wanted });
+            }
+        }
+        match unreadable.first() {
+            None => Ok(this),
+            Some((offset, source)) => {
+                Err(VerifyError::Changelog { partition, offset: offset.0, source: source.clone() })
+            }
+        }
+    }
+
+    fn note_commit(&mut self, progress: &Progress, origin: Origin, offset: Offset, at_ms: i64) {
+        if progress.commit == 1 {
+            self.first_epoch = Some(progress.epoch);
+        }
+        if origin.begun_anew_at != self.origin.begun_anew_at {
+            self.restarted_ms = (origin.begun_anew_at > 0).then_some(at_ms);
+        }
+        if origin.reseeded_at > self.origin.reseeded_at {
+            // A reseed replaces everything before it, possibly with an older state.
+            self.reseeded_ms = Some(at_ms);
+            self.findings = Findings::default();
+            self.whole.retain(|whole| whole.next_input < progress.next_input_offset);
+        }
+        if self.store.semantics().carries_on(progress.semantics_hash) {
+            self.whole.extend(Whole::of(&self.store, progress, Offset(offset.0 + 1), at_ms));
+        }
+        self.origin = origin;
+    }
+}
