@@ -5,8 +5,12 @@
 mod harness;
 #[path = "operations/input.rs"]
 mod input;
+#[path = "operations/rules.rs"]
+mod rules;
 #[path = "operations/settings.rs"]
 mod settings;
+#[path = "operations/verify.rs"]
+mod verify;
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -31,6 +31,7 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
     });
     let report = cluster.wait_consumed();
     assert!(report.is_clean(), "{report:?}");
+    assert_eq!(report.partitions[0].input_lost, 250);
     let event = cluster.history().into_iter().find(|event| event["note"].is_string()).expect("a note");
     let note = event["note"].as_str().expect("text");
     assert!(note.contains("read on at 350. Windows between ") && event["operation"].is_string(), "{event}");
@@ -38,6 +39,36 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
     cluster.wait_ready();
     let (code, said, _) = tokens.run(&cluster, "alice", &["restart-input", "0", "--from", "end"]);
     assert!(code == 3 && said.contains("does not stand still"), "{said}");
+}
+
+#[test]
+fn verify_passes_after_both_spellings_of_restart_input_on_a_shorter_topic() {
+    let tokens = Tokens::new();
+    let mut cluster = tokens.plan(Broker::shared(), 1, 1).config("[replication]\nstandbys = 0").start();
+    let mut workload = Workload::new(87, 1);
+    cluster.broker.produce(&cluster.topic, &workload.chunk(300));
+    cluster.wait_clean();
+    for is_offline in [false, true] {
+        cluster.nodes[0].kill9();
+        cluster.broker.delete_topic(&cluster.topic);
+        cluster.broker.create_topic(&cluster.topic, 1, &[("retention.ms", "-1")]);
+        if is_offline {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+            command.args(["topics", "restart-input", "--from", "start", "--yes", "--config"]);
+            let output = command.arg(&cluster.nodes[0].config).output().expect("the command runs");
+            assert!(output.status.success(), "{output:?}");
+            cluster.nodes[0].start();
+        } else {
+            cluster.nodes[0].start();
+            cluster.wait_until("the input is restarted", WITHIN, |cluster| {
+                (tokens.run(cluster, "alice", &["restart-input", "0", "--from", "start"]).0 == 0).then_some(())
+            });
+        }
+        cluster.broker.produce(&cluster.topic, &workload.chunk(400));
+        let report = cluster.wait_consumed();
+        let part = &report.partitions[0];
+        assert!(report.is_clean() && part.records == 400 && part.dead_letters > 0, "{report:?}");
+    }
 }
 
 #[test]
