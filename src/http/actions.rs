@@ -157,7 +157,7 @@ impl ActBody {
             },
             "configure" => match self.settings.clone().map(Semantics::from_json) {
                 Some(Ok(settings)) => {
-                    Act::Configure { settings: settings.written().to_owned(), before: self.before.clone() }
+                    Act::Configure { settings: settings.settings_json().to_string(), before: self.before.clone() }
                 }
                 Some(Err(errors)) => {
                     let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();

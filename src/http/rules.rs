@@ -113,7 +113,7 @@ impl Rules {
                 timing: FailoverTiming::new(&config.failover),
                 objectives: [config.failover.objective.get(), config.failover.objective_silent.get()],
                 config_hash: config.cluster_wide_hash(),
-                semantics_hash: config.semantics().hash(),
+                semantics_hash: config.semantics().settings_hash(),
             },
         }
     }
