@@ -18,6 +18,8 @@ mod checkpoints;
 mod clocks;
 #[path = "faults/disks.rs"]
 mod disks;
+#[path = "faults/kafka_loss.rs"]
+mod kafka_loss;
 #[path = "faults/records.rs"]
 mod records;
 #[path = "faults/replaced.rs"]

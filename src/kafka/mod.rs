@@ -200,6 +200,17 @@ pub enum Topic {
     DeadLetters,
 }
 
+impl std::fmt::Display for Topic {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Input => "input",
+            Self::Changelog => "changelog",
+            Self::Output => "output",
+            Self::DeadLetters => "dead-letter",
+        })
+    }
+}
+
 /// What the topics of a cluster are called.
 #[derive(Debug, Clone)]
 pub struct TopicNames {
@@ -254,14 +265,10 @@ pub trait Writer: Send {
 
     /// The lowest offset that the next record in a topic may get: the high watermark after the fence or the last abort, or the
     /// offset after the marker of the last commit to that topic. Sends no request.
-    fn end(&self, _topic: Topic) -> Offset {
-        Offset(0)
-    }
+    fn end(&self, topic: Topic) -> Offset;
 
     /// The producer id.
-    fn producer_id(&self) -> i64 {
-        -1
-    }
+    fn producer_id(&self) -> i64;
 }
 
 /// A fence: from here on nobody else commits for the partition.
@@ -319,9 +326,7 @@ pub trait Log: Topics {
 
     /// Reads one chunk of each topic from the given offset, `read_uncommitted` and without waiting. An offset outside the log gives
     /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
-    fn read_back(&self, _partition: PartitionId, _from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        Err(LogError::Unavailable("reading back is not supported".to_owned()))
-    }
+    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
 
     /// Keeps a connected handle ready for a partition that this node may have to take over, and drops those of others.
     fn keep_warm(&self, partitions: &[PartitionId]);

@@ -31,6 +31,8 @@ const OK_WITHIN: Duration = Duration::from_secs(3);
 /// A longer time without an answer is a gap.
 const GAP: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How often a node checks that the changelog exists.
+const CHANGELOG_EVERY: Duration = Duration::from_secs(2);
 /// So long after its start a node knows the cluster, if there is one.
 const CLUSTER_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 
@@ -230,21 +232,30 @@ fn blocking(problems: &[TopicProblem], known: u32) -> Vec<&TopicProblem> {
     problems.iter().filter(blocks).collect()
 }
 
-/// Looks at the topics again and again while the node works.
+/// Looks at the topics again and again while the node works. A deleted changelog is recreated, so that the actives can reseed it.
 pub(super) async fn check_topics(
     config: Arc<Config>,
+    log: Arc<dyn Log>,
     health: Arc<Health>,
     meters: Meters,
     known: impl Fn() -> u32,
     mut ended: watch::Receiver<bool>,
 ) {
+    let (interval, mut checked_at, mut was_missing) = (config.topics.check_interval.get(), Instant::now(), false);
     loop {
         tokio::select! {
             _ = ended.wait_for(|set| *set) => return,
-            () = tokio::time::sleep(config.topics.check_interval.get()) => {}
+            () = tokio::time::sleep(interval.min(CHANGELOG_EVERY)) => {}
         }
-        let settings = Arc::clone(&config);
-        let ensured = tokio::task::spawn_blocking(move || topics::ensure(&settings, false)).await;
+        let log = Arc::clone(&log);
+        let is_missing =
+            matches!(tokio::task::spawn_blocking(move || log.partitions(Topic::Changelog)).await, Ok(Ok(None)));
+        if !std::mem::replace(&mut was_missing, is_missing) && !is_missing && checked_at.elapsed() < interval {
+            continue;
+        }
+        checked_at = Instant::now();
+        let (settings, create) = (Arc::clone(&config), is_missing && config.topics.create);
+        let ensured = tokio::task::spawn_blocking(move || topics::ensure(&settings, create)).await;
         let ensured =
             ensured.map_err(|error| error.to_string()).and_then(|ensured| ensured.map_err(|error| error.to_string()));
         if let Ok(ready) = &ensured {

@@ -265,7 +265,14 @@ async fn work(
         }
         let meters = parts.statuses.meters().clone();
         let (config, health) = (Arc::clone(config), Arc::clone(health));
-        tokio::spawn(kafka_watch::check_topics(config, health, meters, known(&cluster), work_ended.clone()));
+        tokio::spawn(kafka_watch::check_topics(
+            config,
+            Arc::clone(&parts.log),
+            health,
+            meters,
+            known(&cluster),
+            work_ended.clone(),
+        ));
         let running = Supervisor::new(parts)?;
         supervisor = Some(tokio::spawn(running.run(until(work_ended))));
     }

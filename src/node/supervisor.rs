@@ -287,6 +287,7 @@ impl Supervisor {
             partition,
             epoch,
             renewed,
+            had_state: assignment.had_state,
             writer: Origin {
                 cluster_id: self.parts.cluster.identity().cluster_id,
                 node: self.parts.name.clone(),
@@ -381,6 +382,10 @@ impl Supervisor {
         };
         match end {
             End::Stopped => {}
+            End::Interrupted(reason) => {
+                self.parts.statuses.update(partition, |status| status.failure = Some(reason));
+                held.renew_at = Some(Instant::now() + if had_lasted { Duration::ZERO } else { TICK });
+            }
             End::Fenced { reason, timed_out } => {
                 let cause = fence_cause(cluster, partition, epoch, timed_out);
                 self.parts.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);

@@ -2,6 +2,7 @@
 
 mod committing;
 mod promotion;
+mod recovery;
 mod tasks;
 
 use std::{
@@ -31,6 +32,7 @@ use crate::{
 };
 use committing::Underway;
 use promotion::Promoted;
+use recovery::EndWatch;
 
 const POLL: Duration = Duration::from_millis(20);
 /// While clients ask for windows.
@@ -62,13 +64,15 @@ pub struct ActiveRules {
 pub enum End {
     /// Somebody asked for it.
     Stopped,
-    /// The broker refused the writer, or the writer broke; that does not prove that there is a successor.
+    /// The broker refused the writer; that does not prove that there is a successor.
     Fenced {
         /// What the client says.
         reason: String,
         /// Whether the transaction had been open for longer than the broker allows.
         timed_out: bool,
     },
+    /// The writer broke, or Kafka may have lost a commit. The node promotes the replica again in the same epoch, which repairs the loss.
+    Interrupted(String),
     /// The changelog holds this epoch, at or above the one ordered.
     Overtaken(Epoch),
     /// It must not begin until an operator has changed something.
@@ -85,6 +89,8 @@ pub struct Tenure {
     pub epoch: Epoch,
     /// Whether this process had it before and was fenced.
     pub renewed: bool,
+    /// Whether the partition has ever had a commit, so that it must not start empty.
+    pub had_state: bool,
     /// Who writes: its cluster and its node.
     pub writer: Origin,
     /// The topics.
@@ -117,6 +123,7 @@ struct Running {
     committed_at: Instant,
     noted_at: Instant,
     quiet: Quiet,
+    watch: EndWatch,
     /// Timestamp of the oldest record since the last commit.
     oldest_ms: Option<i64>,
     /// That of the oldest record in the first commit that had any.
@@ -128,6 +135,8 @@ enum Read {
     /// So much is to be closed before the next record that it takes a transaction of its own.
     Full,
     Again(Panicked),
+    /// The input has lost its records from this offset on.
+    Truncated(Offset),
     Lost(String),
 }
 
@@ -168,7 +177,10 @@ impl Running {
     fn aggregate(&mut self, promoted: &Promoted, tell: &impl Fn(TenureNews)) -> End {
         let end = self.turn_until_end(promoted, tell);
         // Only now it is known up to where this active has come.
-        self.await_commit().err().unwrap_or(end)
+        match self.await_commit().err().unwrap_or(end) {
+            End::Interrupted(reason) => self.tenure.await_kafka(reason),
+            end => end,
+        }
     }
 
     fn turn_until_end(&mut self, promoted: &Promoted, tell: &impl Fn(TenureNews)) -> End {
@@ -206,11 +218,11 @@ impl Running {
 
     fn first(&mut self, promoted: &Promoted, tell: &impl Fn(TenureNews)) -> Result<u64, End> {
         let readings = self.turn(FIRST_POLL, true)?;
-        if let Some(restarted) = &promoted.restarted {
-            let words = restarted.in_words(self.begun_ms);
+        if let Some((operation, restart)) = &promoted.restarted {
+            let words = restart.describe(self.begun_ms);
             tracing::warn!(partition = %self.tenure.partition, words, "input lost");
             self.tenure.control.take_task();
-            tell(TenureNews::TaskEnded(restarted.operation, Ok(words)));
+            tell(TenureNews::TaskEnded(*operation, Ok(words)));
         }
         drilled::pass(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch);
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
@@ -233,6 +245,8 @@ impl Running {
     /// Reads what there is, and commits if it is time. Returns the records of the transaction.
     fn turn(&mut self, wait: Duration, at_once: bool) -> Result<u64, End> {
         self.look_at_commit()?;
+        self.check_if_suspicious()?;
+        self.note();
         let queries = self.tenure.statuses.queries();
         queries.answer(&self.owned.0);
         let wait = queries.patience(wait, POLL_ASKED);
@@ -253,6 +267,7 @@ impl Running {
                 self.seek(panicked.again_from)?;
                 return Ok(0);
             }
+            Read::Truncated(offset) => return self.resume_truncated_input(offset).map(|()| 0),
             Read::Lost(error) => return Err(End::Failed(error)),
         }
         fail_point!("after_decode");
@@ -270,7 +285,6 @@ impl Running {
             return Ok(pending.records);
         }
         self.take_checkpoint();
-        self.note();
         Ok(0)
     }
 
@@ -318,9 +332,12 @@ impl Running {
                     });
                 }
                 Event::Undecided(_, offset) => quiet.awaits_decision(offset, Instant::now()),
+                Event::Error(_, LogError::Truncated { offset }) => outcome = Read::Truncated(Offset(offset)),
                 // The next tenure looks what became of the topic, and says how to go on.
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::CreatedAnew { .. })) => {
-                    outcome = Read::Lost(format!("the input cannot be read on at offset {next_input}: {error}"));
+                    outcome = Read::Lost(format!(
+                        "the input cannot be read on at offset {next_input}: {error}. Repair: hotspare restart-input"
+                    ));
                 }
                 Event::Error(_, error) => {
                     statuses.meters().count(&KAFKA_ERRORS, &["input", error.class()]);
@@ -348,10 +365,12 @@ impl Running {
     fn seek(&mut self, to: Offset) -> Result<(), End> {
         self.next_input = to;
         self.quiet.has_unread();
-        self.input.assign(self.tenure.partition, to).map_err(|error| End::Failed(error.to_string()))
+        let partition = self.tenure.partition;
+        let leader_epoch = self.input.leader_epoch(partition, to);
+        self.input.resume(partition, to, leader_epoch).map_err(|error| End::Failed(error.to_string()))
     }
 
-    /// Tells lag tools and the status how far the input is read.
+    /// Tells lag tools and the status how far the input is read, and checks the ends of the other topics.
     fn note(&mut self) {
         if self.noted_at.elapsed() < NOTE_EVERY {
             return;
@@ -360,6 +379,7 @@ impl Running {
         let partition = self.tenure.partition;
         self.input.note_progress(partition, self.committed_input);
         let (log, statuses, next) = (Arc::clone(&self.tenure.log), self.tenure.statuses.clone(), self.next_input);
+        let watch_ends = self.watch_ends();
         thread::spawn(move || {
             if let Ok((stable, end)) = log.input_ends(partition) {
                 statuses.update(partition, |status| {
@@ -370,6 +390,7 @@ impl Running {
                     }
                 });
             }
+            watch_ends(&*log);
         });
     }
 

@@ -37,8 +37,6 @@ pub(super) struct Handed {
     pub(super) last_commit: Duration,
     /// When it stopped reading; none if it never said so.
     pub(super) stopped_at: Option<Instant>,
-    /// Where the input is being read ahead.
-    pub(super) ahead: Option<Offset>,
     /// Where the old active says that the input goes on.
     next_input: Option<Offset>,
 }
@@ -77,11 +75,7 @@ impl Tenure {
             }
             thread::sleep(LOOK_EVERY);
         }
-        let status = self.statuses.all().remove(&partition);
-        let ahead = status.and_then(|status| status.progress).map(|progress| progress.next_input_offset);
-        if let Some(ahead) = ahead {
-            input.assign(partition, ahead).map_err(|error| End::Failed(error.to_string()))?;
-        }
+        self.read_ahead(input)?;
         let left = self.ask_to_leave(predecessor, give_up_at)?;
         fail_point!("handover_after_left");
         Ok(match left {
@@ -89,10 +83,9 @@ impl Tenure {
                 prepare: stopped_at.saturating_duration_since(ordered_at),
                 last_commit,
                 stopped_at: Some(stopped_at),
-                ahead,
                 next_input,
             },
-            None => Handed { prepare: ordered_at.elapsed(), ahead, ..Handed::default() },
+            None => Handed { prepare: ordered_at.elapsed(), ..Handed::default() },
         })
     }
 

@@ -1,5 +1,7 @@
 //! The replica itself: what it may do next, as a function of what it was told. No clock, no Kafka, no threads.
 
+mod retained;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
@@ -11,14 +13,19 @@ use hotspare_cluster::{
     invariants::{self, Between, Commit},
 };
 
-use super::devices::{Devices, Split};
+use super::{
+    devices::{Devices, Split},
+    publisher::Publisher,
+    reseed::MARKER_KEY,
+    transaction::Transaction,
+};
 use crate::{
-    changelog::{Headers, Origin, Progress, Unreadable},
+    changelog::{Origin, Progress, Unreadable},
     failpoints,
-    kafka::{Committed, Message, Topic},
+    kafka::Committed,
     reading::InputRecord,
     semantics::Semantics,
-    store::{Applied, Batch, DeadLetter, Store},
+    store::{Applied, Backing, Batch, Store},
 };
 
 /// One node's copy of a partition's state, with its place in the changelog.
@@ -47,6 +54,17 @@ pub struct Replica {
     devices: Option<Devices>,
     /// Input records on which our own code panicked: they are rejected instead of applied.
     poisoned: BTreeSet<Offset>,
+    pub(super) publisher: Publisher,
+    backing: Backing,
+    progress_offset: Option<Offset>,
+    is_unconfirmed: bool,
+    is_detached: bool,
+    /// Whether the marker of an unfinished reseed is live.
+    is_reseeding: bool,
+    /// Whether it started empty at an offset above 0, and has not had the active's digest since.
+    is_trimmed: bool,
+    /// Commits before this one are superseded by a reseed, and may have unrelated settings.
+    reseeded_at: u64,
 }
 
 /// How often the digest was compared with the active's.
@@ -138,6 +156,7 @@ impl Replica {
     pub fn from_store(store: Store, next: Offset) -> Self {
         Self {
             epoch_seen: store.progress().map_or(Epoch(0), |progress| progress.epoch),
+            is_trimmed: store.progress().is_none() && next > Offset(0),
             store,
             next,
             following: false,
@@ -152,6 +171,13 @@ impl Replica {
             writes_as: None,
             devices: None,
             poisoned: BTreeSet::new(),
+            publisher: Publisher::default(),
+            backing: Backing::Memory,
+            progress_offset: None,
+            is_unconfirmed: false,
+            is_detached: false,
+            is_reseeding: false,
+            reseeded_at: 0,
         }
     }
 
@@ -265,8 +291,12 @@ impl Replica {
         invariants::uphold(invariants::changelog_in_order(self.next, offset), partition);
         let before = self.progress().map(Progress::as_commit);
         let key = key.unwrap_or_default();
-        let applied = self.store.apply_changelog(key, value);
         self.next = Offset(offset.0 + 1);
+        if key == MARKER_KEY {
+            (self.is_reseeding, self.at_commit) = (value.is_some(), false);
+            return Ok(false);
+        }
+        let applied = self.store.apply_changelog(key, value);
         let first = self.unreadable.is_empty();
         if self.unreadable.note(offset, key, value, applied.as_ref().err().cloned()) && first {
             tracing::error!(partition = %self.partition(), record = %self.unreadable, "changelog record cannot be read");
@@ -276,14 +306,24 @@ impl Replica {
         self.has_passed_over |= matches!(applied, Ok(Applied::Unknown));
         let Ok(Applied::Progress(progress)) = applied else { return Ok(false) };
         // What cannot be followed is the state of no commit.
-        self.follow_settings(progress.semantics_hash).inspect_err(|_| self.at_commit = false)?;
-        if let Some(before) = before {
+        let is_superseded = progress.commit < self.reseeded_at;
+        if !is_superseded {
+            self.follow_settings(progress.semantics_hash).inspect_err(|_| self.at_commit = false)?;
+        }
+        if progress.epoch > self.epoch_seen {
+            // Another tenure has begun, so the journal is obsolete.
+            self.publisher = Publisher::default();
+        }
+        // A checkpoint may hold a commit that the changelog has lost. Only the digest can judge what follows it.
+        let is_from_checkpoint = self.progress_offset.replace(offset).is_none();
+        if let Some(before) = before.filter(|_| !is_superseded && !is_from_checkpoint) {
             let checked = succession(before, &progress.as_commit(), self.origin.as_deref(), Between::Compacted);
             invariants::uphold(checked, partition);
         }
         self.epoch_seen = self.epoch_seen.max(progress.epoch);
         self.doubt = self.compare();
         self.checks.equal += u64::from(self.doubt.is_none());
+        self.is_trimmed &= self.doubt.is_some();
         self.note_devices();
         Ok(true)
     }
@@ -335,6 +375,9 @@ impl Replica {
         }
         self.store.settle();
         self.doubt = self.compare();
+        if let Some(problem) = self.incompleteness() {
+            return Worth::Lacking(problem);
+        }
         if self.unreadable.has_progress() || (self.doubt.is_some() && !self.unreadable.is_empty()) {
             return Worth::Lacking(format!(
                 "a changelog record cannot be read, so this replica is not promoted: {}. Repair: none while there is an \
@@ -372,7 +415,7 @@ impl Replica {
     /// Whether everything before this offset is applied, and of what follows it whole commits only.
     #[must_use]
     pub fn has_applied(&self, until: Offset) -> bool {
-        self.next == until || (self.next > until && !self.is_amid)
+        self.next == until || (self.next > until && (!self.is_amid || self.is_reseeding))
     }
 
     // --- promotion
@@ -405,6 +448,12 @@ impl Replica {
         if let Some(origin) = self.writes_as.take() {
             self.write_as(Origin::clone(&origin));
         }
+    }
+
+    /// Its next commit restarts the input at a lower offset.
+    pub fn restart_input(&mut self) {
+        let commit = self.progress().map_or(0, |progress| progress.commit) + 1;
+        self.writes_as.iter_mut().for_each(|origin| Arc::make_mut(origin).begun_anew_at = commit);
     }
 
     /// Applies an input record.
@@ -467,11 +516,12 @@ impl Replica {
         let origin = self.writes_as.as_deref();
         let checked = before.map_or(Ok(()), |before| succession(before, &after, origin, Between::Nothing));
         invariants::uphold(checked, Some(self.partition()));
-        let (repaired, progress) = (self.repair(&batch), batch.progress.encode());
+        let (repaired, origin) = (self.repair(&batch), origin.cloned().unwrap_or_default());
         self.store.committed();
         self.is_underway = true;
-        let headers = self.writes_as.as_ref().map(|origin| origin.headers()).unwrap_or_default();
-        Transaction { repaired, batch, shortened: BTreeMap::new(), progress, headers }
+        let mut transaction = Transaction::new(batch, repaired, origin);
+        self.publisher.prepare(&mut transaction);
+        transaction
     }
 
     /// The state of the keys of unreadable records, besides those that are written anyway.
@@ -495,12 +545,19 @@ impl Replica {
     /// The transaction is committed.
     pub fn committed(&mut self, transaction: &Transaction, committed: Committed) {
         self.is_underway = false;
-        self.origin.clone_from(&self.writes_as);
-        self.unreadable.clear();
-        (self.next, self.at_commit) = (committed.changelog_next, true);
-        self.epoch_seen = self.epoch_seen.max(transaction.batch.progress.epoch);
+        self.wrote(transaction.batch.progress.epoch, transaction.origin.clone(), committed);
+        self.publisher.committed(transaction);
         self.poisoned = self.poisoned.split_off(&transaction.batch.progress.next_input_offset);
         self.note_devices();
+    }
+
+    /// Moves to the end of a commit that this replica has written.
+    fn wrote(&mut self, epoch: Epoch, origin: Origin, Committed { changelog_next }: Committed) {
+        self.note_origin(Some(origin));
+        self.unreadable.clear();
+        (self.next, self.progress_offset) = (changelog_next, Some(Offset(changelog_next.0 - 1)));
+        (self.following, self.at_commit, self.is_amid) = (true, true, false);
+        self.epoch_seen = self.epoch_seen.max(epoch);
     }
 
     /// The tenure is over: back to the last commit that is known. What follows is read from the changelog.
@@ -531,7 +588,12 @@ fn succession(
     origin: Option<&Origin>,
     between: Between,
 ) -> Result<(), invariants::Violation> {
-    if origin.is_some_and(|origin| (before.number + 1..=after.number).contains(&origin.begun_anew_at)) {
+    let commits = before.number + 1..=after.number;
+    // A reseed may start from an older state.
+    if origin.is_some_and(|origin| commits.contains(&origin.reseeded_at)) {
+        return Ok(());
+    }
+    if origin.is_some_and(|origin| commits.contains(&origin.begun_anew_at)) {
         before.next_input = before.next_input.min(after.next_input);
     }
     invariants::succession(&before, after, between)
@@ -543,65 +605,6 @@ impl Drop for Replica {
             devices.forget(self.partition());
         }
     }
-}
-
-/// What one transaction writes.
-#[derive(Debug)]
-pub struct Transaction {
-    /// Keys of unreadable records, with what they should have held.
-    repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    batch: Batch,
-    /// Dead letters that were too large for the broker, by their places.
-    shortened: BTreeMap<usize, DeadLetter>,
-    /// As it is written.
-    progress: Vec<u8>,
-    /// Of the progress record.
-    headers: Headers,
-}
-
-impl Transaction {
-    /// In the order in which they are written; the progress record is the last.
-    #[must_use]
-    pub fn messages(&self) -> Vec<Message<'_>> {
-        let Self { repaired, batch, shortened, progress, headers } = self;
-        let message = |topic, key, value| Message { topic, key: Some(key), value, headers: &[] };
-        let repaired = repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref()));
-        let entries = batch.entries().map(|entry| message(Topic::Changelog, entry.key, entry.value));
-        let outputs = batch.outputs().map(|output| message(Topic::Output, output.key, Some(output.value)));
-        let letters = batch.dead_letters.iter().enumerate();
-        let letters = letters.map(|(place, letter)| letter_message(shortened.get(&place).unwrap_or(letter)));
-        let mut messages = Vec::with_capacity(self.letters_at() + letters.len() + 1);
-        messages.extend(repaired.chain(entries).chain(outputs).chain(letters));
-        messages.push(Message { headers, ..message(Topic::Changelog, Progress::key(), Some(progress)) });
-        messages
-    }
-
-    /// Where the input goes on after it.
-    #[must_use]
-    pub fn next_input(&self) -> Offset {
-        self.batch.progress.next_input_offset
-    }
-
-    /// The place of the first dead letter among the messages.
-    fn letters_at(&self) -> usize {
-        self.repaired.len() + self.batch.entries().len() + self.batch.outputs().len()
-    }
-
-    /// Leaves the value out of a dead letter that is larger than the broker takes, and at the second time all of the
-    /// record. False for any other message.
-    pub fn shorten(&mut self, index: usize) -> bool {
-        let Some(place) = index.checked_sub(self.letters_at()) else { return false };
-        let Some(letter) = self.batch.dead_letters.get(place) else { return false };
-        let bytes = self.shortened.get(&place).unwrap_or(letter).bytes();
-        let shorter = [letter.without_value(), letter.without_record()];
-        let shorter = shorter.into_iter().find(|shorter| shorter.bytes() < bytes);
-        shorter.map(|shorter| self.shortened.insert(place, shorter)).is_some()
-    }
-}
-
-fn letter_message(letter: &DeadLetter) -> Message<'_> {
-    let (key, value) = (letter.key.as_deref(), letter.value.as_deref());
-    Message { topic: Topic::DeadLetters, key, value, headers: &letter.headers }
 }
 
 #[cfg(test)]

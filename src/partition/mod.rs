@@ -6,6 +6,7 @@
 
 pub mod active;
 pub mod amendment;
+mod audit;
 pub mod closed;
 pub mod control;
 pub mod devices;
@@ -14,6 +15,7 @@ pub mod fetch;
 pub mod handover;
 pub mod machine;
 pub mod newest;
+mod publisher;
 pub mod queries;
 mod quiet;
 pub mod rate;
@@ -24,3 +26,4 @@ pub mod standby;
 pub mod status;
 #[cfg(test)]
 mod tests;
+pub mod transaction;

@@ -127,8 +127,10 @@ impl Restore {
             log_start: Some(log_start),
             log_end: Some(log_end),
         };
+        let reseeded_at = newest.as_ref().and_then(|newest| newest.origin.as_ref()).map_or(0, |it| it.reseeded_at);
+        let restored = |replica: Replica| replica.restored(&self.backing, reseeded_at);
         if let Some(replica) = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref()) {
-            return Ok(((replica, checkpoints), "checkpoint"));
+            return Ok(((restored(replica), checkpoints), "checkpoint"));
         }
         let worth = log_end.0.saturating_sub(log_start.0) >= WORTH_RECORDS;
         let distrusted = self.distrusted().remove(&partition);
@@ -140,7 +142,7 @@ impl Restore {
                 replica.is_some()
             });
             if let Some(replica) = replica {
-                return Ok(((replica, checkpoints), "peer"));
+                return Ok(((restored(replica), checkpoints), "peer"));
             }
             if !fetched {
                 self.statuses.meters().count(&CHECKPOINT_FAILURES, &["fetch"]);
@@ -148,7 +150,7 @@ impl Restore {
         }
         tracing::info!(%partition, from = %log_start, to = %log_end, "restoring from the changelog");
         let store = Store::backed(Arc::clone(semantics), partition, &self.backing);
-        Ok(((Replica::from_store(store, log_start), checkpoints), "changelog"))
+        Ok(((restored(Replica::from_store(store, log_start)), checkpoints), "changelog"))
     }
 
     /// A replica from the newest checkpoint here that is sound and fits.

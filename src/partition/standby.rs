@@ -1,5 +1,7 @@
 //! The standbys of a node: one thread and one reader that tails the changelog of all of them.
 
+mod retention;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},
@@ -16,12 +18,13 @@ use hotspare_system::{
 use tokio::sync::oneshot;
 
 use super::{
-    machine::{Divergence, OtherSemantics, Replica, Worth},
+    machine::{Divergence, OtherSemantics, Replica},
+    reseed::MARKER_KEY,
     snapshot::Checkpoints,
     status::Statuses,
 };
 use crate::changelog::{Origin, Progress};
-use crate::kafka::{Event, Log, LogError, Reader, Topic};
+use crate::kafka::{Event, Log, LogError, Reader, Record, Topic};
 use crate::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
 
 /// Between commands a standby waits so long for records.
@@ -85,6 +88,7 @@ impl Standbys {
             statuses,
             told: Box::new(told),
             replicas: BTreeMap::new(),
+            retained: BTreeMap::new(),
             leaving: BTreeMap::new(),
             lso_asked_at: Instant::now(),
         };
@@ -169,6 +173,8 @@ struct Worker {
     statuses: Statuses,
     told: Box<dyn Fn(Told) + Send>,
     replicas: BTreeMap<PartitionId, Owned>,
+    /// Proven states that the changelog may lack. Their partitions are rebuilt in `replicas` meanwhile.
+    retained: BTreeMap<PartitionId, Box<Replica>>,
     leaving: BTreeMap<PartitionId, (Arc<OnceLock<Offset>>, SyncSender<Owned>)>,
     lso_asked_at: Instant,
 }
@@ -179,17 +185,40 @@ enum Trouble {
     /// The same, and the changelog tells the settings that count.
     OtherSettings,
     Unreadable(String),
-    Gone(LogError),
+    /// The changelog does not continue from the replica's position.
+    Discontinuity(String),
 }
 
-/// What a replica at the end of the changelog is worth, for its status; or why it is to be given up.
-fn judge(worth: Worth, replica: &Replica) -> Result<(Role, Option<String>), Trouble> {
-    match worth {
-        Worth::Level => Ok((Role::Standby, replica.warning())),
-        Worth::Lacking(problem) => Ok((Role::Divergent, Some(problem))),
-        Worth::Unreadable(problem) => Err(Trouble::Unreadable(problem)),
-        Worth::Diverged(found) => Err(Trouble::Diverged(found)),
+impl Trouble {
+    fn lost_commit() -> Self {
+        Self::Discontinuity("the changelog lacks this replica's last commit".to_owned())
     }
+}
+
+/// Applies one changelog record.
+fn follow(
+    (replica, checkpoints): &mut Owned,
+    retained: Option<&Replica>,
+    record: &Record<'_>,
+    statuses: &Statuses,
+) -> Result<(), Trouble> {
+    if replica.is_unconfirmed() {
+        return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(Trouble::lost_commit()) };
+    }
+    if record.key == Some(Progress::key()) {
+        replica.note_origin(Origin::of(&record.headers()));
+    } else if record.key == Some(MARKER_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
+        return Err(Trouble::Discontinuity("the changelog is being reseeded".to_owned()));
+    }
+    let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
+        let has_settings = replica.origin().is_some_and(|it| it.semantics(other.found, replica.semantics()).is_some());
+        if has_settings { Trouble::OtherSettings } else { Trouble::OtherSemantics(other) }
+    })?;
+    if is_commit && retained.is_none() && replica.is_settled() {
+        checkpoints.take_if_due(replica);
+        statuses.queries().answer(replica);
+    }
+    Ok(())
 }
 
 impl Worker {
@@ -215,23 +244,31 @@ impl Worker {
 
     fn obey(&mut self, command: Command) {
         match command {
-            Command::Follow(owned) => {
-                let partition = owned.0.partition();
-                if let Err(error) = self.reader.assign(partition, owned.0.next()) {
+            Command::Follow(mut owned) => {
+                let (partition, is_detached) = (owned.0.partition(), owned.0.is_detached());
+                if let Err(error) = self.reader.assign(partition, owned.0.rewind()) {
                     tracing::error!(%partition, %error, "changelog cannot be read");
                 }
                 self.statuses.update(partition, |status| {
-                    status.role = Role::Restoring;
+                    if status.role != Role::Promoting || !self.leaving.contains_key(&partition) {
+                        status.role = Role::Restoring;
+                    }
                     status.input_lag_records = None;
-                    status.observe(&owned.0);
+                    status.observe(self.retained.get(&partition).unwrap_or(&owned.0));
                 });
                 self.replicas.insert(partition, owned);
+                if is_detached {
+                    self.give_up(partition, Trouble::lost_commit());
+                }
             }
             Command::HandOver { partition, until, reply } => {
                 self.leaving.insert(partition, (until, reply));
             }
             Command::Keep(partition) => drop(self.leaving.remove(&partition)),
-            Command::Drop(partition) => self.remove(partition),
+            Command::Drop(partition) => {
+                self.retained.remove(&partition);
+                self.remove(partition);
+            }
             Command::Stop => {}
         }
     }
@@ -248,7 +285,8 @@ impl Worker {
 
     fn read(&mut self) {
         let timeout = if self.leaving.is_empty() { POLL } else { POLL_URGENT };
-        let (replicas, statuses) = (&mut self.replicas, &self.statuses);
+        let topic_id = self.reader.topic_id();
+        let (replicas, retained, statuses) = (&mut self.replicas, &mut self.retained, &self.statuses);
         let mut troubles: Vec<(PartitionId, Trouble)> = Vec::new();
         let mut touched = Vec::new();
         self.reader.poll(timeout, &mut |event| {
@@ -258,68 +296,60 @@ impl Worker {
                 | Event::Undecided(partition, _)
                 | Event::Error(partition, _) => *partition,
             };
-            let Some((replica, checkpoints)) = replicas.get_mut(&partition) else { return };
+            let Some(owned) = replicas.get_mut(&partition) else { return };
             if troubles.iter().any(|(troubled, _)| *troubled == partition) {
                 return;
             }
             if touched.last() != Some(&partition) {
                 touched.push(partition);
             }
-            match event {
-                Event::Record(_, record) => {
-                    if record.key == Some(Progress::key()) {
-                        replica.note_origin(Origin::of(&record.headers()));
-                    }
-                    match replica.follow(record.offset, record.key, record.value) {
-                        Ok(true) if replica.is_settled() => {
-                            checkpoints.take_if_due(replica);
-                            statuses.queries().answer(replica);
-                        }
-                        Ok(_) => {}
-                        Err(other) => {
-                            let told =
-                                |origin: &Arc<Origin>| origin.semantics(other.found, replica.semantics()).is_some();
-                            let is_told = replica.origin().is_some_and(told);
-                            let trouble = if is_told { Trouble::OtherSettings } else { Trouble::OtherSemantics(other) };
-                            troubles.push((partition, trouble));
-                        }
-                    }
+            let result = match event {
+                Event::Record(_, record) => follow(owned, retained.get(&partition).map(Box::as_ref), &record, statuses),
+                // The marker of the replica's commit may still be on its way.
+                Event::End(_, end) if owned.0.is_unconfirmed() && end < owned.0.next() => Ok(()),
+                Event::End(..) if owned.0.is_unconfirmed() => Err(Trouble::lost_commit()),
+                Event::End(_, end) => {
+                    retention::judge(owned.0.reached_end(end), owned, retained, &topic_id).map(|(role, problem)| {
+                        statuses.update(partition, |status| {
+                            // Who learns that it is level reads what it is in the same look.
+                            status.observe(retained.get(&partition).unwrap_or(&owned.0));
+                            (status.role, status.problem, status.reseeding) = (role, problem, false);
+                            if let Some((begin, source)) = status.restoring.take() {
+                                statuses.meters().time(&RESTORE_SECONDS, &[source], begin.elapsed());
+                            }
+                            (status.lso, status.end_seen, status.level_at) = (end, Some(end), Some(Instant::now()));
+                        });
+                    })
                 }
-                Event::End(_, end) => match judge(replica.reached_end(end), replica) {
-                    Ok((role, problem)) => statuses.update(partition, |status| {
-                        // Who learns that it is level reads what it is in the same look.
-                        status.observe(replica);
-                        status.role = role;
-                        if let Some((begin, source)) = status.restoring.take() {
-                            statuses.meters().time(&RESTORE_SECONDS, &[source], begin.elapsed());
-                        }
-                        status.lso = end;
-                        status.level_at = Some(Instant::now());
-                        status.end_seen = Some(end);
-                        status.problem = problem;
-                    }),
-                    Err(trouble) => troubles.push((partition, trouble)),
-                },
-                Event::Undecided(..) => {}
-                Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::CreatedAnew { .. })) => {
-                    troubles.push((partition, Trouble::Gone(error)));
-                }
+                Event::Undecided(..) => Ok(()),
+                Event::Error(
+                    _,
+                    error @ (LogError::OffsetOutOfRange { .. }
+                    | LogError::Truncated { .. }
+                    | LogError::CreatedAnew { .. }),
+                ) => Err(Trouble::Discontinuity(error.to_string())),
                 Event::Error(_, error) => {
                     statuses.meters().count(&KAFKA_ERRORS, &["standby", error.class()]);
                     statuses.update(partition, |status| status.problem = Some(error.to_string()));
+                    Ok(())
                 }
-            }
+            };
+            troubles.extend(result.err().map(|trouble| (partition, trouble)));
         });
-        // Of a changelog to which nothing is added any more.
-        for (replica, checkpoints) in self.replicas.values().filter(|(replica, _)| replica.is_settled()) {
-            checkpoints.take_if_due(replica);
+        for (partition, (replica, checkpoints)) in &self.replicas {
+            let retained = self.retained.get(partition);
+            // Also if nothing is added to the changelog any more.
+            if retained.is_none() && replica.is_settled() {
+                checkpoints.take_if_due(replica);
+            }
+            statuses.queries().answer(retained.unwrap_or(replica));
         }
-        self.replicas.values().for_each(|(replica, _)| statuses.queries().answer(replica));
         touched.sort_unstable();
         touched.dedup();
         for partition in touched {
             if let Some((replica, _)) = self.replicas.get(&partition) {
-                self.statuses.update(partition, |status| status.observe(replica));
+                self.statuses
+                    .update(partition, |status| status.observe(self.retained.get(&partition).unwrap_or(replica)));
             }
         }
         for (partition, trouble) in troubles {
@@ -344,9 +374,12 @@ impl Worker {
                 tracing::error!(%partition, reason, "state divergence, rebuilding from the changelog");
                 (Role::Divergent, reason, rebuild(true))
             }
-            Trouble::Gone(error) => {
-                tracing::warn!(%partition, %error, "replica is too old for the changelog, rebuilding");
-                (Role::Restoring, error.to_string(), rebuild(true))
+            Trouble::Discontinuity(reason) => {
+                tracing::warn!(%partition, reason, "changelog does not continue this replica, rebuilding");
+                if self.retain_and_rebuild(partition) {
+                    return;
+                }
+                (Role::Restoring, reason, rebuild(true))
             }
             Trouble::Unreadable(reason) => {
                 tracing::error!(%partition, reason, "changelog cannot be followed");
@@ -378,8 +411,8 @@ impl Worker {
         let ready: Vec<_> = self.leaving.iter().filter_map(ready).collect();
         for partition in ready {
             let Some((_, reply)) = self.leaving.remove(&partition) else { continue };
-            let Some((replica, _)) = self.replicas.get_mut(&partition) else { continue };
-            match judge(replica.worth(), replica) {
+            let Some(owned) = self.replicas.get_mut(&partition) else { continue };
+            match retention::judge(owned.0.worth(), owned, &mut self.retained, &self.reader.topic_id()) {
                 Ok((Role::Standby, _)) => {}
                 // Who waits for it hears that there is no answer.
                 Ok(_) => continue,
@@ -388,7 +421,12 @@ impl Worker {
                     continue;
                 }
             }
-            let Some(owned) = self.replicas.remove(&partition) else { continue };
+            let Some(mut owned) = self.replicas.remove(&partition) else { continue };
+            if let Some(retained) = self.retained.remove(&partition) {
+                let rebuilt = std::mem::replace(&mut owned.0, retained);
+                owned.0.replace(*rebuilt);
+            }
+            self.statuses.update(partition, |status| status.reseeding = false);
             if let Err(error) = self.reader.unassign(partition) {
                 tracing::warn!(%partition, %error, "changelog cannot be let go");
             }

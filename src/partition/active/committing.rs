@@ -12,11 +12,16 @@ use hotspare_system::{
     thread, wall_clock_ms,
 };
 
-use super::{End, RETRY_AFTER, Running};
+use super::{End, RETRY_AFTER, Running, recovery::check};
 use crate::{
-    kafka::{CommitError, Committed, Topic, Writer},
+    kafka::{CommitError, Committed, Log, Topic, Writer},
     metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS},
-    partition::{control::Control, machine::Transaction, status::Statuses},
+    partition::{
+        audit::{Auditor, Expectation},
+        control::Control,
+        status::Statuses,
+        transaction::Transaction,
+    },
 };
 
 /// A transaction that is on its way.
@@ -34,6 +39,9 @@ struct Commit {
     partition: PartitionId,
     writer: Box<dyn Writer>,
     transaction: Transaction,
+    log: Arc<dyn Log>,
+    /// For the commit before this one.
+    expected: Expectation,
     entries: usize,
     /// Timestamp of its oldest record.
     oldest_ms: Option<i64>,
@@ -45,14 +53,17 @@ struct Commit {
 
 impl Commit {
     fn run(mut self) -> Done {
+        self.statuses.update(self.partition, |status| status.calls_kafka = true);
         let result = self.insist();
+        self.statuses.update(self.partition, |status| (status.calls_kafka, status.turned_at) = (false, Instant::now()));
         Done { writer: self.writer, transaction: self.transaction, result }
     }
 
     fn insist(&mut self) -> Result<Committed, End> {
         let meters = self.statuses.meters().clone();
         let committed = loop {
-            match self.transact() {
+            self.transaction.seal(&*self.writer);
+            match self.writer.transact(&self.transaction.messages()) {
                 Ok(committed) => break committed,
                 Err(CommitError::TooLarge { index, bytes }) if self.transaction.shorten(index) => {
                     tracing::warn!(partition = %self.partition, bytes, "dead letter is too large, its value is left out");
@@ -68,13 +79,19 @@ impl Commit {
                     }
                     thread::sleep(RETRY_AFTER);
                 }
-                Err(error @ (CommitError::Fenced(_) | CommitError::Fatal(_))) => {
+                Err(error @ CommitError::Fatal(_)) => {
+                    meters.count(&COMMITS, &["aborted"]);
+                    meters.count(&KAFKA_ERRORS, &["writer", "fatal"]);
+                    return Err(End::Interrupted(error.to_string()));
+                }
+                Err(error @ CommitError::Fenced(_)) => {
                     meters.count(&COMMITS, &["fenced"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "fatal"]);
                     let timed_out = self.begin.elapsed() >= self.transaction_timeout;
                     return Err(End::Fenced { reason: error.to_string(), timed_out });
                 }
             }
+            check(Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer }, &self.expected)?;
         };
         meters.count(&COMMITS, &["committed"]);
         meters.time(&COMMIT_SECONDS, &[], self.begin.elapsed());
@@ -89,22 +106,8 @@ impl Commit {
     /// For the operator: of a message that is too large also what it is.
     fn named(&self, error: &CommitError) -> String {
         let CommitError::TooLarge { index, bytes } = error else { return error.to_string() };
-        let topic = match self.transaction.messages().get(*index).map(|message| message.topic) {
-            Some(Topic::Output) => "output",
-            Some(Topic::DeadLetters) => "dead-letter",
-            _ => "changelog",
-        };
+        let topic = self.transaction.messages().get(*index).map_or(Topic::Changelog, |message| message.topic);
         format!("a record of {bytes} bytes is larger than the {topic} topic takes. Repair: raise its max.message.bytes")
-    }
-
-    fn transact(&mut self) -> Result<Committed, CommitError> {
-        self.statuses.update(self.partition, |status| status.calls_kafka = true);
-        let result = self.writer.transact(&self.transaction.messages());
-        self.statuses.update(self.partition, |status| {
-            status.calls_kafka = false;
-            status.turned_at = Instant::now();
-        });
-        result
     }
 }
 
@@ -119,9 +122,11 @@ impl Running {
         let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch, self.next_input);
         self.committed_at = Instant::now();
         self.begun_ms = self.begun_ms.or(self.oldest_ms);
-        let commit = Commit {
+        let mut commit = Commit {
             partition,
             writer,
+            log: Arc::clone(&self.tenure.log),
+            expected: Expectation::of(self.replica()),
             entries: self.replica().pending().entries,
             transaction: self.replica().transaction(epoch, next_input),
             oldest_ms: self.oldest_ms.take(),
@@ -130,6 +135,8 @@ impl Running {
             control: Arc::clone(&self.tenure.control),
             statuses: self.tenure.statuses.clone(),
         };
+        commit.transaction.origin.input_leader_epoch = self.input.leader_epoch(partition, next_input);
+        commit.transaction.origin.format_level = self.tenure.statuses.format_level();
         self.batch_begin = next_input;
         if at_once || takes_checkpoint || self.quiet.is_at_end() {
             return self.hear(commit.run());
@@ -163,6 +170,8 @@ impl Running {
     }
 
     fn hear(&mut self, Done { writer, transaction, result }: Done) -> Result<(), End> {
+        let topics = self.owned.0.publisher.readable_topics().chain([Topic::Changelog]);
+        self.watch.ends = topics.map(|topic| (topic, writer.end(topic))).collect();
         self.writer = Some(writer);
         self.owned.0.committed(&transaction, result?);
         self.committed_input = transaction.next_input();

@@ -6,18 +6,16 @@ use std::{
 };
 
 use fail::fail_point;
-use hotspare_cluster::{Longest, Offset, PromotionPoint, Role, invariants};
+use hotspare_cluster::{Longest, Offset, OperationId, PromotionPoint, Role, invariants};
 use hotspare_system::{mpsc::Receiver, thread};
 
-use super::{
-    End, POLL, RETRY_AFTER, Running, Tenure,
-    tasks::{Restarted, place},
-};
+use super::{End, POLL, RETRY_AFTER, Running, Tenure, recovery::EndWatch};
 use crate::{
     changelog::Origin,
     kafka::{Fenced, LogError, Reader, Topic},
     metrics::catalogue::KAFKA_ERRORS,
     partition::{
+        amendment::InputRestart,
         drilled,
         handover::Handed,
         machine::{Eligible, Replica},
@@ -39,7 +37,7 @@ pub(super) struct Promoted {
     pub(super) handed: Handed,
     pub(super) records: u64,
     pub(super) method: &'static str,
-    pub(super) restarted: Option<Restarted>,
+    pub(super) restarted: Option<(OperationId, InputRestart)>,
 }
 
 impl Tenure {
@@ -60,15 +58,10 @@ impl Tenure {
         };
         let begin = Instant::now();
         self.statuses.update(self.partition, |status| status.role = Role::Promoting);
-        let before = self.statuses.get(self.partition);
-        let applied_before = before.as_ref().map_or(Offset(0), |status| status.applied);
-        // The input arrives while the fence is built. What turns out to be consumed already is passed over.
-        let progress = before.and_then(|status| status.progress).map(|progress| progress.next_input_offset);
-        let ahead = handed.ahead.or(progress);
-        if let Some(ahead) = ahead.filter(|_| handed.ahead.is_none()) {
-            input.assign(self.partition, ahead).map_err(|error| End::Failed(error.to_string()))?;
-        }
-        let Fenced { writer, changelog_end: lso, method } = self.persist(begin, || self.log.fence(self.partition))?;
+        let applied_before = self.statuses.get(self.partition).map_or(Offset(0), |status| status.applied);
+        self.read_ahead(&mut *input)?;
+        let Fenced { mut writer, changelog_end: lso, method } =
+            self.persist(begin, || self.log.fence(self.partition))?;
         fail_point!("after_fence");
         drilled::pass(PromotionPoint::Fenced, self.partition, self.epoch);
         let fenced_at = Instant::now();
@@ -78,16 +71,21 @@ impl Tenure {
         let mut owned = self.wait_for_replica(&answer, begin, lso)?;
         let caught_up_at = Instant::now();
         drilled::pass(PromotionPoint::CaughtUp, self.partition, self.epoch);
-        invariants::uphold(invariants::promoted_at_log_end(owned.0.next(), lso), Some(self.partition));
+        if !owned.0.is_detached() {
+            invariants::uphold(invariants::promoted_at_log_end(owned.0.next(), lso), Some(self.partition));
+        }
         if let Eligible::Overtaken(seen) = owned.0.may_begin(self.epoch, self.renewed) {
             self.standbys.follow(owned);
             return Err(End::Overtaken(seen));
         }
-        let started = self.begin_input(&owned.0, &*input, begin).and_then(|(next, restarted)| {
-            if restarted.is_some() || ahead.is_none_or(|ahead| ahead > next) {
-                input.assign(self.partition, next).map_err(|error| End::Failed(error.to_string()))?;
+        let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
+        let started = self.check(owned.0.origin(), owned.0.next_input(), &*input).and_then(|()| {
+            self.recover(&mut owned, &mut *writer)?;
+            if restarts(known.origin.as_ref()) != restarts(owned.0.origin()) {
+                // What was read ahead belongs to offsets that are obsolete.
+                input.unassign(self.partition).map_err(|error| End::Failed(error.to_string()))?;
             }
-            Ok((next, restarted))
+            self.begin_input(&mut owned.0, &mut *input, begin)
         });
         let (next_input, restarted) = match started {
             Ok((next, restarted)) => {
@@ -103,7 +101,7 @@ impl Tenure {
             status.role = Role::Active;
             status.epoch = self.epoch;
             status.turned_at = Instant::now();
-            status.waiting_since = None;
+            status.waiting_since = status.waiting_since.filter(|_| self.renewed);
             status.waited = Longest::new(OF_LATE, Instant::now());
             status.observe(&owned.0);
         });
@@ -122,9 +120,9 @@ impl Tenure {
             // What the first commit says can be computed again from there on only.
             origin.begun_anew_at = 1;
         }
-        if let Some(restarted) = restarted {
-            origin.begun_anew_at = owned.0.progress().map_or(0, |progress| progress.commit) + 1;
-            owned.0.note_lost(restarted.lost());
+        if let Some((_, restart)) = &promoted.restarted {
+            let commit = owned.0.progress().map_or(0, |progress| progress.commit) + 1;
+            owned.0.note_lost(restart.record(&mut origin, commit));
         }
         owned.0.write_as(origin);
         let running = Running {
@@ -138,11 +136,23 @@ impl Tenure {
             committed_at: Instant::now(),
             noted_at: Instant::now(),
             quiet: Quiet::new(log_time_ms, Instant::now()),
+            watch: EndWatch::default(),
             oldest_ms: None,
             begun_ms: None,
             tenure: self,
         };
         Ok((running, promoted))
+    }
+
+    /// Starts fetching the input at the last offset that the replica knows. Records that turn out to be consumed are skipped later.
+    pub(in crate::partition) fn read_ahead(&self, input: &mut dyn Reader) -> Result<(), End> {
+        let Some(ReplicaStatus { progress: Some(progress), origin, .. }) = self.statuses.get(self.partition) else {
+            return Ok(());
+        };
+        let leader_epoch = origin.and_then(|origin| origin.input_leader_epoch);
+        input
+            .resume(self.partition, progress.next_input_offset, leader_epoch)
+            .map_err(|error| End::Failed(error.to_string()))
     }
 
     /// Waits until the replica was at the end of the changelog once, and gives what it is like. One that follows it was.
@@ -172,12 +182,13 @@ impl Tenure {
     /// Where the input goes on, if the changelog says what can be, or an operator.
     fn begin_input(
         &self,
-        replica: &Replica,
-        input: &dyn Reader,
+        replica: &mut Replica,
+        input: &mut dyn Reader,
         begin: Instant,
-    ) -> Result<(Offset, Option<Restarted>), End> {
-        self.check(replica.origin(), replica.next_input(), input)?;
+    ) -> Result<(Offset, Option<(OperationId, InputRestart)>), End> {
+        let failed = |error: LogError| End::Failed(error.to_string());
         let (first, end) = self.persist(begin, || self.log.bounds(Topic::Input, self.partition))?;
+        replica.publisher.replay_end = end;
         let Some(next) = replica.next_input() else {
             let start = match self.rules.input_start {
                 InputStart::Earliest => first,
@@ -186,14 +197,15 @@ impl Tenure {
                     self.persist(begin, || self.log.before(Topic::Input, self.partition, time.as_millisecond()))?
                 }
             };
+            input.assign(self.partition, start).map_err(failed)?;
             return Ok((start, None));
         };
-        let is_same_topic = replica.origin().is_none_or(|origin| origin.replaced(&input.topic_id(), next).is_none());
-        if let Some((operation, from)) = self.control.input_place()
-            && !(is_same_topic && (first..=end).contains(&next))
+        if let Some((operation, place)) = self.control.input_place()
+            && let (Some(progress), origin) = (replica.progress(), replica.origin().map(Arc::as_ref))
+            && let Some(restart) = InputRestart::plan(progress, origin, &input.topic_id(), (first, end), place)
         {
-            let (to, since_ms) = (place(from, (first, end)), replica.store().log_time_ms());
-            return Ok((to, Some(Restarted { operation, from: next, to, is_same_topic, since_ms })));
+            input.assign(self.partition, restart.to).map_err(failed)?;
+            return Ok((restart.to, Some((operation, restart))));
         }
         if next < first {
             let why = format!(
@@ -203,13 +215,19 @@ impl Tenure {
             );
             return Err(End::Barred(Bar { why, origin: replica.origin().cloned(), next_input: Some(next) }));
         }
-        if next > end {
+        let leader_epoch = replica.origin().and_then(|origin| origin.input_leader_epoch);
+        if next > end && leader_epoch.is_none() {
             return Err(End::Failed(format!(
                 "the changelog says that the input was read up to offset {next}, and it ends at {end}: the topic has lost records, or \
                  somebody else wrote the progress record. Repair: hotspare restart-input --from end --all goes on with what \
                  comes next; who may write to the changelog is in docs/KAFKA.md"
             )));
         }
+        if next > end {
+            // A fetch at this very offset makes the broker report where the logs diverge.
+            input.unassign(self.partition).map_err(failed)?;
+        }
+        input.resume(self.partition, next, leader_epoch).map_err(failed)?;
         Ok((next, None))
     }
 
@@ -218,7 +236,7 @@ impl Tenure {
         let before = before.map(|before| (**before).clone()).unwrap_or_default();
         // Where it is not told now, it is what it was.
         let input_topic_id = if input_topic_id.is_empty() { before.input_topic_id } else { input_topic_id };
-        Origin { input_topic_id, begun_anew_at: before.begun_anew_at, ..self.writer.clone() }
+        Origin { input_topic_id, cluster_id: self.writer.cluster_id.clone(), node: self.writer.node.clone(), ..before }
     }
 
     /// Tries again while the broker does not answer and the promotion may still succeed.
@@ -247,7 +265,7 @@ impl Tenure {
             return Err(End::Stopped);
         }
         let within = self.rules.promote_timeout;
-        if begin.elapsed() > within {
+        if begin.elapsed() > within && !self.statuses.get(self.partition).is_some_and(|status| status.reseeding) {
             return Err(End::Failed(format!("the changelog was not {} within {} ms", what(), within.as_millis())));
         }
         Ok(())

@@ -2,43 +2,10 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::{Act, InputPlace, Offset, OperationId, WallTime};
-use hotspare_system::wall_clock_ms;
+use hotspare_cluster::Act;
 
 use super::{End, Running};
 use crate::{partition::control::TenureNews, semantics::Semantics};
-
-/// An active that was told to read on elsewhere.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Restarted {
-    pub(super) operation: OperationId,
-    /// What the changelog named.
-    pub(super) from: Offset,
-    pub(super) to: Offset,
-    /// Whether that was of the topic that is there now.
-    pub(super) is_same_topic: bool,
-    /// Log time at the last commit, in milliseconds.
-    pub(super) since_ms: i64,
-}
-
-impl Restarted {
-    /// Records that were deleted before anybody read them; of a topic that is gone nobody knows.
-    pub(super) fn lost(&self) -> u64 {
-        if self.is_same_topic { u64::try_from(self.to.0 - self.from.0).unwrap_or(0) } else { 0 }
-    }
-
-    /// `until_ms`: the time of the first record that was there.
-    pub(super) fn in_words(&self, until_ms: Option<i64>) -> String {
-        let Self { from, to, since_ms, is_same_topic, .. } = *self;
-        let (since, until) = (WallTime(since_ms), WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms)));
-        let what = match self.lost() {
-            _ if !is_same_topic => format!("the input topic was created anew after offset {from}"),
-            0 => format!("the input ends before offset {from}"),
-            lost => format!("{lost} input records from offset {from} on were deleted unread"),
-        };
-        format!("{what}; read on at {to}. Windows between {since} and {until} may lack readings")
-    }
-}
 
 impl Running {
     /// Does what an operation asks, between two commits, and tells what came of it.
@@ -112,42 +79,5 @@ impl Running {
         self.commit(true)?;
         fail::fail_point!("after_settings_commit");
         Ok(())
-    }
-}
-
-/// Where an active that may read on elsewhere does.
-pub(super) fn place(from: InputPlace, (first, end): (Offset, Offset)) -> Offset {
-    match from {
-        InputPlace::Start => first,
-        InputPlace::End => end,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_was_lost_is_named_with_its_number_and_the_windows_that_lack_it() {
-        let lost = Restarted {
-            operation: OperationId(7),
-            from: Offset(100),
-            to: Offset(350),
-            is_same_topic: true,
-            since_ms: 1_700_000_000_000,
-        };
-        assert_eq!(
-            lost.in_words(Some(1_700_000_060_000)),
-            "250 input records from offset 100 on were deleted unread; read on at 350. Windows between 2023-11-14T22:13:20.000Z \
-             and 2023-11-14T22:14:20.000Z may lack readings"
-        );
-        assert!(
-            Restarted { is_same_topic: false, ..lost }.in_words(None).starts_with("the input topic was created anew")
-        );
-        assert!(
-            Restarted { to: Offset(50), ..lost }
-                .in_words(None)
-                .starts_with("the input ends before offset 100; read on")
-        );
     }
 }

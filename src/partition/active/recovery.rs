@@ -1,0 +1,190 @@
+//! How an active notices and repairs what Kafka has lost.
+//!
+//! Only a promotion repairs, right after its fence. A running active that finds damage ends with [`End::Interrupted`], and its node
+//! promotes it again in the same epoch.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use hotspare_cluster::{IncidentKind, Offset, Role};
+use hotspare_system::thread;
+
+use super::{End, Running, Tenure};
+use crate::{
+    changelog::Origin,
+    kafka::{Chunk, Log, LogError, Topic, Writer},
+    partition::{
+        audit::{Auditor, Expectation},
+        newest::highest_epoch,
+        reseed::{Limits, ReseedError, reseed},
+        standby::Owned,
+        status::Bar,
+    },
+};
+
+/// The pause between requests while Kafka is unavailable.
+const PROBE_EVERY: Duration = Duration::from_millis(100);
+
+/// The state of the periodic check, which finds the losses that no later write would show.
+#[derive(Default)]
+pub(super) struct EndWatch {
+    /// The writer's ends after its last commit.
+    pub(super) ends: Vec<(Topic, Offset)>,
+    /// The same at the last check. Their markers have had time to arrive by the next check.
+    earlier: Vec<(Topic, Offset)>,
+    is_suspicious: Arc<AtomicBool>,
+}
+
+/// Ends the tenure unless Kafka has kept the last commit.
+pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), End> {
+    let find = || auditor.find_damage(expected).unwrap_or_else(|error| Some(error.to_string()));
+    // Look twice: the coordinator sends markers after its response.
+    let damage = find().and_then(|_| {
+        thread::sleep(PROBE_EVERY);
+        find()
+    });
+    damage.map_or(Ok(()), |damage| Err(End::Interrupted(damage)))
+}
+
+impl Tenure {
+    /// Reads back after the fence. Reseeds the changelog if it lacks the state, and plans the repair of the other topics.
+    pub(super) fn recover(&self, owned: &mut Owned, writer: &mut dyn Writer) -> Result<(), End> {
+        let (replica, checkpoints) = &mut *owned;
+        if replica.progress().is_none() && (self.had_state || checkpoints.had_state()) {
+            let why = "the changelog is empty, but this partition had state: its open windows would be lost. Repair: hotspare state \
+                       reseed writes a checkpoint to the changelog, and hotspare state import a backup; hotspare state discard \
+                       starts empty";
+            return Err(End::Barred(Bar { why: why.to_owned(), origin: None, next_input: None }));
+        }
+        let interrupted = |error: LogError| End::Interrupted(error.to_string());
+        let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
+        replica.publisher.start(receipts, writer);
+        let expected = Expectation::of(replica);
+        let auditor = Auditor { log: &*self.log, partition: self.partition, writer };
+        let (changelog, chunks) = auditor.first_chunks(&expected).map_err(interrupted)?;
+        let (is_trimmed, topic_id) = (expected.is_trimmed(&changelog), changelog.topic_id.clone());
+        if !replica.is_detached() && !auditor.has_last_commit(&expected, changelog).map_err(interrupted)? {
+            // The standby thread finds out whether the changelog holds a newer state.
+            replica.detach();
+            return Err(End::Interrupted("the changelog does not end with this replica's commit".to_owned()));
+        }
+        let format = replica.semantics().output().format;
+        let findings = replica.publisher.recover(auditor, chunks, format).map_err(interrupted)?;
+        if is_trimmed || replica.is_detached() {
+            self.statuses.update(self.partition, |status| (status.role, status.reseeding) = (Role::Promoting, true));
+            let result = self.reseed(owned, writer, &topic_id);
+            self.statuses.update(self.partition, |status| status.reseeding = false);
+            result.map_err(|error| End::Failed(format!("the changelog was not reseeded: {error}")))?;
+        }
+        findings.into_iter().for_each(|(kind, detail)| self.statuses.report_incident(self.partition, kind, detail));
+        Ok(())
+    }
+
+    fn reseed(
+        &self,
+        (replica, checkpoints): &mut Owned,
+        writer: &mut dyn Writer,
+        topic_id: &str,
+    ) -> Result<(), ReseedError> {
+        checkpoints.save_aside(replica);
+        let origin =
+            Origin { node: self.writer.node.clone(), ..replica.origin().map(Arc::as_ref).cloned().unwrap_or_default() };
+        let limits = Limits { entries: self.rules.commit_entries_max, bytes: self.rules.commit_bytes_max };
+        let done = reseed(&*self.log, writer, replica.store(), self.epoch, origin, limits)?;
+        let commit = replica.progress().map_or(0, |progress| progress.commit);
+        if done.records > 0 || done.found_commit != commit {
+            let damage = match done.found_commit {
+                0 => "had no commit".to_owned(),
+                found if found < commit => format!("ended at commit {found}"),
+                _ => "lacked entries".to_owned(),
+            };
+            let detail = format!(
+                "the changelog {damage}; the state of commit {commit} was written again in {} records",
+                done.records
+            );
+            self.statuses.report_incident(self.partition, IncidentKind::ChangelogReseeded, detail);
+        }
+        replica.reseeded(done);
+        checkpoints.changelog_changed(topic_id);
+        Ok(())
+    }
+
+    /// Waits until all topics are available again, so that the replica with the journal stays the active through an outage of Kafka.
+    pub(super) fn await_kafka(&self, reason: String) -> End {
+        let partition = self.partition;
+        tracing::warn!(%partition, epoch = %self.epoch, reason, "interrupted, reading back when kafka is available");
+        self.statuses.update(partition, |status| {
+            (status.calls_kafka, status.problem) = (true, Some(reason.clone()));
+            status.waiting_since.get_or_insert_with(Instant::now);
+        });
+        let end = loop {
+            if self.control.ending() {
+                break End::Stopped;
+            }
+            let available = [Topic::Output, Topic::DeadLetters]
+                .into_iter()
+                .try_for_each(|it| self.log.bounds(it, partition).map(drop));
+            match available.and_then(|()| highest_epoch(&*self.log, partition)) {
+                Ok(epoch) if epoch > self.epoch => break End::Fenced { reason, timed_out: false },
+                Ok(_) => break End::Interrupted(reason),
+                Err(error) => self.statuses.update(partition, |status| status.problem = Some(error.to_string())),
+            }
+            thread::sleep(PROBE_EVERY);
+        };
+        self.statuses.update(partition, |status| (status.calls_kafka, status.turned_at) = (false, Instant::now()));
+        end
+    }
+}
+
+impl Running {
+    /// A job for another thread: compare the bounds of the topics with what the writer has written.
+    pub(super) fn watch_ends(&mut self) -> impl FnOnce(&dyn Log) + Send + use<> {
+        let (partition, is_suspicious) = (self.tenure.partition, Arc::clone(&self.watch.is_suspicious));
+        let (ends, expected) = (self.watch.ends.clone(), Expectation::of(&self.owned.0));
+        let earlier = std::mem::replace(&mut self.watch.earlier, ends.clone());
+        move |log| {
+            let Ok(chunks) = log.read_back(partition, &ends) else { return };
+            let differs = |(chunk, (topic, end)): (&Chunk, (Topic, Offset))| {
+                chunk.stable < end || (topic == Topic::Changelog && expected.is_trimmed(chunk))
+            };
+            is_suspicious.fetch_or(chunks.iter().zip(earlier).any(differs), Ordering::Relaxed);
+        }
+    }
+
+    /// Reads back if the periodic check has found something.
+    pub(super) fn check_if_suspicious(&mut self) -> Result<(), End> {
+        if !self.watch.is_suspicious.swap(false, Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.await_commit()?;
+        let (Tenure { log, partition, statuses, .. }, Some(writer)) = (&self.tenure, &self.writer) else {
+            return Ok(());
+        };
+        let (auditor, expected) =
+            (Auditor { log: &**log, partition: *partition, writer: &**writer }, Expectation::of(&self.owned.0));
+        statuses.update(*partition, |status| status.calls_kafka = true);
+        let result = check(auditor, &expected);
+        statuses.update(*partition, |status| (status.calls_kafka, status.turned_at) = (false, Instant::now()));
+        result
+    }
+
+    /// Resumes the input at the offset from which it has lost records. The readings that were already consumed stay in the state.
+    pub(super) fn resume_truncated_input(&mut self, offset: Offset) -> Result<(), End> {
+        self.commit(true)?;
+        let (partition, consumed) = (self.tenure.partition, self.next_input);
+        self.seek(offset.min(consumed))?;
+        self.replica().restart_input();
+        self.commit(true)?;
+        let detail = format!(
+            "the input lost its records from offset {offset} on, and had been read up to {consumed}. Those readings stay counted; \
+             reading resumes at offset {offset}. Lost records that had not been read are missing from their windows"
+        );
+        self.tenure.statuses.report_incident(partition, IncidentKind::InputTruncated, detail);
+        Ok(())
+    }
+}

@@ -1,0 +1,242 @@
+//! Compares a receipt with what Kafka kept.
+//!
+//! An acknowledged commit is no proof. The coordinator skips the marker for a partition that has no leader, and completes the transaction
+//! (`TransactionMarkerChannelManager.addTxnMarkersToBrokerQueue`). The producer's next marker in that partition then decides the records,
+//! so an abort can take back a commit, in some topics and not in others. A power cut or an unclean election loses the records themselves.
+
+use std::collections::BTreeMap;
+
+use hotspare_cluster::{Offset, PartitionId};
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::machine::Replica;
+use crate::{
+    changelog::{Progress, Receipt},
+    kafka::{Chunk, Log, LogEntry, LogError, Message, OwnedRecord, Topic, Writer},
+};
+
+/// The scan of a topic that other applications share ends after this many of their records, so that they cannot delay a failover.
+const FOREIGN_RECORDS_MAX: usize = 50_000;
+/// How far before its position a replica looks for its progress record, if it does not know the offset.
+const PROGRESS_LOOK_BACK: i64 = 64;
+
+/// The hash by which a receipt identifies a record.
+pub(super) fn hash(message: &Message<'_>) -> u64 {
+    let mut hasher = Xxh3Default::new();
+    let headers = message.headers.iter().flat_map(|(name, value)| [Some(name.as_bytes()), value.as_deref()]);
+    for part in [message.key, message.value].into_iter().chain(headers) {
+        hasher.update(&part.map_or(u64::MAX, |part| part.len() as u64).to_le_bytes());
+        hasher.update(part.unwrap_or_default());
+    }
+    hasher.digest()
+}
+
+/// What became of the transaction of a receipt.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// It is committed, or nothing shows otherwise: for example, retention has deleted it.
+    Kept,
+    /// It is aborted. These are its records.
+    Aborted(Vec<OwnedRecord>),
+    /// Its records are not in the log.
+    Lost,
+    /// It, or a later transaction of the writer, has no marker.
+    Open,
+}
+
+/// Why a scan ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScanEnd {
+    Complete,
+    /// The writer has records without a marker.
+    Open,
+    TooManyForeignRecords,
+}
+
+/// A transaction in the log, or a record outside of transactions.
+pub(super) struct LoggedTransaction {
+    pub(super) is_own: bool,
+    pub(super) is_committed: bool,
+    /// The timestamp of the last record before its marker.
+    pub(super) timestamp_ms: i64,
+    pub(super) records: Vec<OwnedRecord>,
+}
+
+/// What the topics hold if Kafka has kept the last commit of a replica.
+pub(super) struct Expectation {
+    progress: Option<Progress>,
+    /// The progress record is at or after this offset.
+    progress_from: Offset,
+    changelog_start: Offset,
+    receipts: Vec<(Topic, Receipt)>,
+}
+
+impl Expectation {
+    pub(super) fn of(replica: &Replica) -> Self {
+        Self {
+            progress: replica.progress().cloned(),
+            progress_from: replica.progress_offset().unwrap_or(Offset((replica.next().0 - PROGRESS_LOOK_BACK).max(0))),
+            changelog_start: replica.origin().map_or(Offset(0), |origin| origin.changelog_start),
+            receipts: replica.publisher.receipts().map(|(topic, receipt)| (topic, receipt.clone())).collect(),
+        }
+    }
+
+    /// Whether the changelog starts too late to be sure that it has all entries.
+    pub(super) fn is_trimmed(&self, changelog: &Chunk) -> bool {
+        self.progress.is_some() && changelog.start > self.changelog_start
+    }
+}
+
+/// Reads back the topics of one writer.
+#[derive(Clone, Copy)]
+pub(super) struct Auditor<'a> {
+    pub(super) log: &'a dyn Log,
+    pub(super) partition: PartitionId,
+    pub(super) writer: &'a dyn Writer,
+}
+
+impl Auditor<'_> {
+    /// The first chunk of the changelog and of each receipt's topic, in one round trip.
+    pub(super) fn first_chunks(&self, expected: &Expectation) -> Result<(Chunk, Vec<Chunk>), LogError> {
+        let mut from: Vec<_> = expected.receipts.iter().map(|(topic, receipt)| (*topic, receipt.from)).collect();
+        from.push((Topic::Changelog, expected.progress_from));
+        let mut chunks = self.log.read_back(self.partition, &from)?;
+        Ok((chunks.pop().unwrap_or_default(), chunks))
+    }
+
+    pub(super) fn chunk(&self, topic: Topic, from: Offset) -> Result<Chunk, LogError> {
+        Ok(self.log.read_back(self.partition, &[(topic, from)])?.pop().unwrap_or_default())
+    }
+
+    /// Why the writer must not continue, if so.
+    pub(super) fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
+        let (changelog, chunks) = self.first_chunks(expected)?;
+        if expected.is_trimmed(&changelog) {
+            return Ok(Some(format!("the changelog now starts at offset {}", changelog.start)));
+        }
+        if !self.has_last_commit(expected, changelog)? {
+            return Ok(Some("the changelog does not end with the last commit".to_owned()));
+        }
+        for ((topic, receipt), chunk) in expected.receipts.iter().zip(chunks) {
+            if is_replaced(receipt, &chunk) || self.outcome(*topic, receipt, chunk, &mut |_| {})? != Outcome::Kept {
+                return Ok(Some(format!("the {topic} topic does not end with the last commit")));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the expected progress record is the last committed one, and no transaction of the writer is open.
+    pub(super) fn has_last_commit(&self, expected: &Expectation, changelog: Chunk) -> Result<bool, LogError> {
+        let mut last = None;
+        let end = self.scan(Topic::Changelog, changelog, &mut |transaction| {
+            let progress =
+                transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(Progress::key()));
+            if let Some(record) = progress.filter(|_| transaction.is_committed) {
+                last = record.value;
+            }
+        })?;
+        Ok(end != ScanEnd::Open && last == expected.progress.as_ref().map(Progress::encode))
+    }
+
+    /// Finds the transaction of a receipt, and passes each record that the writer committed after it to `later`.
+    pub(super) fn outcome(
+        &self,
+        topic: Topic,
+        receipt: &Receipt,
+        chunk: Chunk,
+        later: &mut dyn FnMut(&Message<'_>),
+    ) -> Result<Outcome, LogError> {
+        if chunk.is_denied {
+            return Ok(if chunk.stable < chunk.end { Outcome::Open } else { Outcome::Kept });
+        }
+        let is_expected = receipt.records > 0 && receipt.from >= chunk.start;
+        let mut outcome = (receipt.records == 0).then_some(Outcome::Kept);
+        let mut has_later = false;
+        let end = self.scan(topic, chunk, &mut |LoggedTransaction { is_own, is_committed, mut records, .. }| {
+            // Without its own marker, a transaction is merged with the next one.
+            if outcome.is_none()
+                && let Some(last) = records.iter().rposition(|record| hash(&record.message(topic)) == receipt.last_hash)
+            {
+                let found: Vec<_> = records.drain(..=last).skip((last + 1).saturating_sub(receipt.records)).collect();
+                outcome = Some(if is_committed { Outcome::Kept } else { Outcome::Aborted(found) });
+            }
+            if is_own && is_committed {
+                has_later |= !records.is_empty();
+                records.iter().for_each(|record| later(&record.message(topic)));
+            }
+        })?;
+        Ok(match (end, outcome) {
+            (ScanEnd::Open, _) => Outcome::Open,
+            (_, Some(outcome)) => outcome,
+            // With later commits, the log cleaner or an earlier repair has replaced the records.
+            (ScanEnd::Complete, None) if is_expected && !has_later => Outcome::Lost,
+            (_, None) => Outcome::Kept,
+        })
+    }
+
+    /// Passes each transaction that the writer committed from this offset on to `each`.
+    pub(super) fn for_each_commit(
+        &self,
+        topic: Topic,
+        from: Offset,
+        each: &mut dyn FnMut(LoggedTransaction),
+    ) -> Result<(), LogError> {
+        self.scan(topic, self.chunk(topic, from)?, &mut |transaction| {
+            if transaction.is_own && transaction.is_committed {
+                each(transaction);
+            }
+        })?;
+        Ok(())
+    }
+
+    /// Passes each decided transaction from this chunk to the end of the log to `each`.
+    fn scan(
+        &self,
+        topic: Topic,
+        mut chunk: Chunk,
+        each: &mut dyn FnMut(LoggedTransaction),
+    ) -> Result<ScanEnd, LogError> {
+        let (own, end) = (self.writer.producer_id(), chunk.end.max(self.writer.end(topic)));
+        let mut open: BTreeMap<i64, Vec<OwnedRecord>> = BTreeMap::new();
+        let (mut foreign_records, mut last_ms) = (0, 0);
+        loop {
+            for entry in chunk.entries {
+                let (is_own, is_committed, records) = match entry {
+                    LogEntry::Record { producer_id, timestamp_ms, record } => {
+                        foreign_records = if producer_id == Some(own) { 0 } else { foreign_records + 1 };
+                        last_ms = timestamp_ms;
+                        if let Some(producer_id) = producer_id {
+                            open.entry(producer_id).or_default().push(record);
+                            continue;
+                        }
+                        (false, true, vec![record])
+                    }
+                    LogEntry::Marker { producer_id, is_commit } => {
+                        (producer_id == own, is_commit, open.remove(&producer_id).unwrap_or_default())
+                    }
+                };
+                each(LoggedTransaction { is_own, is_committed, timestamp_ms: last_ms, records });
+            }
+            let next = chunk.next;
+            if next >= end {
+                return Ok(if open.contains_key(&own) { ScanEnd::Open } else { ScanEnd::Complete });
+            }
+            if foreign_records > FOREIGN_RECORDS_MAX && !open.contains_key(&own) {
+                return Ok(ScanEnd::TooManyForeignRecords);
+            }
+            chunk = self.chunk(topic, next)?;
+            // This is no proof of a loss: the high watermark of a new leader may lag.
+            if chunk.next <= next {
+                return Err(LogError::Unavailable(format!(
+                    "the {topic} topic ends at offset {}, not {end}",
+                    chunk.next
+                )));
+            }
+        }
+    }
+}
+
+/// Whether the receipt belongs to an earlier topic of the same name.
+pub(super) fn is_replaced(receipt: &Receipt, chunk: &Chunk) -> bool {
+    !receipt.topic_id.is_empty() && !chunk.topic_id.is_empty() && receipt.topic_id != chunk.topic_id
+}

@@ -1,0 +1,111 @@
+//! A replica whose changelog may have lost the replica's commits.
+
+use std::sync::Arc;
+
+use hotspare_cluster::Offset;
+
+use super::Replica;
+use crate::{
+    changelog::Progress,
+    partition::reseed::ReseedCommit,
+    store::{Backing, Store},
+};
+
+impl Replica {
+    /// Sets where a rebuilt state is stored, and the commit that completed the changelog's last reseed.
+    #[must_use]
+    pub fn restored(mut self, backing: &Backing, reseeded_at: u64) -> Self {
+        (self.backing, self.reseeded_at) = (backing.clone(), reseeded_at);
+        self
+    }
+
+    /// The changelog offset of the last progress record; unknown for a state from a checkpoint.
+    #[must_use]
+    pub fn progress_offset(&self) -> Option<Offset> {
+        self.progress_offset
+    }
+
+    /// Whether the state is complete and has the digest of its commit.
+    #[must_use]
+    pub fn is_proven(&self) -> bool {
+        self.digest_equal() == Some(true) && !self.is_amid && !self.is_reseeding
+    }
+
+    /// Whether the changelog lacks this state, so that the replica must reseed before it commits.
+    #[must_use]
+    pub fn is_detached(&self) -> bool {
+        self.is_detached
+    }
+
+    /// Marks the state as one that the changelog lacks.
+    pub fn detach(&mut self) {
+        self.is_detached = true;
+    }
+
+    /// The offset from which to follow the changelog. The replica reads its last progress record again, to [`Replica::confirm`] it.
+    pub fn rewind(&mut self) -> Offset {
+        let offset = self.progress_offset.filter(|_| self.at_commit);
+        self.is_unconfirmed = offset.is_some();
+        self.next = offset.map_or(self.next, |offset| Offset(offset.0 + 1));
+        offset.unwrap_or(self.next)
+    }
+
+    /// Whether the first record after [`Replica::rewind`] is still to come.
+    #[must_use]
+    pub fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed
+    }
+
+    /// Takes the first record after [`Replica::rewind`]. Returns whether it is the replica's last progress record.
+    pub fn confirm(&mut self, offset: Offset, value: Option<&[u8]>) -> bool {
+        self.is_unconfirmed = false;
+        self.progress_offset == Some(offset) && self.progress().map(Progress::encode).as_deref() == value
+    }
+
+    /// An empty replica of the same partition that follows the changelog from its start offset.
+    #[must_use]
+    pub fn empty_copy(&self, start: Offset) -> Self {
+        let store = Store::backed(Arc::clone(self.semantics()), self.partition(), &self.backing);
+        Self::from_store(store, start).restored(&self.backing, self.reseeded_at)
+    }
+
+    /// Whether this state makes the other one obsolete: it is at least as new, or the changelog now belongs to another cluster.
+    #[must_use]
+    pub fn supersedes(&self, other: &Self) -> bool {
+        let rank = |replica: &Self| replica.progress().map(|progress| (progress.epoch, progress.commit));
+        let is_foreign =
+            self.origin().zip(other.origin()).is_some_and(|(own, it)| own.foreign(&it.cluster_id).is_some());
+        self.is_proven() && (is_foreign || rank(self) >= rank(other))
+    }
+
+    /// Replaces another replica of the partition, and inherits its counters and the epochs that it has seen.
+    pub fn replace(&mut self, other: Self) {
+        self.epoch_seen = self.epoch_seen.max(other.epoch_seen);
+        self.checks.add(other.checks);
+        let devices = other.devices.clone();
+        // Dropping a replica unregisters the partition's devices.
+        drop(other);
+        devices.into_iter().for_each(|devices| self.tell_devices(devices));
+    }
+
+    /// Continues from the commit that completed a reseed of this state.
+    pub(in crate::partition) fn reseeded(&mut self, commit: ReseedCommit) {
+        let applied = self.store.apply_changelog(Progress::key(), Some(&commit.progress.encode()));
+        debug_assert!(applied.is_ok(), "a progress record of this store: {applied:?}");
+        (self.is_detached, self.reseeded_at) = (false, commit.progress.commit);
+        self.wrote(commit.progress.epoch, commit.origin, commit.committed);
+    }
+
+    /// Why the changelog cannot give the state, if a reseed is the repair.
+    pub(super) fn incompleteness(&self) -> Option<String> {
+        let cause = match (self.is_reseeding, self.is_trimmed && self.doubt.is_some()) {
+            (true, _) => "a reseed of the changelog is unfinished",
+            (false, true) => "the start of the changelog was deleted",
+            (false, false) => return None,
+        };
+        Some(format!(
+            "{cause}, so this replica lacks entries and is not promoted. Repair: none while a running node holds the state; else \
+             hotspare state reseed, on a node with a checkpoint"
+        ))
+    }
+}

@@ -1,0 +1,316 @@
+//! Keeps the output and dead-letter topics in step with the state. Records that Kafka aborted or lost are written again, and records that
+//! are ahead of the state are not published twice when the input is replayed.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use hotspare_cluster::{IncidentKind, Offset, WallTime};
+use hotspare_system::wall_clock_ms;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{
+    audit::{Auditor, Outcome, hash, is_replaced},
+    transaction::Transaction,
+};
+use crate::{
+    changelog::{Receipt, Receipts},
+    kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer},
+    semantics::OutputFormat,
+    window::OutputKey,
+};
+
+/// An active keeps this many bytes of its newest records for each topic, in case the topic loses its tail.
+const JOURNAL_BYTES_MAX: usize = 2 << 20;
+/// How many offsets before a loss are searched for the last commit that survived.
+const LOOK_BACK: i64 = 1_000;
+
+/// The kind of an incident, and its description for the operator.
+pub(super) type Finding = (IncidentKind, String);
+
+/// The publishing side of an active.
+#[derive(Debug)]
+pub(super) struct Publisher {
+    topics: [TopicPublisher; 2],
+    /// A replay is over when an input record at or after this offset is committed.
+    pub(super) replay_end: Offset,
+}
+
+#[derive(Debug)]
+struct TopicPublisher {
+    topic: Topic,
+    receipt: Receipt,
+    journal: Journal,
+    /// Records for the next transaction.
+    missing: Vec<OwnedRecord>,
+    /// During a replay, what the topic already holds.
+    ahead: Option<PublishedSet>,
+    is_denied: bool,
+}
+
+impl Default for Publisher {
+    fn default() -> Self {
+        let topics = [Topic::Output, Topic::DeadLetters].map(|topic| TopicPublisher::new(topic, Receipt::default()));
+        Self { topics, replay_end: Offset(0) }
+    }
+}
+
+impl Publisher {
+    /// Starts a tenure from the receipts of the last commit.
+    pub(super) fn start(&mut self, mut receipts: Receipts, writer: &dyn Writer) {
+        for own in &mut self.topics {
+            let from = writer.end(own.topic);
+            let receipt = receipt_of(&mut receipts, own.topic).take().unwrap_or(Receipt { from, ..Receipt::default() });
+            if own.journal.newest() != Some((receipt.from, receipt.last_hash)) {
+                own.journal = Journal::after(receipt.clone());
+            }
+            own.receipt = receipt;
+        }
+    }
+
+    pub(super) fn receipts(&self) -> impl Iterator<Item = (Topic, &Receipt)> {
+        self.topics.iter().map(|own| (own.topic, &own.receipt))
+    }
+
+    /// The topics that this client may read back.
+    pub(super) fn readable_topics(&self) -> impl Iterator<Item = Topic> {
+        self.topics.iter().filter(|own| !own.is_denied).map(|own| own.topic)
+    }
+
+    /// Compares the receipts with the topics after a fence, and plans the repair. `chunks` has the first chunk for each receipt.
+    pub(super) fn recover(
+        &mut self,
+        auditor: Auditor<'_>,
+        chunks: Vec<Chunk>,
+        format: OutputFormat,
+    ) -> Result<Vec<Finding>, LogError> {
+        let mut findings = Vec::new();
+        for (own, chunk) in self.topics.iter_mut().zip(chunks) {
+            own.recover(auditor, chunk, format, &mut findings)?;
+        }
+        Ok(findings)
+    }
+
+    /// Adds the missing records to a transaction, and removes those that are already published.
+    pub(super) fn prepare(&mut self, transaction: &mut Transaction) {
+        for own in &mut self.topics {
+            if let Some(ahead) = &own.ahead {
+                transaction.suppress(own.topic, |message| ahead.covers(message));
+            }
+            if transaction.next_input() > self.replay_end {
+                (own.ahead, own.receipt.ahead_from) = (None, None);
+            }
+            transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
+            *receipt_of(&mut transaction.origin.receipts, own.topic) = Some(own.receipt.clone());
+        }
+    }
+
+    /// Takes over the receipts of a committed transaction, and journals its records.
+    pub(super) fn committed(&mut self, transaction: &Transaction) {
+        let mut receipts = transaction.origin.receipts.clone();
+        for own in &mut self.topics {
+            if let Some(receipt) = receipt_of(&mut receipts, own.topic).take_if(|receipt| *receipt != own.receipt) {
+                own.journal.push(receipt.clone(), &transaction.published(own.topic).collect::<Vec<_>>());
+                own.receipt = receipt;
+            }
+        }
+    }
+}
+
+/// The receipt of the output topic or of the dead-letter topic.
+pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<Receipt> {
+    if topic == Topic::Output { &mut receipts.output } else { &mut receipts.dead_letters }
+}
+
+impl TopicPublisher {
+    fn new(topic: Topic, receipt: Receipt) -> Self {
+        let journal = Journal::after(receipt.clone());
+        Self { topic, receipt, journal, missing: Vec::new(), ahead: None, is_denied: false }
+    }
+
+    fn recover(
+        &mut self,
+        auditor: Auditor<'_>,
+        chunk: Chunk,
+        format: OutputFormat,
+        findings: &mut Vec<Finding>,
+    ) -> Result<(), LogError> {
+        let topic = self.topic;
+        let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
+        if chunk.is_denied || is_replaced(&self.receipt, &chunk) {
+            if chunk.is_denied && !self.is_denied {
+                let detail = format!(
+                    "the active may not read the {topic} topic, so it cannot notice or repair what Kafka loses there. Repair: grant \
+                     the user of the nodes Read on that topic (docs/KAFKA.md)"
+                );
+                findings.push((IncidentKind::ReadBackDenied, detail));
+            }
+            *self = Self { is_denied: chunk.is_denied, ..Self::new(topic, fresh) };
+            return Ok(());
+        }
+        let mut published = PublishedSet::new(format);
+        let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut |message| published.insert(message))?;
+        let (is_ahead, is_kept) = (!published.versions.is_empty(), outcome == Outcome::Kept);
+        self.missing = match outcome {
+            Outcome::Kept => Vec::new(),
+            Outcome::Aborted(records) => published.missing(topic, &records),
+            Outcome::Lost => self.recover_tail(auditor, format, findings)?,
+            Outcome::Open => {
+                return Err(LogError::Unavailable(format!("a transaction in the {topic} topic stays open")));
+            }
+        };
+        if !self.missing.is_empty() {
+            let count = self.missing.len();
+            let detail =
+                format!("Kafka did not keep {count} committed records of the {topic} topic; they are written again");
+            findings.push((IncidentKind::OutputsRewritten, detail));
+        }
+        if is_ahead {
+            let from = self.receipt.from;
+            let detail = format!(
+                "the {topic} topic has commits after offset {from} that the state lacks; the input is replayed, and their records \
+                 are not published again"
+            );
+            findings.push((IncidentKind::OutputsAhead, detail));
+        }
+        if let Some(from) = self.receipt.ahead_from {
+            auditor.for_each_commit(topic, from, &mut |transaction| {
+                transaction.records.iter().for_each(|record| published.insert(&record.message(topic)));
+            })?;
+        }
+        let ahead_from = self.receipt.ahead_from.or(is_ahead.then_some(self.receipt.from));
+        (self.ahead, self.is_denied) = (ahead_from.map(|_| published), false);
+        if is_ahead || !is_kept || self.receipt.records == 0 {
+            self.receipt = Receipt { ahead_from, ..fresh };
+        }
+        Ok(())
+    }
+
+    /// Returns the journaled records that the topic has lost, and reports a loss that reaches further back.
+    fn recover_tail(
+        &self,
+        auditor: Auditor<'_>,
+        format: OutputFormat,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Vec<OwnedRecord>, LogError> {
+        let (topic, before) = (self.topic, &self.journal.before);
+        let chunk = auditor.chunk(topic, before.from)?;
+        let (start, end) = (chunk.start, chunk.end);
+        let mut kept = PublishedSet::new(format);
+        let aborted = match auditor.outcome(topic, before, chunk, &mut |message| kept.insert(message))? {
+            Outcome::Aborted(records) => records,
+            Outcome::Kept | Outcome::Open => Vec::new(),
+            Outcome::Lost => {
+                let (from, mut since_ms) = (Offset(before.from.min(end).0 - LOOK_BACK).max(start), None);
+                auditor.for_each_commit(topic, from, &mut |transaction| since_ms = Some(transaction.timestamp_ms))?;
+                findings.push((IncidentKind::OutputsLost, describe_loss(topic, since_ms)));
+                Vec::new()
+            }
+        };
+        // Records that retention has deleted are not missing.
+        let journaled = self.journal.transactions.iter().filter(|entry| entry.receipt.from >= start);
+        Ok(kept.missing(topic, aborted.iter().chain(journaled.flat_map(|entry| &entry.records))))
+    }
+}
+
+fn describe_loss(topic: Topic, since_ms: Option<i64>) -> String {
+    let what = if topic == Topic::Output { "windows that were published" } else { "dead letters that were written" };
+    let now = WallTime(wall_clock_ms());
+    let when = since_ms.map_or_else(|| format!("before {now}"), |ms| format!("between {} and {now}", WallTime(ms)));
+    format!(
+        "the {topic} topic has lost committed records that the active cannot write again: {what} {when} may be missing. Open \
+         windows are complete. hotspare verify computes the missing records from the input"
+    )
+}
+
+/// The newest transactions that this replica has committed to a topic.
+#[derive(Debug)]
+struct Journal {
+    /// The receipt of the transaction before them.
+    before: Receipt,
+    transactions: VecDeque<JournalEntry>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct JournalEntry {
+    receipt: Receipt,
+    records: Vec<OwnedRecord>,
+    bytes: usize,
+}
+
+impl Journal {
+    fn after(before: Receipt) -> Self {
+        Self { before, transactions: VecDeque::new(), bytes: 0 }
+    }
+
+    fn newest(&self) -> Option<(Offset, u64)> {
+        self.transactions.back().map(|entry| (entry.receipt.from, entry.receipt.last_hash))
+    }
+
+    fn push(&mut self, receipt: Receipt, messages: &[Message<'_>]) {
+        let bytes = messages.iter().map(|message| message.bytes() + size_of::<OwnedRecord>()).sum();
+        if bytes > JOURNAL_BYTES_MAX {
+            *self = Self::after(receipt);
+            return;
+        }
+        // After a truncation, this transaction replaces those whose offsets it reuses.
+        while let Some(replaced) = self.transactions.pop_back_if(|entry| entry.receipt.from >= receipt.from) {
+            self.bytes -= replaced.bytes;
+        }
+        self.before.from = self.before.from.min(receipt.from);
+        self.transactions.push_back(JournalEntry {
+            receipt,
+            records: messages.iter().map(Into::into).collect(),
+            bytes,
+        });
+        self.bytes += bytes;
+        while let Some(oldest) = self.transactions.pop_front_if(|_| self.bytes > JOURNAL_BYTES_MAX) {
+            (self.bytes, self.before) = (self.bytes - oldest.bytes, oldest.receipt);
+        }
+    }
+}
+
+/// The windows and dead letters that a topic holds.
+#[derive(Debug)]
+struct PublishedSet {
+    format: OutputFormat,
+    /// The highest published count of each window; the max for a final window and for a dead letter.
+    versions: BTreeMap<u128, u64>,
+}
+
+impl PublishedSet {
+    fn new(format: OutputFormat) -> Self {
+        Self { format, versions: BTreeMap::new() }
+    }
+
+    fn identify(&self, message: &Message<'_>) -> (u128, u64) {
+        let output = message.value.filter(|_| message.topic == Topic::Output);
+        match output.and_then(|value| OutputKey::of(self.format, value)) {
+            Some(key) => (xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }),
+            None => (hash(message).into(), u64::MAX),
+        }
+    }
+
+    fn insert(&mut self, message: &Message<'_>) {
+        let (identity, version) = self.identify(message);
+        let known = self.versions.entry(identity).or_default();
+        *known = version.max(*known);
+    }
+
+    /// Whether this record, or a newer state of its window, is published.
+    fn covers(&self, message: &Message<'_>) -> bool {
+        let (identity, version) = self.identify(message);
+        self.versions.get(&identity).is_some_and(|known| *known >= version)
+    }
+
+    /// Returns the records that are not covered, each once, and adds them to the set.
+    fn missing<'a>(&mut self, topic: Topic, records: impl IntoIterator<Item = &'a OwnedRecord>) -> Vec<OwnedRecord> {
+        let mut missing = Vec::new();
+        for record in records {
+            if !self.covers(&record.message(topic)) {
+                self.insert(&record.message(topic));
+                missing.push(record.clone());
+            }
+        }
+        missing
+    }
+}

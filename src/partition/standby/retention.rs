@@ -1,0 +1,74 @@
+//! The last good copy of a state is never discarded.
+//!
+//! If the changelog does not continue a proven replica, the standby retains that replica and rebuilds a second one. The retained replica
+//! is dropped when the rebuilt one is proven and at least as new. Until then a promotion gets the retained replica, and reseeds.
+
+use std::collections::BTreeMap;
+
+use hotspare_cluster::{Offset, PartitionId, Role};
+
+use super::{Command, Owned, Trouble, Worker};
+use crate::partition::machine::{Replica, Worth};
+
+/// Whether a replica is proven, and newer than the retained one.
+pub(super) fn is_best_copy(replica: &Replica, retained: Option<&Replica>) -> bool {
+    replica.is_proven() && retained.is_none_or(|retained| !retained.supersedes(replica))
+}
+
+/// The role and the problem of a standby at the end of the changelog. Drops the retained replica if it is obsolete.
+pub(super) fn judge(
+    worth: Worth,
+    (replica, checkpoints): &mut Owned,
+    retained: &mut BTreeMap<PartitionId, Box<Replica>>,
+    changelog_topic_id: &str,
+) -> Result<(Role, Option<String>), Trouble> {
+    let partition = replica.partition();
+    if let Some(copy) = retained.get(&partition).filter(|copy| worth != Worth::Level || !replica.supersedes(copy)) {
+        let commit = copy.progress().map_or(0, |progress| progress.commit);
+        let problem = format!(
+            "the changelog lacks the state of commit {commit}, which this replica retains. Keep this node running: the active or its \
+             successor reseeds the changelog"
+        );
+        return Ok((Role::Standby, Some(problem)));
+    }
+    if let Some(obsolete) = retained.remove(&partition) {
+        replica.replace(*obsolete);
+        checkpoints.changelog_changed(changelog_topic_id);
+    }
+    match worth {
+        // The changelog has lost the commit that changed the settings.
+        Worth::Level if replica.progress().is_some_and(|it| it.semantics_hash != replica.semantics().hash()) => {
+            Err(Trouble::OtherSettings)
+        }
+        Worth::Level => Ok((Role::Standby, replica.warning())),
+        Worth::Lacking(problem) => Ok((Role::Divergent, Some(problem))),
+        Worth::Unreadable(problem) => Err(Trouble::Unreadable(problem)),
+        Worth::Diverged(found) => Err(Trouble::Diverged(found)),
+    }
+}
+
+impl Worker {
+    /// Retains the best copy of a partition, and follows the changelog from its start with an empty replica. Returns false if there is
+    /// nothing to retain.
+    pub(super) fn retain_and_rebuild(&mut self, partition: PartitionId) -> bool {
+        let retained = self.retained.get(&partition).map(Box::as_ref);
+        let is_best = self.replicas.get(&partition).is_some_and(|(replica, _)| is_best_copy(replica, retained));
+        if !is_best && retained.is_none() {
+            return false;
+        }
+        let Some((mut replica, checkpoints)) = self.replicas.remove(&partition) else { return false };
+        // A wrong guess makes the fetch fail, and leads here again.
+        let start = self.reader.bounds(partition).map_or(Offset(0), |(start, _)| start);
+        let empty = Box::new(replica.empty_copy(start));
+        if is_best {
+            replica.detach();
+            if let Some(older) = self.retained.remove(&partition) {
+                replica.replace(*older);
+            }
+            self.retained.insert(partition, replica);
+        }
+        self.statuses.update(partition, |status| status.reseeding = true);
+        self.obey(Command::Follow((empty, checkpoints)));
+        true
+    }
+}

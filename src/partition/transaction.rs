@@ -1,0 +1,125 @@
+//! The records of one commit.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use hotspare_cluster::Offset;
+
+use super::{audit::hash, publisher::receipt_of};
+use crate::{
+    changelog::{Headers, Origin, Progress},
+    kafka::{Message, OwnedRecord, Topic, Writer},
+    store::{Batch, DeadLetter},
+};
+
+/// What one transaction writes.
+#[derive(Debug)]
+pub struct Transaction {
+    /// Keys of unreadable changelog records, with their right values.
+    repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Outputs and dead letters of earlier commits that Kafka did not keep.
+    pub(super) rewritten: Vec<(Topic, OwnedRecord)>,
+    pub(super) batch: Batch,
+    /// The indexes of the batch's outputs that are already published.
+    suppressed: BTreeSet<usize>,
+    /// Dead letters that were too large for the broker, by index.
+    shortened: BTreeMap<usize, DeadLetter>,
+    pub(super) origin: Origin,
+    /// The encoded progress record and its headers.
+    progress: Vec<u8>,
+    headers: Headers,
+}
+
+impl Transaction {
+    pub(super) fn new(batch: Batch, repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>, origin: Origin) -> Self {
+        let (rewritten, suppressed, shortened, headers) = Default::default();
+        Self { progress: batch.progress.encode(), repaired, rewritten, batch, suppressed, shortened, origin, headers }
+    }
+
+    /// Fills in the receipts for the next attempt with this writer, and encodes the origin.
+    pub(super) fn seal(&mut self, writer: &dyn Writer) {
+        for topic in [Topic::Output, Topic::DeadLetters] {
+            let last = self.published(topic).zip(1..).last().map(|(message, count)| (count, hash(&message)));
+            if let (Some((records, last_hash)), Some(receipt)) = (last, receipt_of(&mut self.origin.receipts, topic)) {
+                (receipt.from, receipt.records, receipt.last_hash) = (writer.end(topic), records, last_hash);
+            }
+        }
+        self.headers = self.origin.headers();
+    }
+
+    /// In the order in which they are written: the dead letters and then the progress record are the last.
+    #[must_use]
+    pub fn messages(&self) -> Vec<Message<'_>> {
+        let Self { repaired, batch, progress, headers, .. } = self;
+        let mut messages = Vec::with_capacity(self.letters_at() + batch.dead_letters.len() + 1);
+        messages.extend(repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref())));
+        messages.extend(batch.entries().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
+        messages.extend(self.published(Topic::Output).chain(self.published(Topic::DeadLetters)));
+        messages.push(Message { headers, ..message(Topic::Changelog, Progress::key(), Some(progress)) });
+        messages
+    }
+
+    /// The messages for the output topic or for the dead-letter topic.
+    pub(super) fn published(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
+        let rewritten =
+            self.rewritten.iter().filter(move |(to, _)| *to == topic).map(|(to, record)| record.message(*to));
+        let outputs = (self.batch.outputs().enumerate())
+            .take_while(move |_| topic == Topic::Output)
+            .filter(|(index, _)| !self.suppressed.contains(index))
+            .map(|(_, output)| message(Topic::Output, output.key, Some(output.value)));
+        let letters = (self.batch.dead_letters.iter().enumerate())
+            .take_while(move |_| topic == Topic::DeadLetters)
+            .map(|(index, letter)| letter_message(self.shortened.get(&index).unwrap_or(letter)));
+        rewritten.chain(outputs).chain(letters)
+    }
+
+    /// Leaves out the batch's records that a topic already holds.
+    pub(super) fn suppress(&mut self, topic: Topic, is_published: impl Fn(&Message<'_>) -> bool) {
+        if topic == Topic::Output {
+            let outputs = self.batch.outputs().map(|output| message(topic, output.key, Some(output.value)));
+            self.suppressed =
+                outputs.enumerate().filter_map(|(index, it)| is_published(&it).then_some(index)).collect();
+        } else {
+            self.batch.dead_letters.retain(|letter: &Arc<DeadLetter>| {
+                !shorter_forms(letter).iter().chain([&**letter]).any(|form| is_published(&letter_message(form)))
+            });
+        }
+    }
+
+    /// The first input offset that it does not cover.
+    #[must_use]
+    pub fn next_input(&self) -> Offset {
+        self.batch.progress.next_input_offset
+    }
+
+    /// The index of the batch's first dead letter among the messages.
+    fn letters_at(&self) -> usize {
+        let outputs = self.batch.outputs().len() - self.suppressed.len();
+        self.repaired.len() + self.batch.entries().len() + self.rewritten.len() + outputs
+    }
+
+    /// Drops the value of a dead letter that is too large for the broker, and the second time the whole input record. Returns false for
+    /// any other message.
+    pub fn shorten(&mut self, index: usize) -> bool {
+        let Some(index) = index.checked_sub(self.letters_at()) else { return false };
+        let Some(letter) = self.batch.dead_letters.get(index) else { return false };
+        let bytes = self.shortened.get(&index).unwrap_or(letter).bytes();
+        let shorter = shorter_forms(letter).into_iter().find(|shorter| shorter.bytes() < bytes);
+        shorter.map(|shorter| self.shortened.insert(index, shorter)).is_some()
+    }
+}
+
+fn shorter_forms(letter: &DeadLetter) -> [DeadLetter; 2] {
+    [letter.without_value(), letter.without_record()]
+}
+
+fn message<'a>(topic: Topic, key: &'a [u8], value: Option<&'a [u8]>) -> Message<'a> {
+    Message { topic, key: Some(key), value, headers: &[] }
+}
+
+fn letter_message(letter: &DeadLetter) -> Message<'_> {
+    let (key, value) = (letter.key.as_deref(), letter.value.as_deref());
+    Message { topic: Topic::DeadLetters, key, value, headers: &letter.headers }
+}
