@@ -13,7 +13,7 @@ use std::{
 
 use hotspare_cluster::{
     Act, Assignment, Assignments, Cluster, Epoch, EventId, EventKind, NodeId, OperationId, PartitionId,
-    PromotionOutcome, PromotionPhases, PromotionResult, Task,
+    PromotionOutcome, PromotionPhases, PromotionResult, Task, View,
 };
 use hotspare_system::thread;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -24,7 +24,7 @@ use crate::{
     metrics::catalogue::FENCED,
     partition::{
         active::{ActiveRules, End, Tenure},
-        control::{Begun, Control, Left, TenureNews},
+        control::{Begun, Control, Left, TenureNews, all_nodes_know_rules},
         restore::Restore,
         standby::{Standbys, Told},
         status::Statuses,
@@ -203,7 +203,9 @@ impl Supervisor {
             self.restore(partition);
         }
         let ordered = assignment.active == Some(self.me);
-        let alone = ordered && !self.has_live_standby(assignment);
+        let view = ordered.then(|| self.parts.cluster.view());
+        let knows_rules = view.as_ref().is_some_and(all_nodes_know_rules);
+        let alone = view.is_some_and(|view| !has_live_standby(&view, assignment));
         let Some(held) = self.held.get_mut(&partition) else { return };
         match &held.state {
             State::Tenure { epoch, control, .. } => {
@@ -217,6 +219,7 @@ impl Supervisor {
                     control.stop();
                 }
                 control.set_checkpoint(alone);
+                control.allow_new_rules(knows_rules);
                 if let Some(task) = task.filter(|task| held.told != Some(task.operation)) {
                     held.told = Some(task.operation);
                     control.ask(task);
@@ -234,13 +237,6 @@ impl Supervisor {
             State::Pausing(until) if *until <= Instant::now() => self.restore_again(partition),
             State::Following | State::Restoring | State::Pausing(_) | State::Unusable => {}
         }
-    }
-
-    fn has_live_standby(&self, assignment: &Assignment) -> bool {
-        let view = self.parts.cluster.view();
-        assignment.standbys.iter().any(|standby| {
-            view.nodes.iter().any(|node| node.node_id == *standby && node.state == hotspare_cluster::Liveness::Live)
-        })
     }
 
     fn restore(&mut self, partition: PartitionId) {
@@ -442,6 +438,12 @@ impl Supervisor {
             self.warmed_at = Instant::now();
         }
     }
+}
+
+fn has_live_standby(view: &View, assignment: &Assignment) -> bool {
+    assignment.standbys.iter().any(|standby| {
+        view.nodes.iter().any(|node| node.node_id == *standby && node.state == hotspare_cluster::Liveness::Live)
+    })
 }
 
 /// Why a tenure was fenced, as far as this node knows.

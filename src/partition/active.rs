@@ -377,6 +377,10 @@ impl Running {
         }
         self.noted_at = Instant::now();
         let partition = self.tenure.partition;
+        if !self.tenure.control.takes_checkpoints() {
+            // No later checkpoint of this replica would clear the error.
+            self.tenure.statuses.update(partition, |status| status.checkpoint_problem = None);
+        }
         self.input.note_progress(partition, self.committed_input);
         let (log, statuses, next) = (Arc::clone(&self.tenure.log), self.tenure.statuses.clone(), self.next_input);
         let watch_ends = self.watch_ends();

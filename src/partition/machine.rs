@@ -333,7 +333,7 @@ impl Replica {
     fn follow_settings(&mut self, found: u64) -> Result<(), OtherSemantics> {
         let is_whole = !std::mem::take(&mut self.has_passed_over) && self.unreadable.is_empty();
         let own = self.semantics();
-        if own.carries_on(found) {
+        if own.carries_on(found) || own.supersedes(self.origin.as_ref().map_or("", |origin| &origin.semantics)) {
             return Ok(());
         }
         let (here, told) = (own.hash(), self.origin.as_ref().and_then(|origin| origin.semantics(found, own)));
