@@ -5,6 +5,7 @@
 pub use hotspare_cluster::{Epoch, NodeId, Offset, PartitionId, Slot, invariants};
 
 pub mod atomic_file;
+pub mod backup;
 pub mod changelog;
 pub mod checkpoint;
 pub mod cli;

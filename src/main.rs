@@ -8,9 +8,9 @@ use std::{
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use hotspare::{
-    cli::{self, printable::Printable},
+    cli::{self, printable::Printable, state::StateCommand},
     config::{self, Config, sections::LogFormat},
-    node,
+    failpoints, node,
 };
 
 /// Hot-standby replication cluster for windowed sensor aggregation on Kafka.
@@ -119,6 +119,13 @@ enum Command {
     Man {
         /// The folder for them.
         folder: PathBuf,
+    },
+    /// Back up the state, import a backup, or recover from a lost changelog.
+    State {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(subcommand)]
+        command: StateCommand,
     },
     /// Check, create and repair topics.
     Topics {
@@ -238,6 +245,17 @@ fn run(command: Command) -> anyhow::Result<u8> {
         Command::UnsafeRecover { config, command } => with_config(&config, |config| {
             let (mut out, mut err) = (out(), err());
             Ok(runtime()?.block_on(cli::recover::run(&command, &config, &mut out, &mut err))?)
+        }),
+        Command::State { command: StateCommand::Inspect { path }, .. } => {
+            Ok(cli::state::inspect(&path, &mut out(), &mut err())?)
+        }
+        Command::State { config, command: StateCommand::Kafka(command) } => with_config(&config, |config| {
+            if config.drill.enabled
+                && let Ok(text) = std::env::var(failpoints::VARIABLE)
+            {
+                failpoints::arm(&text)?;
+            }
+            Ok(cli::state::run(&command, &config, &mut out(), &mut err(), &mut ask)?)
         }),
         Command::Topics { config, command } => with_config(&config, |config| {
             let (mut out, mut err, mut ask) = (out(), err(), ask);

@@ -3,7 +3,13 @@
 
 #![allow(missing_docs, unreachable_pub, reason = "a test")]
 
+#[path = "recovery/backup.rs"]
+mod backup;
 mod harness;
+#[path = "recovery/operator.rs"]
+mod operator;
+#[path = "recovery/runbooks.rs"]
+mod runbooks;
 
 use std::process::Command;
 use std::time::Duration;

@@ -16,6 +16,7 @@ use super::refusal::{Expect, Reason, Refused};
 use super::set_aside;
 use super::write::{EntryError, EntrySink, FileWriter, Snapshot, collect};
 use crate::atomic_file::{self, AtomicFile};
+use crate::changelog::Progress;
 
 const SUFFIX: &str = ".ckpt";
 const READ_BUFFER_BYTES: usize = 256 * 1024;
@@ -146,6 +147,14 @@ impl Loaded {
     pub fn check_digest(&self, found: u128) -> Result<(), Refused> {
         let wanted = self.header.digest;
         if found == wanted { Ok(()) } else { Err(self.refused(Reason::Digest { found, wanted })) }
+    }
+
+    /// The progress record of its commit.
+    ///
+    /// # Errors
+    /// This version cannot decode the record.
+    pub fn progress(&self) -> Result<Progress, Refused> {
+        Progress::decode(&self.header.progress).map_err(|error| self.refused(error.into()))
     }
 
     /// This one, for a reason.

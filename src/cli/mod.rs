@@ -17,6 +17,7 @@ pub mod outputs;
 pub mod printable;
 pub mod recover;
 mod spool;
+pub mod state;
 pub mod status;
 pub mod topics;
 pub mod try_;

@@ -1,12 +1,17 @@
 //! Topics as they are, and changes of them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use hotspare_cluster::{Offset, PartitionId};
 use kafka_protocol::{
     error::ResponseError,
     messages::{
         CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-        IncrementalAlterConfigsRequest,
+        IncrementalAlterConfigsRequest, OffsetFetchRequest,
         create_partitions_request::CreatePartitionsTopic,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         describe_configs_request::DescribeConfigsResource,
@@ -18,7 +23,7 @@ use kafka_protocol::{
 use super::{
     Kind, LogError,
     access::Access,
-    brokers::{Brokers, topic_name},
+    brokers::{Brokers, Coordinated, topic_name},
     error::{RequestError, check, check_told},
     options::Clients,
     versions::Spoken,
@@ -28,6 +33,8 @@ use super::{
 const OF_A_TOPIC: i8 = 2;
 /// What is done to a setting.
 const SET: i8 = 0;
+/// The pause between requests to a group coordinator that is not ready.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// A topic as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -166,6 +173,36 @@ impl Admin {
             }
         }
         Ok(())
+    }
+
+    /// The committed offsets of a consumer group in a topic. Partitions without an offset are left out.
+    ///
+    /// # Errors
+    /// The group coordinator does not respond in time, or refuses.
+    pub fn group_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, LogError> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            match self.fetch_offsets(group, topic) {
+                Err(error) if error.may_pass() && Instant::now() < deadline => std::thread::sleep(RETRY_AFTER),
+                result => return Ok(result?),
+            }
+        }
+    }
+
+    fn fetch_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, RequestError> {
+        let refused = |error| RequestError::Refused { what: "FindCoordinator", of: group.to_owned(), error };
+        let coordinator = self.brokers.coordinator(Coordinated::Group, group)?.map_err(refused)?;
+        let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
+        let response = self.brokers.ask(&coordinator, &request)?;
+        check("OffsetFetch", group, response.error_code)?;
+        let mut offsets = BTreeMap::new();
+        for found in response.topics.iter().filter(|found| **found.name == *topic).flat_map(|found| &found.partitions) {
+            check("OffsetFetch", group, found.error_code)?;
+            if found.committed_offset >= 0 {
+                offsets.insert(PartitionId(found.partition_index.unsigned_abs()), Offset(found.committed_offset));
+            }
+        }
+        Ok(offsets)
     }
 
     /// Creates topics, or only has it checked; tells of each, in their order, whether it was missing.

@@ -4,7 +4,8 @@ use kafka_protocol::{
     messages::{
         AddPartitionsToTxnRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
         DescribeConfigsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
-        InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest,
+        InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+        ProduceRequest,
     },
     protocol::{Request, VersionRange},
 };
@@ -57,6 +58,8 @@ spoken! {
     MetadataRequest "Metadata" 8..10;
     ListOffsetsRequest "ListOffsets" 2..5;
     OffsetCommitRequest "OffsetCommit" 2..7;
+    // 2: all topics of a group. From 8 on it takes several groups.
+    OffsetFetchRequest "OffsetFetch" 2..7;
     // From 4 on it takes several keys.
     FindCoordinatorRequest "FindCoordinator" 1..3;
     // 3: a writer can go on under a new epoch.

@@ -1,0 +1,74 @@
+//! Builds the state of a partition from its changelog, and proves it by the digest.
+
+use super::{BackupError, scan::scan, settings_of};
+use crate::{
+    Offset, PartitionId,
+    changelog::{ChangelogError, Origin, Progress},
+    config::Config,
+    kafka::{LogError, Topic, Topics},
+    partition::{
+        newest::{Newest, newest},
+        reseed::MARKER_KEY,
+    },
+    store::{Applied, Store},
+};
+
+/// Compaction can remove an entry in favour of a record that was written while we read. So after a digest mismatch, reading continues to
+/// the new end, at most this many times.
+const ROUNDS_MAX: usize = 5;
+
+/// A state that has the digest of its commit.
+pub(super) struct ProvenState {
+    pub(super) store: Store,
+    pub(super) progress: Progress,
+    pub(super) origin: Origin,
+    /// The changelog offset after the commit.
+    pub(super) end: Offset,
+}
+
+/// The newest commit, or `None` if there is none or the changelog partition does not exist.
+pub(super) fn newest_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<Newest>, LogError> {
+    if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) { newest(log, partition) } else { Ok(None) }
+}
+
+/// The state at the end of the changelog, or `None` if the changelog is empty or incomplete.
+pub(super) fn read_state(
+    log: &dyn Topics,
+    config: &Config,
+    partition: PartitionId,
+) -> Result<Option<ProvenState>, BackupError> {
+    let refused = |why: &str| BackupError::Refused(format!("changelog partition {partition}: {why}"));
+    let Some(newest) = newest_commit(log, partition)? else { return Ok(None) };
+    let settings = settings_of(config, newest.progress.semantics_hash, newest.origin.as_ref()).ok_or_else(|| {
+        refused("it was written with unknown settings. Repair: use the program and the configuration of the nodes")
+    })?;
+    let mut store = Store::new(settings, partition);
+    let (mut origin, mut is_reseeding, mut too_new) = (None, false, None);
+    let (mut next, _) = log.bounds(Topic::Changelog, partition)?;
+    for _ in 0..ROUNDS_MAX {
+        let (_, end) = log.bounds(Topic::Changelog, partition)?;
+        scan(log, Topic::Changelog, partition, next..end, |record| {
+            if record.key == Some(MARKER_KEY) {
+                is_reseeding = record.value.is_some();
+                return;
+            }
+            match store.apply_changelog(record.key.unwrap_or_default(), record.value) {
+                Ok(Applied::Progress(_)) => origin = Origin::of(&record.headers()),
+                Err(error @ ChangelogError::Newer { .. }) => too_new = Some(error),
+                // The digest shows whether a corrupt record matters.
+                Ok(_) | Err(ChangelogError::Corrupt { .. }) => {}
+            }
+        })?;
+        next = end;
+        store.settle();
+        let Some(progress) = store.progress().cloned() else { continue };
+        if progress.semantics_hash != store.semantics().hash() {
+            return Err(refused("the settings changed while it was read. Repair: run the command again"));
+        }
+        if !is_reseeding && (progress.digest, progress.entries) == (store.digest(), store.entries()) {
+            let origin = Origin { semantics: store.semantics().written().to_owned(), ..origin.unwrap_or_default() };
+            return Ok(Some(ProvenState { store, progress, origin, end }));
+        }
+    }
+    too_new.map_or(Ok(None), |error| Err(refused(&error.to_string())))
+}

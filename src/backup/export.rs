@@ -1,0 +1,66 @@
+//! Writes a backup. The export only reads from Kafka, so the cluster may run.
+
+use std::path::Path;
+
+use hotspare_system::wall_clock_ms;
+
+use super::{
+    BackupError,
+    changelog::{ProvenState, read_state},
+    fingerprint::Fingerprint,
+    manifest::{Manifest, PartitionFile, commit_hash},
+};
+use crate::{
+    PartitionId,
+    checkpoint::{Directory, Header, Settings},
+    config::Config,
+    kafka::{Log, Topic},
+};
+
+/// Writes the newest commit of each partition into a new or empty folder.
+///
+/// # Errors
+/// The folder is in use, a changelog partition is incomplete, or reading or writing fails. The folder has no manifest then.
+pub fn export(log: &dyn Log, config: &Config, folder: &Path) -> Result<(), BackupError> {
+    if folder.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(BackupError::Refused(format!("\"{}\" is not empty. Repair: name a new folder", folder.display())));
+    }
+    let count = log.partitions(Topic::Changelog)?.ok_or_else(|| {
+        BackupError::Refused(format!("changelog topic \"{}\" does not exist", config.topics.changelog()))
+    })?;
+    let partitions = (0..count).map(|partition| export_partition(log, config, folder, PartitionId(partition)));
+    let manifest = Manifest {
+        cluster: config.cluster.name.clone(),
+        input_topic: config.input.topic.clone(),
+        created_at_ms: wall_clock_ms(),
+        partitions: partitions.collect::<Result<_, _>>()?,
+    };
+    manifest.write(folder)
+}
+
+fn export_partition(
+    log: &dyn Log,
+    config: &Config,
+    folder: &Path,
+    partition: PartitionId,
+) -> Result<PartitionFile, BackupError> {
+    let Some(ProvenState { store, progress, origin, end }) = read_state(log, config, partition)? else {
+        return Err(BackupError::Refused(format!(
+            "changelog partition {partition} is empty or does not have the digest of its last commit. Repair: wait until the \
+             partition has an active, or run hotspare state reseed"
+        )));
+    };
+    let next = progress.next_input_offset;
+    let has_input = partition.0 < log.partitions(Topic::Input)?.unwrap_or(0)
+        && origin.replaced(&log.input_reader(partition)?.topic_id(), next).is_none();
+    let fingerprint = if has_input { Fingerprint::take(log, partition, next)? } else { None };
+    let header = Header {
+        origin: Some(origin),
+        ..Header::new(&config.cluster.name, &log.identity()?, partition, end, &progress)
+    };
+    let settings = Settings { bytes_per_s_max: 0, ..Settings::default() };
+    let directory = Directory::open(folder.join(partition.to_string()), settings)?;
+    let path = directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))?.path;
+    let file = path.strip_prefix(folder).unwrap_or(&path).to_owned();
+    Ok(PartitionFile { file, commit_hash: commit_hash(&header), fingerprint })
+}

@@ -1,0 +1,158 @@
+//! Plans the import of a backup into the empty changelog of a new cluster.
+
+use std::{path::Path, sync::Arc};
+
+use super::{
+    BackupError,
+    changelog::newest_commit,
+    manifest::Manifest,
+    plan::{Plan, Step},
+    resume::{ResumeAt, ResumePoint, SourcePosition},
+    settings_of,
+};
+use crate::{
+    Epoch, PartitionId,
+    changelog::{Origin, Progress, Receipt, Receipts},
+    checkpoint::Loaded,
+    config::Config,
+    kafka::{Found, Log},
+    semantics::Semantics,
+    topics,
+};
+
+/// Checks the whole backup against the configured cluster, and finds where each partition resumes its input.
+///
+/// # Errors
+/// The backup is damaged or does not fit, the changelog is in use, an input position is unknown, or Kafka does not respond.
+pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &ResumeAt) -> Result<Plan, BackupError> {
+    let manifest = Manifest::read(folder)?;
+    let files = manifest.open_files(folder)?;
+    let topics = topics::ensure(config, false)?.found;
+    let input_topic_id = check_input(config, &topics, files.len(), resume)?;
+    let writer = format!("hotspare state import of backup {}", manifest.checksum());
+    let mut plan = Plan::default();
+    for (checkpoint, entry) in files.into_iter().zip(&manifest.partitions) {
+        let (partition, progress) = (checkpoint.header.partition, checkpoint.progress()?);
+        let settings = rebased_settings(config, &checkpoint)?;
+        let found = check_unused(log, config, partition, &writer)?;
+        let exported = checkpoint.header.origin.clone().unwrap_or_default();
+        let source = SourcePosition {
+            next: progress.next_input_offset,
+            is_same_topic: !input_topic_id.is_empty() && input_topic_id == exported.input_topic_id,
+            fingerprint: entry.fingerprint.as_ref(),
+        };
+        let ResumePoint { offset, warning } = resume.resolve(log, partition, &source)?;
+        let is_exact = warning.is_none();
+        let verdict = warning.map_or_else(
+            || ", exactly after the last consumed record".to_owned(),
+            |text| format!("\n  warning: {text}"),
+        );
+        plan.lines.push(format!(
+            "partition {partition}: {} entries; the input resumes at offset {offset}{verdict}",
+            progress.entries
+        ));
+        let keeps_offsets = is_exact && source.is_same_topic;
+        // An active recognizes only the outputs of its own transactional id, which contains the cluster name.
+        let keeps_receipts = is_exact && manifest.cluster == config.cluster.name;
+        let origin = Origin {
+            node: writer.clone(),
+            input_topic_id: input_topic_id.to_owned(),
+            input_leader_epoch: exported.input_leader_epoch.filter(|_| keeps_offsets),
+            begun_anew_at: progress.commit + 1,
+            receipts: if keeps_receipts {
+                valid_receipts(config, &topics, exported.receipts)
+            } else {
+                Receipts::default()
+            },
+            ..Origin::default()
+        };
+        // The epochs of a new cluster start at 1.
+        let progress = Progress { epoch: Epoch(0), next_input_offset: offset, ..progress };
+        let checkpoint = Some(checkpoint);
+        let mut step = Step { partition, found, checkpoint, settings, progress, origin, keeps_facts: keeps_offsets };
+        // An entry that this version cannot read must be found before anything is written.
+        step.load()?;
+        plan.steps.push(step);
+    }
+    if plan.steps.iter().any(|step| step.origin.receipts.output.is_none()) {
+        plan.lines.push(format!(
+            "note: if cluster \"{}\" ran on after the export, the windows that it has published since are published again, to \"{}\"",
+            manifest.cluster,
+            config.topics.output()
+        ));
+    }
+    Ok(plan)
+}
+
+/// Returns the id of the input topic.
+fn check_input<'a>(
+    config: &Config,
+    topics: &'a Found,
+    count: usize,
+    resume: &ResumeAt,
+) -> Result<&'a str, BackupError> {
+    let name = &config.input.topic;
+    let input = topics
+        .topics
+        .get(name)
+        .ok_or_else(|| BackupError::Refused(format!("input topic \"{name}\" does not exist")))?;
+    if input.partitions as usize != count {
+        return Err(BackupError::Refused(format!(
+            "the backup has {count} partitions, and input topic \"{name}\" has {}. Each device must stay in its partition",
+            input.partitions
+        )));
+    }
+    match resume.offsets.keys().find(|partition| partition.0 >= input.partitions) {
+        Some(partition) => Err(BackupError::Refused(format!(
+            "--offsets names partition {partition}, but the backup has {count} partitions"
+        ))),
+        None => Ok(&input.id),
+    }
+}
+
+/// The settings of the backup for the configured input topic. All other settings must equal the configured ones.
+fn rebased_settings(config: &Config, checkpoint: &Loaded) -> Result<Arc<Semantics>, BackupError> {
+    let (header, path) = (&checkpoint.header, checkpoint.path.display());
+    let settings = settings_of(config, header.semantics_hash, header.origin.as_ref())
+        .and_then(|settings| settings.rebased(&config.input.topic))
+        .ok_or_else(|| BackupError::Refused(format!("\"{path}\" has settings that this version does not know")))?;
+    if settings.settings_hash() == config.semantics().settings_hash() {
+        return Ok(Arc::new(settings));
+    }
+    let keys: Vec<_> = settings.differences(config.semantics()).into_iter().map(|difference| difference.key).collect();
+    Err(BackupError::Refused(format!(
+        "\"{path}\" was computed with other settings: {}. Repair: configure the values that hotspare state inspect shows",
+        keys.join(", ")
+    )))
+}
+
+/// Refuses a changelog partition with any commit but that of an earlier run of this import, which it returns.
+fn check_unused(
+    log: &dyn Log,
+    config: &Config,
+    partition: PartitionId,
+    writer: &str,
+) -> Result<Option<Progress>, BackupError> {
+    let Some(newest) = newest_commit(log, partition)? else { return Ok(None) };
+    if newest.origin.is_some_and(|origin| origin.node == writer) {
+        return Ok(Some(newest.progress));
+    }
+    Err(BackupError::Refused(format!(
+        "changelog topic \"{}\" is in use: partition {partition} has commit {}. Repair: import under another cluster.name; or, if \
+         the topic is only a mirror's copy, stop mirroring it and delete it",
+        config.topics.changelog(),
+        newest.progress.commit
+    )))
+}
+
+/// The receipts that belong to the topics of the new cluster.
+fn valid_receipts(config: &Config, topics: &Found, receipts: Receipts) -> Receipts {
+    let valid = |receipt: Option<Receipt>, name: &str| {
+        let id = &topics.topics.get(name)?.id;
+        receipt.filter(|receipt| !id.is_empty() && receipt.topic_id == *id)
+    };
+    Receipts {
+        output: valid(receipts.output, config.topics.output()),
+        dead_letters: valid(receipts.dead_letters, config.topics.dead_letters()),
+    }
+}

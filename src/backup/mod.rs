@@ -1,0 +1,66 @@
+//! Backups of the state, and the operations that write a state into a changelog that has none.
+//!
+//! A backup is a folder with one checkpoint for each partition and a [`Manifest`]. Import, reseed and discard first make a [`Plan`], which
+//! changes nothing. The operator confirms the plan, and then it is executed.
+
+mod changelog;
+mod export;
+mod fingerprint;
+mod import;
+mod manifest;
+mod plan;
+mod recover;
+mod resume;
+mod scan;
+
+use std::{io, path::PathBuf, sync::Arc};
+
+pub use export::export;
+pub use import::plan_import;
+pub use manifest::Manifest;
+pub use plan::Plan;
+pub use recover::{plan_discard, plan_reseed};
+pub use resume::ResumeAt;
+
+use crate::{
+    PartitionId,
+    changelog::Origin,
+    checkpoint::{CheckpointError, Refused},
+    config::Config,
+    kafka::LogError,
+    partition::reseed::ReseedError,
+    semantics::Semantics,
+    topics::TopicsError,
+};
+
+/// Why an operation on the state failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The operation would not be safe. The text names the reason and the repair.
+    #[error("refused: {0}")]
+    Refused(String),
+    /// A checkpoint is missing or damaged.
+    #[error(transparent)]
+    Damaged(#[from] Refused),
+    /// A topic cannot be read.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The topics cannot be checked or created.
+    #[error(transparent)]
+    Topics(#[from] TopicsError),
+    /// A checkpoint cannot be written.
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    /// The manifest cannot be written.
+    #[error("cannot write {0:?}: {1}")]
+    Io(PathBuf, io::Error),
+    /// The changelog was written only in part.
+    #[error("partition {0} is unfinished: {1}. Repair: run the command again")]
+    Unfinished(PartitionId, ReseedError),
+}
+
+/// The settings with this hash: from the origin of the commit, or from the configuration if the commit names none.
+fn settings_of(config: &Config, hash: u64, origin: Option<&Origin>) -> Option<Arc<Semantics>> {
+    let named = origin.and_then(|origin| Semantics::read(&origin.semantics)).filter(|named| named.hash() == hash);
+    named.map(Arc::new).or_else(|| config.semantics().with_hash(hash))
+}

@@ -1,0 +1,127 @@
+//! What an import, a reseed or a discard will write.
+
+use std::sync::Arc;
+
+use super::{BackupError, changelog::newest_commit};
+use crate::{
+    PartitionId,
+    changelog::{Entry, Origin, Progress, VERSION},
+    checkpoint::Loaded,
+    config::Config,
+    kafka::{Log, Message, Topic},
+    partition::{
+        reseed::{Limits, MARKER_KEY, reseed_offline},
+        restore::fill,
+    },
+    semantics::Semantics,
+    store::Store,
+    topics::{self, Severity},
+};
+
+/// An operation that has been checked but not executed.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// What was found, what will happen and what is at risk, for the operator.
+    pub lines: Vec<String>,
+    /// Partitions that need a state and do not get one from this plan.
+    pub unrepaired: Vec<PartitionId>,
+    pub(super) steps: Vec<Step>,
+}
+
+/// The state for one partition. It is loaded only when it is written, so one partition at a time is in memory.
+#[derive(Debug)]
+pub(super) struct Step {
+    pub(super) partition: PartitionId,
+    /// The newest commit of the changelog when the plan was made.
+    pub(super) found: Option<Progress>,
+    /// `None` for an empty state.
+    pub(super) checkpoint: Option<Loaded>,
+    pub(super) settings: Arc<Semantics>,
+    /// Digest, number of entries and settings hash are filled in later.
+    pub(super) progress: Progress,
+    pub(super) origin: Origin,
+    /// Log-time facts name input offsets, so they are dropped when the offsets change.
+    pub(super) keeps_facts: bool,
+}
+
+impl Plan {
+    /// Whether there is nothing to write.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Creates the missing topics, writes the partitions one after the other, and reports each new commit to `done`.
+    ///
+    /// # Errors
+    /// A topic is unusable, a node has committed since the plan was made, or Kafka fails. The operation can be planned again.
+    pub fn execute(
+        self,
+        log: &dyn Log,
+        config: &Config,
+        mut done: impl FnMut(PartitionId, &Progress),
+    ) -> Result<(), BackupError> {
+        let problems = topics::ensure(config, config.topics.create)?.problems;
+        if let Some(problem) = problems.iter().find(|problem| problem.severity == Severity::Fatal) {
+            return Err(BackupError::Refused(problem.to_string()));
+        }
+        self.steps.iter().try_for_each(|step| step.check_unchanged(log))?;
+        self.steps.iter().filter(|step| step.found.is_none()).try_for_each(|step| step.mark_unfinished(log))?;
+        let limits = Limits {
+            entries: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
+            bytes: usize::try_from(config.active.commit_bytes_max.get()).unwrap_or(usize::MAX),
+        };
+        for mut step in self.steps {
+            let store = step.load()?;
+            step.check_unchanged(log)?;
+            let origin = Origin { semantics: step.settings.written().to_owned(), ..step.origin };
+            let written = reseed_offline(log, &store, origin, limits);
+            done(step.partition, &written.map_err(|error| BackupError::Unfinished(step.partition, error))?);
+        }
+        Ok(())
+    }
+}
+
+impl Step {
+    /// Builds the state that will be written.
+    pub(super) fn load(&mut self) -> Result<Store, BackupError> {
+        let mut store = Store::new(Arc::clone(&self.settings), self.partition);
+        if let Some(checkpoint) = &mut self.checkpoint {
+            fill(&mut store, checkpoint)?;
+        }
+        let invalid = |error| BackupError::Refused(format!("partition {}: {error}", self.partition));
+        if !self.keeps_facts {
+            for (offset, _) in store.facts().collect::<Vec<_>>() {
+                let mut key = Vec::new();
+                Entry::LogTime(offset).write_key(&mut key);
+                store.apply_changelog(&key, None).map_err(invalid)?;
+                store.settle();
+            }
+        }
+        let progress = Progress {
+            digest: store.digest(),
+            entries: store.entries(),
+            semantics_hash: self.settings.hash(),
+            ..self.progress.clone()
+        };
+        store.apply_changelog(Progress::key(), Some(&progress.encode())).map_err(invalid)?;
+        Ok(store)
+    }
+
+    fn check_unchanged(&self, log: &dyn Log) -> Result<(), BackupError> {
+        if newest_commit(log, self.partition)?.map(|newest| newest.progress) == self.found {
+            return Ok(());
+        }
+        Err(BackupError::Refused(format!(
+            "changelog partition {} is in use: it got a commit while this command ran. See hotspare status",
+            self.partition
+        )))
+    }
+
+    /// Keeps nodes from starting the partition empty if the command is interrupted before it gets here.
+    fn mark_unfinished(&self, log: &dyn Log) -> Result<(), BackupError> {
+        let marker = Message { topic: Topic::Changelog, key: Some(MARKER_KEY), value: Some(&[VERSION]), headers: &[] };
+        let written = log.fence(self.partition)?.writer.transact(&[marker]);
+        written.map(drop).map_err(|error| BackupError::Unfinished(self.partition, error.into()))
+    }
+}

@@ -1,0 +1,240 @@
+//! Plans the two ways out when a changelog is lost and no node has the state in memory: reseed from a checkpoint, or discard the state.
+
+use std::{
+    cmp::Reverse,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use hotspare_cluster::{InputPlace, WallTime};
+
+use super::{
+    BackupError,
+    changelog::{newest_commit, read_state},
+    plan::{Plan, Step},
+    settings_of,
+};
+use crate::{
+    Epoch, Offset, PartitionId,
+    changelog::{Origin, Progress, Receipts},
+    checkpoint::{Directory, Loaded, Reason},
+    config::Config,
+    kafka::{Log, LogError, Topic},
+    partition::{newest::followed, reseed::receipts_since},
+    store::Store,
+};
+
+/// A checkpoint without receipts has only the time of its node's clock. Outputs from this long before also count as published.
+const CLOCK_MARGIN_MS: i64 = crate::checkpoint::FUTURE_TOLERANCE_MS;
+
+/// Plans a reseed from the best checkpoints in `source` (a file or a folder), or in the node's data folder. Partitions whose changelog is
+/// complete and not older than the checkpoint are left alone. An empty `only` selects all partitions.
+///
+/// # Errors
+/// A named partition or file does not exist, or Kafka does not respond.
+pub fn plan_reseed(
+    log: &dyn Log,
+    config: &Config,
+    source: Option<&Path>,
+    only: &[PartitionId],
+) -> Result<Plan, BackupError> {
+    let source = source.map_or_else(|| checkpoint_folder(config), Path::to_owned);
+    let partitions = if source.is_file() && only.is_empty() {
+        selected(log, config, &[Loaded::open_header(&source)?.header.partition])?
+    } else {
+        selected(log, config, only)?
+    };
+    let mut plan = Plan::default();
+    for partition in partitions {
+        let best = best_checkpoint(log, config, &source, partition, &mut plan.lines)?;
+        let complete_at = read_state(log, config, partition)?.map(|state| state.progress.commit);
+        match (best.filter(|step| complete_at < Some(step.progress.commit)), complete_at) {
+            (Some(step), _) => {
+                plan.lines.push(describe_reseed(log, &step, complete_at)?);
+                plan.steps.push(step);
+            }
+            (None, Some(commit)) => plan.lines.push(format!(
+                "partition {partition}: the changelog is complete up to commit {commit}, and no checkpoint is newer"
+            )),
+            (None, None) => {
+                plan.lines.push(format!("partition {partition}: \"{}\" has no usable checkpoint", source.display()));
+                plan.unrepaired.push(partition);
+            }
+        }
+    }
+    Ok(plan)
+}
+
+/// Plans an empty state for the selected partitions whose changelog is empty or incomplete.
+///
+/// # Errors
+/// A named partition does not exist, or Kafka does not respond.
+pub fn plan_discard(
+    log: &dyn Log,
+    config: &Config,
+    from: InputPlace,
+    only: &[PartitionId],
+) -> Result<Plan, BackupError> {
+    let mut plan = Plan::default();
+    for partition in selected(log, config, only)? {
+        let found = newest_commit(log, partition)?.map(|newest| newest.progress);
+        if read_state(log, config, partition)?.is_some() {
+            plan.lines.push(format!("partition {partition}: the changelog is complete, so its state stays"));
+            continue;
+        }
+        let (first, end) = log.bounds(Topic::Input, partition)?;
+        let offset = if from == InputPlace::Start { first } else { end };
+        plan.lines.push(format!(
+            "partition {partition}: all open windows and counters are lost; the input resumes at offset {offset}"
+        ));
+        plan.lines.push(if offset == Offset(0) {
+            "  the input is complete, so the state is computed again".to_owned()
+        } else {
+            format!(
+                "  warning: windows will lack the readings before offset {offset}, and late readings can publish a closed window again"
+            )
+        });
+        let mut settings = Arc::clone(config.semantics());
+        if log.partitions(Topic::Changelog)?.is_some() {
+            settings = followed(log, &settings, partition)?.1.afresh().map_or(settings, Arc::new);
+        }
+        let mut progress = Store::new(Arc::clone(&settings), partition).batch(Epoch(0), offset).progress;
+        if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
+            // A later reseed must prefer the checkpoints of the new state.
+            progress.commit = best.progress.commit;
+            plan.lines.push(format!(
+                "  warning: this node has a checkpoint with {} entries, after {} counted readings; hotspare state reseed would keep it",
+                best.progress.entries, best.progress.counters.counted
+            ));
+        }
+        let origin = Origin {
+            node: "hotspare state discard".to_owned(),
+            input_topic_id: log.input_reader(partition)?.topic_id(),
+            begun_anew_at: progress.commit + 1,
+            receipts: if from == InputPlace::Start { published_since(log, partition, 0)? } else { Receipts::default() },
+            ..Origin::default()
+        };
+        plan.steps.push(Step { partition, found, checkpoint: None, settings, progress, origin, keeps_facts: false });
+    }
+    Ok(plan)
+}
+
+fn checkpoint_folder(config: &Config) -> PathBuf {
+    config.node.data_dir.join("checkpoints")
+}
+
+fn selected(log: &dyn Log, config: &Config, only: &[PartitionId]) -> Result<Vec<PartitionId>, BackupError> {
+    let missing = || BackupError::Refused(format!("input topic \"{}\" does not exist", config.input.topic));
+    let of_input = log.partitions(Topic::Input)?.ok_or_else(missing)?;
+    let count = log.partitions(Topic::Changelog)?.unwrap_or(of_input).min(of_input);
+    if let Some(partition) = only.iter().find(|partition| partition.0 >= count) {
+        return Err(BackupError::Refused(format!(
+            "there is no partition {partition}: the cluster has {count} partitions"
+        )));
+    }
+    Ok((0..count).map(PartitionId).filter(|partition| only.is_empty() || only.contains(partition)).collect())
+}
+
+/// The sound checkpoint with the highest commit, preferring those after which the input is still there. Refusals go to `lines`.
+fn best_checkpoint(
+    log: &dyn Log,
+    config: &Config,
+    source: &Path,
+    partition: PartitionId,
+    lines: &mut Vec<String>,
+) -> Result<Option<Step>, BackupError> {
+    let paths: Vec<_> = if source.is_file() {
+        vec![source.to_owned()]
+    } else {
+        let name = partition.to_string();
+        let folders = [source.to_owned(), source.join(&name), source.join("checkpoints").join(&name)];
+        let files = folders.into_iter().flat_map(|folder| Directory::open_to_read(folder).list_with_set_aside());
+        files.map(|listed| listed.path).collect()
+    };
+    let mut candidates = Vec::new();
+    for path in paths {
+        match reseed_step(log, config, &path, partition) {
+            Ok(step) => candidates.push((input_gap(log, &step)?.is_some(), step)),
+            Err(BackupError::Damaged(refusal)) => lines.push(refusal.to_string()),
+            Err(error) => return Err(error),
+        }
+    }
+    candidates.sort_by_key(|(has_gap, step)| (*has_gap, Reverse(step.progress.commit)));
+    let mut steps = candidates.into_iter().map(|(_, step)| step);
+    Ok(steps
+        .find_map(|mut step| step.load().inspect_err(|error| lines.push(error.to_string())).is_ok().then_some(step)))
+}
+
+/// The step that would reseed from this file. Only the header is checked.
+fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: PartitionId) -> Result<Step, BackupError> {
+    let checkpoint = Loaded::open_header(path)?;
+    let (header, progress) = (&checkpoint.header, checkpoint.progress()?);
+    let refused = |reason| Err(checkpoint.refused(reason).into());
+    if header.cluster != config.cluster.name {
+        return refused(Reason::Cluster { found: header.cluster.clone(), wanted: config.cluster.name.clone() });
+    }
+    if header.partition != partition {
+        return refused(Reason::Partition { found: header.partition, wanted: partition });
+    }
+    let newest = newest_commit(log, partition)?;
+    let newest_origin = newest.as_ref().and_then(|newest| newest.origin.as_ref());
+    let settings = settings_of(config, header.semantics_hash, header.origin.as_ref().or(newest_origin));
+    let Some(settings) = settings.filter(|settings| settings.topic() == config.input.topic) else {
+        return refused(Reason::Semantics { found: header.semantics_hash, wanted: config.semantics().hash() });
+    };
+    let mut origin = header.origin.clone().unwrap_or_default();
+    // Without the id of the input topic, nodes could not tell that the offsets belong to another Kafka.
+    let wanted = log.identity()?.kafka_cluster_id;
+    if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() && header.kafka_cluster_id != wanted {
+        return refused(Reason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
+    }
+    if origin.receipts == Receipts::default() {
+        origin.receipts = published_since(log, partition, header.created_at_ms - CLOCK_MARGIN_MS)?;
+    }
+    origin.cluster_id = newest_origin.map(|origin| origin.cluster_id.clone()).unwrap_or_default();
+    "hotspare state reseed".clone_into(&mut origin.node);
+    let found = newest.map(|newest| newest.progress);
+    Ok(Step { partition, found, checkpoint: Some(checkpoint), settings, progress, origin, keeps_facts: true })
+}
+
+fn published_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Result<Receipts, LogError> {
+    let has_topics = log.partitions(Topic::Output)?.is_some() && log.partitions(Topic::DeadLetters)?.is_some();
+    if has_topics { receipts_since(log, partition, time_ms.max(0)) } else { Ok(Receipts::default()) }
+}
+
+/// Why the input cannot be replayed from the step's offset, if it cannot.
+fn input_gap(log: &dyn Log, step: &Step) -> Result<Option<String>, LogError> {
+    let next = step.progress.next_input_offset;
+    let (first, end) = log.bounds(Topic::Input, step.partition)?;
+    let replaced = step.origin.replaced(&log.input_reader(step.partition)?.topic_id(), next);
+    Ok(replaced.or_else(|| {
+        (!(first..=end).contains(&next)).then(|| {
+            format!(
+                "the input has only offsets {first} to {end}, so readings are lost. Look for a newer checkpoint on the other \
+                 nodes, or run hotspare restart-input afterwards"
+            )
+        })
+    }))
+}
+
+fn describe_reseed(log: &dyn Log, step: &Step, complete_at: Option<u64>) -> Result<String, LogError> {
+    let Progress { commit, entries, next_input_offset, .. } = step.progress;
+    let changelog =
+        complete_at.map_or_else(|| "is empty or incomplete".to_owned(), |commit| format!("ends at commit {commit}"));
+    let mut lines = vec![format!(
+        "partition {}: the changelog {changelog}; it gets commit {commit} with {entries} entries, and the input is replayed from \
+         offset {next_input_offset}",
+        step.partition
+    )];
+    if let Some(Loaded { path, header, .. }) = &step.checkpoint {
+        lines.push(format!("from \"{}\" of {}", path.display(), WallTime(header.created_at_ms)));
+        if header.origin.is_none() {
+            lines.push(
+                "warning: format 1 does not name the input topic; the offset is wrong if that topic was replaced since"
+                    .to_owned(),
+            );
+        }
+    }
+    lines.extend(input_gap(log, step)?.map(|gap| format!("warning: {gap}")));
+    Ok(lines.join("\n  "))
+}

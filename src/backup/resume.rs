@@ -1,0 +1,108 @@
+//! Where an imported partition resumes its input, and whether the results stay exact.
+
+use std::{cmp::Ordering, collections::BTreeMap};
+
+use super::{BackupError, fingerprint::Fingerprint};
+use crate::{
+    Offset, PartitionId,
+    kafka::{Log, LogError, Topic},
+};
+
+/// The operator's choice. A partition for which nothing is chosen resumes after its last consumed record.
+#[derive(Clone, Debug, Default)]
+pub struct ResumeAt {
+    /// The next offset to read, by partition.
+    pub offsets: BTreeMap<PartitionId, Offset>,
+    /// For the other partitions: the first record at or after this time, in milliseconds since 1970.
+    pub time_ms: Option<i64>,
+    /// For the other partitions: the committed offsets of this consumer group.
+    pub group: Option<(String, BTreeMap<PartitionId, Offset>)>,
+}
+
+/// How far the exported cluster had read.
+pub(super) struct SourcePosition<'a> {
+    pub(super) next: Offset,
+    /// Whether the new cluster reads the very topic to which `next` belongs.
+    pub(super) is_same_topic: bool,
+    pub(super) fingerprint: Option<&'a Fingerprint>,
+}
+
+/// Where the new cluster reads.
+pub(super) struct ResumePoint {
+    pub(super) offset: Offset,
+    /// `None` if every reading is counted once.
+    pub(super) warning: Option<String>,
+}
+
+impl ResumeAt {
+    pub(super) fn resolve(
+        &self,
+        log: &dyn Log,
+        partition: PartitionId,
+        source: &SourcePosition<'_>,
+    ) -> Result<ResumePoint, BackupError> {
+        let exact = exact_offset(log, partition, source)?;
+        let offset = self.chosen(log, partition)?.map_or_else(|| exact.clone(), Ok).map_err(|why| {
+            BackupError::Refused(format!(
+                "partition {partition}: {why}. Repair: if a mirror is behind, wait for it; otherwise choose where to resume with \
+                 --offsets, --time or --group"
+            ))
+        })?;
+        let (first, end) = log.bounds(Topic::Input, partition)?;
+        if !(first..=end).contains(&offset) {
+            return Err(BackupError::Refused(format!(
+                "partition {partition} would resume at offset {offset}, but the input has offsets {first} to {end}. Repair: \
+                 choose one of them with --offsets"
+            )));
+        }
+        let warning = match exact.map(|exact| (offset.cmp(&exact), exact.0.abs_diff(offset.0), exact)) {
+            Ok((Ordering::Equal, ..)) => None,
+            Ok((Ordering::Less, count, exact)) => {
+                Some(format!("up to {count} records are counted twice: the exact offset is {exact}"))
+            }
+            Ok((Ordering::Greater, count, exact)) => {
+                Some(format!("up to {count} records are skipped: the exact offset is {exact}"))
+            }
+            Err(why) => Some(format!("readings may be counted twice or skipped: {why}")),
+        };
+        Ok(ResumePoint { offset, warning })
+    }
+
+    fn chosen(&self, log: &dyn Log, partition: PartitionId) -> Result<Option<Offset>, BackupError> {
+        if let Some(offset) = self.offsets.get(&partition) {
+            return Ok(Some(*offset));
+        }
+        if let Some((group, offsets)) = &self.group {
+            let missing = format!(
+                "group \"{group}\" has no offset for partition {partition}. Repair: add --offsets {partition}=OFFSET"
+            );
+            return offsets.get(&partition).copied().map(Some).ok_or(BackupError::Refused(missing));
+        }
+        Ok(self.time_ms.map(|time_ms| log.before(Topic::Input, partition, time_ms.max(0))).transpose()?)
+    }
+}
+
+/// The offset after the last consumed record, or the reason why it is unknown.
+fn exact_offset(
+    log: &dyn Log,
+    partition: PartitionId,
+    source: &SourcePosition<'_>,
+) -> Result<Result<Offset, String>, LogError> {
+    if source.is_same_topic {
+        return Ok(Ok(source.next));
+    }
+    let Some(fingerprint) = source.fingerprint.filter(|fingerprint| !fingerprint.is_empty()) else {
+        // The start is right if no consumed record can be in the copy: none was consumed, or the copy never had a record.
+        let (_, end) = log.bounds(Topic::Input, partition)?;
+        let is_unread = source.fingerprint.is_some() && (source.next == Offset(0) || end == Offset(0));
+        let why = "the last consumed records were already gone at the time of the export";
+        return Ok(if is_unread { Ok(Offset(0)) } else { Err(why.to_owned()) });
+    };
+    Ok(match fingerprint.find(log, partition)?[..] {
+        [] => Err("the input topic does not have the last consumed records with their timestamps".to_owned()),
+        [offset] => Ok(offset),
+        [one, other, ..] => Err(format!(
+            "the input topic has the last consumed records more than once, before offsets {one} and {other}"
+        )),
+    })
+}

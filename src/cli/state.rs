@@ -1,0 +1,283 @@
+//! `hotspare state`: export, inspect, import, reseed and discard.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use hotspare_cluster::{InputPlace, Offset, PartitionId, WallTime};
+
+use super::topics::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
+use crate::{
+    backup::{self, BackupError, Manifest, Plan, ResumeAt},
+    checkpoint::Loaded,
+    config::Config,
+    kafka::{Admin, KafkaLog, KafkaOptions, LogError, clients},
+    topics::TopicsError,
+};
+
+/// Commands about the state.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub enum StateCommand {
+    /// Check every byte of a backup or a checkpoint, and show what it holds. Needs no configuration and no Kafka.
+    Inspect {
+        /// A backup folder or a checkpoint file.
+        path: PathBuf,
+    },
+    /// The commands that need Kafka.
+    #[command(flatten)]
+    Kafka(KafkaCommand),
+}
+
+/// The commands that need Kafka.
+#[derive(Clone, Debug, clap::Subcommand)]
+pub enum KafkaCommand {
+    /// Write a backup of all partitions. The cluster may run.
+    Export {
+        /// A new or empty folder.
+        folder: PathBuf,
+    },
+    /// Write a backup into the empty changelog of a new cluster, before its nodes start.
+    ///
+    /// The input resumes after the last consumed record, which is also found in a mirrored topic.
+    Import(ImportArgs),
+    /// Write a checkpoint into a lost changelog, when no node has the state in memory.
+    Reseed {
+        /// A checkpoint file, a folder of checkpoints, a data folder or a backup. Default: node.data_dir.
+        path: Option<PathBuf>,
+        /// The partitions and the confirmation.
+        #[command(flatten)]
+        common: RecoverArgs,
+    },
+    /// Start partitions whose changelog is lost with an empty state. Their open windows are lost.
+    Discard {
+        /// Where the input resumes.
+        #[arg(long, value_enum)]
+        from: InputEdge,
+        /// The partitions and the confirmation.
+        #[command(flatten)]
+        common: RecoverArgs,
+    },
+}
+
+/// Arguments of `import`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ImportArgs {
+    /// The folder that `hotspare state export` wrote.
+    folder: PathBuf,
+    /// Resume these partitions at these offsets, for example 0=1500,1=1320.
+    #[arg(long, value_name = "P=OFFSET", value_delimiter = ',', value_parser = parse_offset)]
+    offsets: Vec<(PartitionId, Offset)>,
+    /// Resume at the first record of this time or later, for example 2026-03-01T00:00:00Z.
+    #[arg(long, conflicts_with = "group")]
+    time: Option<jiff::Timestamp>,
+    /// Resume at the offsets of this consumer group, as a mirror has translated them.
+    #[arg(long)]
+    group: Option<String>,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+}
+
+/// Arguments of `reseed` and `discard`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct RecoverArgs {
+    /// Only this partition. May be given several times.
+    #[arg(long, value_name = "P", value_parser = |text: &str| text.parse().map(PartitionId))]
+    partition: Vec<PartitionId>,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+struct ConfirmArgs {
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Only show what would happen.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Where the input resumes after a discard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum InputEdge {
+    /// At the first record that the topic has.
+    Start,
+    /// After the last record.
+    End,
+}
+
+fn parse_offset(text: &str) -> Result<(PartitionId, Offset), &'static str> {
+    let parse =
+        |(partition, offset): (&str, &str)| Some((PartitionId(partition.parse().ok()?), Offset(offset.parse().ok()?)));
+    text.split_once('=').and_then(parse).ok_or("write the partition and the offset, for example 0=1500")
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Output(#[from] io::Error),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+}
+
+/// Runs `inspect` and returns the exit code.
+///
+/// # Errors
+/// Nothing can be written to `out` or `err`.
+pub fn inspect(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+    exit_code(show(path, out), err)
+}
+
+/// Runs a command and returns the exit code. `ask` shows a question and returns whether the answer was yes.
+///
+/// # Errors
+/// Nothing can be written to `out` or `err`.
+pub fn run(
+    command: &KafkaCommand,
+    config: &Config,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+    ask: &mut dyn FnMut(&str) -> bool,
+) -> io::Result<u8> {
+    exit_code(try_run(command, config, out, ask), err)
+}
+
+fn exit_code(result: Result<(), Failure>, err: &mut dyn Write) -> io::Result<u8> {
+    let error = match result {
+        Ok(()) => return Ok(EXIT_DONE),
+        Err(Failure::Output(error)) => return Err(error),
+        Err(Failure::Backup(error)) => error,
+    };
+    writeln!(err, "{error}")?;
+    Ok(match error {
+        BackupError::Refused(_) | BackupError::Damaged(_) => EXIT_REFUSED,
+        BackupError::Log(LogError::Unavailable(_)) | BackupError::Topics(TopicsError::Unreachable { .. }) => {
+            EXIT_UNREACHABLE
+        }
+        _ => EXIT_ERROR,
+    })
+}
+
+fn refuse(why: &str) -> Result<(), Failure> {
+    Err(BackupError::Refused(why.to_owned()).into())
+}
+
+fn try_run(
+    command: &KafkaCommand,
+    config: &Config,
+    out: &mut dyn Write,
+    ask: &mut dyn FnMut(&str) -> bool,
+) -> Result<(), Failure> {
+    let log = KafkaLog::new(KafkaOptions::from_config(config)).map_err(BackupError::Log)?;
+    let (plan, confirm, question) = match command {
+        KafkaCommand::Export { folder } => {
+            backup::export(&log, config, folder)?;
+            return show(folder, out);
+        }
+        KafkaCommand::Import(args) => (
+            backup::plan_import(&log, config, &args.folder, &resume_at(args, config)?)?,
+            args.confirm,
+            "Import this backup?",
+        ),
+        KafkaCommand::Reseed { path, common } => (
+            backup::plan_reseed(&log, config, path.as_deref(), &common.partition)?,
+            common.confirm,
+            "Reseed the changelog?",
+        ),
+        KafkaCommand::Discard { from, common } => {
+            let from = if *from == InputEdge::Start { InputPlace::Start } else { InputPlace::End };
+            (backup::plan_discard(&log, config, from, &common.partition)?, common.confirm, "Discard the state?")
+        }
+    };
+    plan.lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    if plan.is_empty() {
+        return refuse("no partition can be written; nothing was changed");
+    }
+    if confirm.dry_run {
+        return Ok(writeln!(out, "dry run: nothing was changed")?);
+    }
+    if !confirm.yes && !ask(question) {
+        return refuse("not confirmed; nothing was changed");
+    }
+    execute(plan, &log, config, out)
+}
+
+fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> Result<(), Failure> {
+    let unrepaired: Vec<_> = plan.unrepaired.iter().map(ToString::to_string).collect();
+    let mut printed = Ok(());
+    plan.execute(log, config, |partition, progress| {
+        printed = writeln!(out, "partition {partition}: done with commit {}", progress.commit);
+    })?;
+    printed?;
+    if unrepaired.is_empty() {
+        return Ok(());
+    }
+    refuse(&format!(
+        "these partitions still have no state: {}. Repair: run the command on a node that held them",
+        unrepaired.join(", ")
+    ))
+}
+
+fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError> {
+    let with_offsets = |group: &String| {
+        let admin = Admin::new(&clients(&config.kafka, &config.cluster.name), config.kafka.operation_timeout.get());
+        admin.group_offsets(group, &config.input.topic).map(|offsets| (group.clone(), offsets))
+    };
+    Ok(ResumeAt {
+        offsets: args.offsets.iter().copied().collect(),
+        time_ms: args.time.map(jiff::Timestamp::as_millisecond),
+        group: args.group.as_ref().map(with_offsets).transpose()?,
+    })
+}
+
+fn show(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
+    if path.is_file() {
+        let file = Loaded::open(path).map_err(BackupError::Damaged)?;
+        let header = &file.header;
+        writeln!(
+            out,
+            "checkpoint of cluster \"{}\", format {}, of {}",
+            header.cluster,
+            header.format(),
+            WallTime(header.created_at_ms)
+        )?;
+        return show_files(&[file], out);
+    }
+    let manifest = Manifest::read(path)?;
+    let files = manifest.open_files(path)?;
+    let Manifest { cluster, input_topic, created_at_ms, .. } = &manifest;
+    writeln!(
+        out,
+        "backup of cluster \"{cluster}\" with input topic \"{input_topic}\", of {}",
+        WallTime(*created_at_ms)
+    )?;
+    for partition in manifest.without_fingerprint() {
+        writeln!(
+            out,
+            "note: the input had no consumed record of partition {partition}; an import for another topic may need --offsets"
+        )?;
+    }
+    show_files(&files, out)
+}
+
+fn show_files(files: &[Loaded], out: &mut dyn Write) -> Result<(), Failure> {
+    for file in files {
+        let progress = file.progress().map_err(BackupError::Damaged)?;
+        writeln!(
+            out,
+            "partition {}: commit {}, {} entries, {} bytes, {} counted readings, next input offset {}, log time {}",
+            file.header.partition,
+            progress.commit,
+            progress.entries,
+            file.bytes,
+            progress.counters.counted,
+            progress.next_input_offset,
+            WallTime(progress.log_time_ms)
+        )?;
+    }
+    let settings: BTreeSet<_> = files.iter().filter_map(|file| Some(&file.header.origin.as_ref()?.semantics)).collect();
+    settings.iter().try_for_each(|settings| writeln!(out, "settings: {settings}"))?;
+    Ok(writeln!(out, "all checksums and digests are correct")?)
+}

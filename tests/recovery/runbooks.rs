@@ -1,0 +1,136 @@
+//! Accidents, repaired with the commands of `deploy/RUNBOOKS.md`.
+
+use hotspare::checkpoint::{Directory, Loaded};
+
+use crate::WITHIN;
+use crate::harness::broker::Broker;
+use crate::harness::cluster::TestCluster;
+use crate::harness::node::Node;
+use crate::operator::{Operator, RUNBOOKS, Readings, commands};
+
+const RESEED: &str = "The changelog is lost and no active is left";
+
+/// A cluster that has published one hour, and has read each partition up to offset 150.
+fn started(nodes: usize, pretend: &str) -> (Operator, Readings, TestCluster<'static>) {
+    let (mut operator, mut readings) = (Operator::new(), Readings::default());
+    let mut cluster = operator.plan(Broker::shared(), nodes).env("HOTSPARE_PRETEND", pretend).start();
+    operator.connect(&cluster, "hotspare.toml");
+    readings.feed(&mut cluster, 90);
+    readings.close_hour(&mut cluster);
+    readings.feed(&mut cluster, 200);
+    (operator, readings, cluster)
+}
+
+fn wait_for_problem(cluster: &mut TestCluster<'_>, part: &str) {
+    cluster.wait_until(&format!("the status names {part:?} and nothing is active"), WITHIN, |cluster| {
+        let is_named = cluster.nodes[0].status()?["problems"].to_string().contains(part);
+        (is_named && cluster.active_of(0).or(cluster.active_of(1)).is_none()).then_some(())
+    });
+}
+
+/// Feeds until the first node has checkpoints of this format, at input offset 150 or later.
+fn wait_for_checkpoints(cluster: &mut TestCluster<'_>, readings: &mut Readings, format: u32) {
+    for partition in 0..2 {
+        let directory = Directory::open_to_read(cluster.dir().join(format!("hotspare-0/data/checkpoints/{partition}")));
+        cluster.wait_until("there is a checkpoint", WITHIN, |cluster| {
+            readings.feed(cluster, 10);
+            let newest = Loaded::open(&directory.list().ok()?.first()?.path).ok()?;
+            (newest.header.format() == format && newest.progress().ok()?.next_input_offset.0 >= 150).then_some(())
+        });
+    }
+}
+
+fn lose_changelog_while_stopped(cluster: &mut TestCluster<'_>) {
+    cluster.nodes.iter_mut().filter(|node| node.pid().is_some()).for_each(Node::kill9);
+    cluster.broker.delete_topic(&cluster.changelog_topic());
+    cluster.nodes.iter_mut().for_each(Node::start);
+    wait_for_problem(cluster, "hotspare state reseed");
+}
+
+fn reseed_from_checkpoints(pretend: &str, format: u32) {
+    let (operator, mut readings, mut cluster) = started(3, pretend);
+    wait_for_checkpoints(&mut cluster, &mut readings, format);
+    // The other nodes publish an hour that is still open in these checkpoints.
+    cluster.nodes[0].kill9();
+    readings.close_hour(&mut cluster);
+    operator.run(commands(RUNBOOKS, RESEED), 3, &["the changelog is complete"]);
+    cluster.broker.delete_records(&cluster.topic, 150);
+    lose_changelog_while_stopped(&mut cluster);
+    operator.run(commands(RUNBOOKS, RESEED), 0, &["partition 0: done", "partition 1: done"]);
+    readings.assert_exact(&mut cluster, &[]);
+}
+
+#[test]
+fn a_lost_changelog_is_reseeded_from_checkpoints_and_nothing_is_published_twice() {
+    reseed_from_checkpoints("", 2);
+}
+
+#[test]
+fn checkpoints_have_format_1_below_level_5_and_can_reseed_too() {
+    reseed_from_checkpoints("format_level=4", 1);
+}
+
+#[test]
+fn a_lost_changelog_is_reseeded_from_a_backup() {
+    let (operator, mut readings, mut cluster) = started(1, "");
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    readings.close_hour(&mut cluster);
+    cluster.nodes[0].kill9();
+    crate::lose(&cluster, 0);
+    cluster.broker.delete_topic(&cluster.changelog_topic());
+    operator.run(commands(RUNBOOKS, RESEED), 3, &["has no usable checkpoint"]);
+    operator.run("hotspare state reseed backup/1/* --config hotspare.toml", 0, &["partition 1: done"]);
+    operator.run(
+        "hotspare state reseed backup --config hotspare.toml",
+        0,
+        &["partition 0: done", "1: the changelog is complete"],
+    );
+    cluster.nodes[0].start();
+    readings.assert_exact(&mut cluster, &[]);
+}
+
+#[test]
+fn a_running_active_refills_the_changelog_that_the_operator_creates() {
+    let (operator, mut readings, mut cluster) = started(1, "");
+    cluster.broker.delete_records(&cluster.topic, 150);
+    cluster.broker.delete_topic(&cluster.changelog_topic());
+    operator.run(commands(RUNBOOKS, "The changelog lost records or was deleted"), 0, &[]);
+    readings.assert_exact(&mut cluster, &[]);
+}
+
+#[test]
+fn a_discard_says_what_is_lost_and_spares_a_complete_changelog() {
+    let (operator, mut readings, mut cluster) = started(1, "");
+    let discard = commands(RUNBOOKS, "No copy of the state is left");
+    operator.run(discard, 3, &["the changelog is complete"]);
+    wait_for_checkpoints(&mut cluster, &mut readings, 2);
+    lose_changelog_while_stopped(&mut cluster);
+    operator.run("hotspare state discard --from end --config hotspare.toml </dev/null", 3, &["will lack the readings"]);
+    operator.run(discard, 0, &["all open windows and counters are lost", "this node has a checkpoint"]);
+    readings.assert_exact(&mut cluster, &[]);
+}
+
+#[test]
+fn a_replaced_input_is_read_from_its_start_after_a_warning() {
+    let (operator, mut readings, mut cluster) = started(1, "");
+    cluster.broker.delete_topic(&cluster.topic);
+    cluster.broker.create_topic(&cluster.topic, 2, &[("retention.ms", "-1")]);
+    readings.send(&cluster, 400);
+    wait_for_problem(&mut cluster, "restart-input");
+    operator.run(commands(RUNBOOKS, "The input topic was deleted and created again"), 0, &["counts readings twice"]);
+    readings.assert_exact(&mut cluster, &[]);
+}
+
+#[test]
+fn restart_input_counts_lost_records_while_the_nodes_are_stopped() {
+    let (operator, mut readings, mut cluster) = started(1, "");
+    cluster.nodes[0].kill9();
+    // One reading, in partition 0, that no window will have.
+    Readings::default().send(&cluster, 1);
+    cluster.broker.delete_records(&cluster.topic, 151);
+    let restart = commands(RUNBOOKS, "Kafka deleted old input before hotspare had read it");
+    operator.run(restart, 0, &["1 input records from offset 150"]);
+    cluster.nodes[0].start();
+    readings.assert_exact(&mut cluster, &[]);
+    assert_eq!(cluster.progress(0).last().map(|progress| progress.counters.lost), Some(1));
+}
