@@ -47,6 +47,8 @@ pub struct Checkpoints {
     identity: LogIdentity,
     partition: PartitionId,
     busy: Arc<AtomicBool>,
+    /// The last write failed, so the next one is due after the interval even without new records.
+    failed: Arc<AtomicBool>,
     /// Time and changelog offset of the last checkpoint. Without a time, the next one is due at once.
     last: Arc<Mutex<(Option<Instant>, Offset)>>,
     statuses: Statuses,
@@ -70,6 +72,7 @@ impl Checkpoints {
             identity,
             partition,
             busy: Arc::default(),
+            failed: Arc::default(),
             // Spread over the partitions, so that a node does not write all of them at once.
             last: Arc::new(Mutex::new((Some(Instant::now() - spread(partition, rules.interval)), Offset(0)))),
             statuses: statuses.clone(),
@@ -143,7 +146,8 @@ impl Checkpoints {
     pub(super) fn is_due(&self, replica: &Replica) -> bool {
         let (at, offset) = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let news = replica.next().0.saturating_sub(offset.0);
-        news > 0 && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || news >= self.rules.changelog_records)
+        (news > 0 || self.failed.load(Ordering::Acquire))
+            && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || news >= self.rules.changelog_records)
     }
 
     /// For the simulation, which has to find it: a checkpoint of a state that is not committed, where that is armed.
@@ -165,7 +169,9 @@ impl Checkpoints {
         let this = self.clone();
         thread::spawn(move || {
             let (meters, begin) = (this.statuses.meters(), Instant::now());
-            match this.directory.write_snapshot(&header, snapshot) {
+            let result = this.directory.write_snapshot(&header, snapshot);
+            this.failed.store(result.is_err(), Ordering::Release);
+            match result {
                 Ok(written) => {
                     tracing::debug!(partition = %this.partition, offset = %header.changelog_offset, bytes = written.bytes,
                         "checkpoint written");
