@@ -1,8 +1,8 @@
 //! Faults without pause on a cluster in a network of its own, in an order drawn from a seed. After each one, what came out
 //! must be that of a clean run, and all replicas must have the same digest.
 //!
-//! `tests/nemesis` runs it longer; the variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`, `_SUMMARY` (a file for
-//! the last line) and `_REQUIRED` (fail instead of being skipped).
+//! `tests/nemesis` runs it longer; the variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`, `_FAULTS`, `_SUMMARY`
+//! (a file for the last line) and `_REQUIRED` (fail instead of being skipped).
 
 #![allow(missing_docs, unreachable_pub, reason = "a test")]
 #![allow(clippy::print_stderr, reason = "its reader looks there")]
@@ -28,7 +28,7 @@ use harness::skip;
 use harness::verdict;
 use harness::workload::Workload;
 use load::Load;
-use schedule::{Kind, Schedule, Step};
+use schedule::{KINDS, Kind, Schedule, Step};
 use site::{NODES, PARTITIONS, Places, start_nodes};
 
 /// Far more than any recovery takes, for a machine that is busy with other things.
@@ -41,6 +41,16 @@ fn variable(name: &str) -> Option<String> {
 fn number(name: &str, default: u64) -> u64 {
     let wrong = |text: String| panic!("HOTSPARE_NEMESIS_{name}={text}: not a whole number");
     variable(name).map_or(default, |text| text.parse().unwrap_or_else(|_| wrong(text)))
+}
+
+fn chosen_kinds() -> Vec<Kind> {
+    let kind = |name: &str| {
+        let found = KINDS.into_iter().find(|kind| kind.to_string() == name);
+        found.unwrap_or_else(|| {
+            panic!("there is no fault {name}; there are: {}", KINDS.map(|kind| kind.to_string()).join(", "))
+        })
+    };
+    variable("FAULTS").map_or(KINDS.to_vec(), |names| names.split(',').map(kind).collect())
 }
 
 /// What was done so far. Gives the last line, also of a run that failed.
@@ -135,7 +145,8 @@ fn check(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
 fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
     check(scene, load, tally);
     load.longest_pause();
-    for step in Schedule::new(tally.seed, PARTITIONS.unsigned_abs(), NODES) {
+    let kinds = chosen_kinds();
+    for step in Schedule::new(tally.seed, PARTITIONS.unsigned_abs(), NODES).filter(|step| kinds.contains(&step.kind)) {
         if tally.begin.elapsed() >= Duration::from_secs(seconds) {
             break;
         }
@@ -152,6 +163,9 @@ fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
                 tally.left_out.insert(step.kind, why);
                 continue;
             }
+        }
+        if matches!(step.kind, Kind::LostMarker | Kind::LostTail | Kind::DeletedChangelog) {
+            load.reassign();
         }
         check(scene, load, tally);
         let pause = load.longest_pause();

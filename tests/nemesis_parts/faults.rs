@@ -6,6 +6,7 @@ use rdkafka::producer::Producer as _;
 
 use super::schedule::{Kind, Step, Victim};
 use super::site::{BREAKS, Disks, FULL, Places};
+use crate::WITHIN;
 use crate::harness::brokers::Brokers;
 use crate::harness::cluster::TestCluster;
 use crate::harness::records::{Rec, send};
@@ -44,7 +45,10 @@ impl Scene<'_> {
     pub fn suffer(&mut self, step: &Step) -> Result<String, String> {
         let victim = self.victim(step);
         match step.kind {
-            Kind::KillBroker => return Ok(self.kill_broker(step)),
+            Kind::KillBroker | Kind::RestartBroker => return Ok(self.restart_broker(step)),
+            Kind::LostMarker => return self.lose_marker(step),
+            Kind::LostTail => return Ok(self.lose_tail(step)),
+            Kind::DeletedChangelog => return Ok(self.delete_changelog()),
             Kind::FullDisk => self.fill_disk(victim, step.hold)?,
             Kind::ReadOnlyDisk => self.break_disk(victim, step.hold)?,
             Kind::Kill | Kind::LostVolume => {
@@ -102,13 +106,44 @@ impl Scene<'_> {
         }
     }
 
-    fn kill_broker(&self, step: &Step) -> String {
-        let partition = match step.victim {
-            Victim::Active(partition) => usize::try_from(partition).unwrap_or(0),
-            _ => 0,
+    fn lose_marker(&self, step: &Step) -> Result<String, String> {
+        let topic = if step.unheard { self.cluster.output_topic() } else { self.cluster.changelog_topic() };
+        // The kill may hit an open transaction, and then the log does not end with a marker.
+        for _ in 0..5 {
+            if self.brokers.cut_power(|_, broker| broker.size_without_last_marker(&topic, step.partition().into())) {
+                return Ok(format!("{topic}/{}", step.partition()));
+            }
+            std::thread::sleep(step.hold);
+        }
+        Err("the log never ended with a marker".to_owned())
+    }
+
+    fn lose_tail(&self, step: &Step) -> String {
+        let topic = self.cluster.changelog_topic();
+        let sizes: Vec<_> =
+            self.brokers.all.iter().map(|broker| broker.log_size(&topic, step.partition().into())).collect();
+        std::thread::sleep(step.hold);
+        self.brokers.cut_power(|index, _| sizes.get(index).cloned());
+        format!("{topic}/{}", step.partition())
+    }
+
+    fn delete_changelog(&mut self) -> String {
+        let topic = self.cluster.changelog_topic();
+        self.cluster.broker.request_topic_deletion(&topic);
+        self.cluster.wait_until("the nodes have recreated the changelog", WITHIN, |cluster| {
+            // The brokers learn of the deletion after the controller has confirmed it.
+            std::thread::sleep(Duration::from_secs(1));
+            cluster.broker.topics().contains_key(&topic).then_some(())
+        });
+        topic
+    }
+
+    fn restart_broker(&self, step: &Step) -> String {
+        let leader = self.brokers.leader(&self.cluster.changelog_topic(), step.partition().into());
+        match step.kind {
+            Kind::KillBroker => self.brokers.all[leader].kill9(),
+            _ => self.brokers.all[leader].stop(),
         };
-        let leader = self.brokers.leader(&self.cluster.changelog_topic(), partition);
-        self.brokers.all[leader].kill9();
         std::thread::sleep(step.hold);
         self.brokers.all[leader].start_again();
         format!("broker {} of {}", leader + 1, self.brokers.all.len())

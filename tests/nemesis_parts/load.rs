@@ -21,6 +21,8 @@ pub struct Load {
     /// Who has it may write. Whoever checks takes it, and nothing comes in meanwhile.
     gate: Mutex<()>,
     ends: AtomicBool,
+    /// The position in the changelog is void.
+    must_reassign: AtomicBool,
     fed: AtomicU64,
     /// For each partition.
     commits: Mutex<Vec<Commits>>,
@@ -41,6 +43,7 @@ impl Load {
         Self {
             gate: Mutex::new(()),
             ends: AtomicBool::new(false),
+            must_reassign: AtomicBool::new(false),
             fed: AtomicU64::new(0),
             commits: Mutex::new(commits),
         }
@@ -77,13 +80,24 @@ impl Load {
 
     /// Reads the changelog.
     pub fn watch(&self, broker: &Broker, changelog: &str) {
+        while !self.has_ended() {
+            self.watch_from_end(broker, changelog);
+        }
+    }
+
+    /// Makes [`Load::watch`] continue at the end of a changelog that was truncated or recreated.
+    pub fn reassign(&self) {
+        self.must_reassign.store(true, Ordering::Release);
+    }
+
+    fn watch_from_end(&self, broker: &Broker, changelog: &str) {
         let consumer: BaseConsumer = broker.consumer(Isolation::Committed);
         let mut assignment = TopicPartitionList::new();
         for partition in (0..).take(self.commits().len()) {
             assignment.add_partition_offset(changelog, partition, Offset::End).expect("an offset");
         }
         consumer.assign(&assignment).expect("partitions can be assigned");
-        while !self.has_ended() {
+        while !self.has_ended() && !self.must_reassign.swap(false, Ordering::AcqRel) {
             let Some(Ok(record)) = consumer.poll(Duration::from_millis(100)) else { continue };
             let place = usize::try_from(record.partition()).expect("a partition");
             let mut commits = self.commits();

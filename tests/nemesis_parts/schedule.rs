@@ -27,6 +27,14 @@ pub enum Kind {
     Slow,
     /// A broker is killed and started again: the one that leads the partition of the changelog.
     KillBroker,
+    /// The same broker is stopped cleanly and started again.
+    RestartBroker,
+    /// All brokers are killed, and a partition of the changelog or the output loses the marker at its end.
+    LostMarker,
+    /// All brokers are killed, and a partition of the changelog loses its newest commits.
+    LostTail,
+    /// The changelog topic is deleted.
+    DeletedChangelog,
     /// A node is killed, and its data are gone when it starts again.
     LostVolume,
     /// A producer's transaction holds the input back while a node is killed.
@@ -38,7 +46,7 @@ pub enum Kind {
 }
 
 /// All of them.
-pub const KINDS: [Kind; 12] = [
+pub const KINDS: [Kind; 16] = [
     Kind::Kill,
     Kind::Freeze,
     Kind::CutPeers,
@@ -47,6 +55,10 @@ pub const KINDS: [Kind; 12] = [
     Kind::CutKafkaOneWay,
     Kind::Slow,
     Kind::KillBroker,
+    Kind::RestartBroker,
+    Kind::LostMarker,
+    Kind::LostTail,
+    Kind::DeletedChangelog,
     Kind::LostVolume,
     Kind::HeldInput,
     Kind::FullDisk,
@@ -64,6 +76,10 @@ impl fmt::Display for Kind {
             Kind::CutKafkaOneWay => "cut-kafka-one-way",
             Kind::Slow => "slow",
             Kind::KillBroker => "kill-broker",
+            Kind::RestartBroker => "restart-broker",
+            Kind::LostMarker => "lost-marker",
+            Kind::LostTail => "lost-tail",
+            Kind::DeletedChangelog => "deleted-changelog",
             Kind::LostVolume => "lost-volume",
             Kind::HeldInput => "held-input",
             Kind::FullDisk => "full-disk",
@@ -92,12 +108,22 @@ pub struct Step {
     pub kind: Kind,
     /// Whom.
     pub victim: Victim,
-    /// For cuts one way: whether it is the victim that is not heard, else it does not hear.
+    /// For cuts one way: whether it is the victim that is not heard, else it does not hear. Other faults with two variants use it too.
     pub unheard: bool,
     /// How long.
     pub hold: Duration,
     /// The time before it, in which nothing is wrong.
     pub calm: Duration,
+}
+
+impl Step {
+    /// The partition that a fault of Kafka hits.
+    pub fn partition(&self) -> u16 {
+        match self.victim {
+            Victim::Active(partition) => u16::try_from(partition).expect("few partitions"),
+            _ => 0,
+        }
+    }
 }
 
 impl fmt::Display for Step {
