@@ -74,9 +74,15 @@ impl Checks {
         }
     }
 
+    /// Checks the changelog from its start again, because it may have lost records.
+    pub fn reread_changelog(&mut self) {
+        self.commits.clear();
+    }
+
     /// In the changelog no epoch comes after a higher one, and commits are numbered on.
     fn look_at_commits(&mut self, partition: u32, kafka: &Kafka, config: &Config) {
-        let (from, epoch, commit) = self.commits.entry(partition).or_insert((0, Epoch(0), 0));
+        let start = kafka.bounds(config.topics.changelog(), partition).map_or(0, |bounds| bounds.start);
+        let (from, epoch, commit) = self.commits.entry(partition).or_insert((start, Epoch(0), 0));
         let Ok((found, next)) =
             kafka.fetch(config.topics.changelog(), partition, *from, Isolation::Committed, usize::MAX)
         else {

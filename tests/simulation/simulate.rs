@@ -2,6 +2,7 @@
 //! `docs/SIMULATION.md`.
 #![allow(missing_docs, unreachable_pub, reason = "a test")]
 
+mod accidents;
 mod checks;
 mod input;
 mod kafka;
@@ -13,6 +14,7 @@ mod world;
 
 use std::process::ExitCode;
 
+use accidents::Scenario;
 use clap::{Parser as _, ValueEnum as _};
 use hotspare_system::simulation::seeds::{self, Arguments};
 use mistakes::Mistake;
@@ -24,12 +26,17 @@ const FOUND_WITHIN: u64 = 50;
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let mistake = arguments.bug.as_deref().map(|name| Mistake::from_str(name, true).expect("a mistake"));
-    let shape = match arguments.scenario.as_deref() {
-        None => Shape::USUAL,
-        Some("large") => Shape::LARGE,
-        Some(other) => {
-            seeds::say(&format!("there is no scenario {other}; there is: large"));
-            return ExitCode::FAILURE;
+    let (shape, scenario) = match arguments.scenario.as_deref() {
+        None => (Shape::USUAL, None),
+        Some("large") => (Shape::LARGE, None),
+        Some(name) => {
+            let Ok(scenario) = Scenario::from_str(name, true) else {
+                let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
+                let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
+                seeds::say(&format!("there is no scenario {name}; there are: large, {}", known.join(", ")));
+                return ExitCode::FAILURE;
+            };
+            (Shape::USUAL, Some(scenario))
         }
     };
     match arguments.seed {
@@ -38,7 +45,9 @@ fn main() -> ExitCode {
             // Nothing unless RUST_LOG says so; in virtual time.
             let filter = tracing_subscriber::EnvFilter::from_default_env();
             tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
-            seeds::run_here(seed, |seed| World::new(seed, shape, mistake).run())
+            // An accident must neither hide a mistake nor be taken for one.
+            let drawn = Scenario::of_seed(seed).filter(|_| mistake.is_none() && shape == Shape::USUAL);
+            seeds::run_here(seed, |seed| World::new(seed, shape, scenario.or(drawn), mistake).run())
         }
         None => seeds::run_all(&arguments, "tests/simulate"),
     }

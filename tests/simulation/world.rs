@@ -8,7 +8,7 @@ use std::{
 };
 
 use hotspare::config::Config;
-use hotspare::kafka::{Log, model::Kafka};
+use hotspare::kafka::{Log, TopicNames, model::Kafka};
 use hotspare::partition::status::Statuses;
 use hotspare::semantics::Semantics;
 use hotspare_cluster::{Act, Cluster, Role};
@@ -20,6 +20,7 @@ use hotspare_system::simulation::{
 use tokio::sync::oneshot;
 
 use crate::{
+    accidents::{Accident, Scenario},
     checks::Checks,
     input::{self, Input},
     kafka::{self, OpenTransaction, Weather},
@@ -73,6 +74,7 @@ pub type Nodes = Vec<Arc<Mutex<Option<Seen>>>>;
 pub struct World {
     seed: u64,
     shape: Shape,
+    scenario: Option<Scenario>,
     mistake: Option<Mistake>,
     simulation: Simulation,
     folder: tempfile::TempDir,
@@ -99,7 +101,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, shape: Shape, mistake: Option<Mistake>) -> Self {
+    pub fn new(seed: u64, shape: Shape, scenario: Option<Scenario>, mistake: Option<Mistake>) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let simulation = Simulation::new(seed, &input::ADDRESSES[..shape.nodes]);
         mistake.inspect(|mistake| mistake.arm());
@@ -113,6 +115,7 @@ impl World {
         Self {
             seed,
             shape,
+            scenario,
             mistake,
             simulation,
             folder,
@@ -150,9 +153,13 @@ impl World {
 
     fn storm(&mut self) {
         let nodes = self.shape.nodes;
-        let storm = Storm { hosts: nodes, begin: STORM_BEGIN, end: STORM_END, faults: 12, with_kafka: true };
+        let is_mild = self.scenario.is_some_and(Scenario::destroys_records);
+        let faults = if is_mild { 2 } else { 12 };
+        let storm = Storm { hosts: nodes, begin: STORM_BEGIN, end: STORM_END, faults, with_kafka: true };
         let mut faults = storm.draw(self.seed).into_iter().peekable();
-        let mut deeds = operators::draw(self.seed, self.shape).into_iter().peekable();
+        let mut deeds = operators::draw(self.seed, self.shape).into_iter().filter(|_| !is_mild).peekable();
+        let accidents = self.scenario.map(|scenario| scenario.draw(self.seed, self.shape.partitions));
+        let mut accidents = accidents.into_iter().flatten().peekable();
         while self.simulation.now() < STORM_END && self.checks.failures.is_empty() {
             if self.simulation.now() == STORM_BEGIN {
                 self.copy_a_disk();
@@ -163,10 +170,22 @@ impl World {
             while let Some((_, deed)) = deeds.next_if(|(at, _)| *at <= self.simulation.now()) {
                 self.perform(deed);
             }
+            while let Some((_, accident)) = accidents.next_if(|(at, _)| *at <= self.simulation.now()) {
+                self.inject(accident);
+            }
             self.go_on();
         }
         faults.for_each(|(_, fault)| self.befall(fault));
+        accidents.for_each(|(_, accident)| self.inject(accident));
         operators::disarm();
+    }
+
+    fn inject(&mut self, accident: Accident) {
+        self.simulation.note(&format!("{accident:?}"));
+        tracing::info!(?accident);
+        accident
+            .apply(&mut self.kafka.lock().expect("nobody panics with it"), &TopicNames::from_config(&self.configs[0]));
+        self.checks.reread_changelog();
     }
 
     /// The node with the most actives loses its power, and comes back a while after.

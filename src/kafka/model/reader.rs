@@ -15,6 +15,8 @@ use crate::kafka::{Event, Headers, LogError, Producer, Reader, Record, leader_ep
 #[derive(Debug, Default)]
 struct Position {
     next: i64,
+    /// The topic to which `next` belongs; `None` until it is known.
+    topic_id: Option<Uuid>,
     epochs: LeaderEpochs,
     /// The epoch of the first fetch, which the real reader sends as soon as it is assigned.
     first_epoch: Option<i32>,
@@ -117,7 +119,7 @@ impl ModelReader {
         }
         let answer = self.link.ask(|kafka| {
             let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
-            if *self.topic_id.get_or_insert(id) != id {
+            if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
                 return Err(Code::UnknownTopicId);
             }
             fetch(kafka, &self.topic, partition, position, most)
@@ -193,7 +195,8 @@ impl Reader for ModelReader {
         if std::mem::take(&mut self.is_told_anew) {
             self.topic_id = None;
         }
-        let mut position = Position { next: next.0, first_epoch: leader_epoch, ..Position::default() };
+        let mut position =
+            Position { next: next.0, topic_id: self.topic_id, first_epoch: leader_epoch, ..Position::default() };
         position.epochs.resume(next.0, leader_epoch);
         self.positions.insert(partition, position);
         Ok(())
