@@ -3,8 +3,11 @@
 
 #![allow(missing_docs, unreachable_pub, reason = "a test")]
 
+#[path = "model_parts/losses.rs"]
+mod losses;
+
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -34,6 +37,8 @@ struct Live {
     chance: Seeded,
     begin: Instant,
     is_cut_off: AtomicBool,
+    /// Checked before and after each request: once it holds, the node is cut off.
+    dies_when: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl World for Live {
@@ -43,6 +48,12 @@ impl World for Live {
 
     fn wait(&self, at_most: Duration) {
         std::thread::sleep(at_most.min(Duration::from_millis(1)));
+    }
+
+    fn travel(&self) {
+        if self.dies_when.get().is_some_and(|condition| condition()) {
+            self.is_cut_off.store(true, Ordering::Relaxed);
+        }
     }
 
     fn choose(&self, choice: Choice, options: usize) -> usize {
@@ -58,6 +69,7 @@ struct Node {
     statuses: Statuses,
     /// Id of its cluster.
     cluster_id: &'static str,
+    commit_entries_max: usize,
     /// Replicas that had to be given up.
     troubles: Arc<Mutex<Vec<String>>>,
     _checkpoints: tempfile::TempDir,
@@ -68,7 +80,12 @@ type Running = (Arc<Control>, JoinHandle<End>);
 impl Node {
     fn start(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> Self {
         let chance = Seeded::new(seed, trouble_permille, BEGIN_MS);
-        let world = Arc::new(Live { chance, begin: Instant::now(), is_cut_off: AtomicBool::new(false) });
+        let world = Arc::new(Live {
+            chance,
+            begin: Instant::now(),
+            is_cut_off: AtomicBool::new(false),
+            dies_when: OnceLock::new(),
+        });
         let options = ModelOptions {
             cluster: "plant".to_owned(),
             topics: TopicNames {
@@ -77,7 +94,7 @@ impl Node {
                 output: "windows".to_owned(),
                 dead_letters: "dead-letters".to_owned(),
             },
-            transaction_timeout: Duration::from_millis(500),
+            transaction_timeout: Duration::from_secs(5),
             operation_timeout: Duration::from_millis(500),
         };
         let log: Arc<dyn Log> = Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options));
@@ -105,31 +122,51 @@ impl Node {
             distrusted: Arc::default(),
         };
         standbys.link().follow(boxed(restore.run(P0, || true).expect("wanted")));
-        Self { world, log, standbys, statuses, cluster_id: "ours", troubles, _checkpoints: folder }
+        Self {
+            world,
+            log,
+            standbys,
+            statuses,
+            cluster_id: "ours",
+            commit_entries_max: 50,
+            troubles,
+            _checkpoints: folder,
+        }
     }
 
+    /// Runs a tenure, and renews it after each interruption, as the supervisor does.
     fn promote(&self, epoch: u64) -> Running {
         let control = Arc::new(Control::default());
-        let tenure = Tenure {
+        let (log, standbys, statuses) = (Arc::clone(&self.log), self.standbys.link(), self.statuses.clone());
+        let (cluster_id, commit_entries_max, shared) = (self.cluster_id, self.commit_entries_max, Arc::clone(&control));
+        let tenure = move |renewed| Tenure {
             partition: P0,
             epoch: Epoch(epoch),
-            renewed: false,
-            writer: Origin { cluster_id: self.cluster_id.to_owned(), node: "a at a:1".to_owned(), ..Origin::default() },
+            renewed,
+            had_state: epoch > 1,
+            writer: Origin { cluster_id: cluster_id.to_owned(), node: "a at a:1".to_owned(), ..Origin::default() },
             predecessor: None,
-            log: Arc::clone(&self.log),
-            standbys: self.standbys.link(),
+            log: Arc::clone(&log),
+            standbys: standbys.clone(),
             rules: ActiveRules {
                 input_start: InputStart::Earliest,
                 transaction_timeout: Duration::from_secs(10),
                 commit_interval: Duration::from_millis(2),
-                commit_entries_max: 50,
+                commit_entries_max,
                 commit_bytes_max: 1 << 20,
                 promote_timeout: WITHIN,
             },
-            statuses: self.statuses.clone(),
-            control: Arc::clone(&control),
+            statuses: statuses.clone(),
+            control: Arc::clone(&shared),
         };
-        (control, std::thread::spawn(move || tenure.run(|_| {})))
+        let run = move || {
+            let mut end = tenure(false).run(|_| {});
+            while matches!(end, End::Interrupted(_)) {
+                end = tenure(true).run(|_| {});
+            }
+            end
+        };
+        (control, std::thread::spawn(run))
     }
 
     fn wait_consumed(&self, epoch: u64, offset: i64, (_, thread): &Running) {
@@ -201,19 +238,19 @@ fn finish((control, thread): Running) -> End {
 }
 
 /// What one undisturbed active makes of the input.
-fn calm_run() -> (Vec<String>, Vec<String>) {
+fn calm_run(records: i64) -> (Vec<String>, Vec<String>) {
     let kafka = broker();
     let node = Node::start(&kafka, 0, 0);
-    feed(&kafka, 0..RECORDS);
+    feed(&kafka, 0..records);
     let running = node.promote(1);
-    node.wait_consumed(1, RECORDS, &running);
+    node.wait_consumed(1, records, &running);
     assert!(matches!(finish(running), End::Stopped));
     (committed(&kafka, "windows"), committed(&kafka, "dead-letters"))
 }
 
 #[test]
 fn failovers_on_a_broker_that_loses_requests_change_no_output() {
-    let (windows, dead_letters) = calm_run();
+    let (windows, dead_letters) = calm_run(RECORDS);
     assert!(windows.len() > 200 && dead_letters.len() > 20, "{} and {}", windows.len(), dead_letters.len());
 
     let kafka = broker();
