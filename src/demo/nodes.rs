@@ -303,6 +303,7 @@ mod tests {
                 standbys: 2,
                 kill_every: Duration::from_secs(5),
                 kills: 1,
+                broker_restarts: None,
                 rate: 2000.0,
                 seed: 1,
                 prometheus: false,
