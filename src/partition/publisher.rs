@@ -76,15 +76,17 @@ impl Publisher {
     }
 
     /// Compares the receipts with the topics after a fence, and plans the repair. `chunks` has the first chunk for each receipt.
+    /// `is_detached` says that the changelog lacks the last commit.
     pub(super) fn recover(
         &mut self,
         auditor: Auditor<'_>,
         chunks: Vec<Chunk>,
+        is_detached: bool,
         format: OutputFormat,
     ) -> Result<Vec<Finding>, LogError> {
         let mut findings = Vec::new();
         for (own, chunk) in self.topics.iter_mut().zip(chunks) {
-            own.recover(auditor, chunk, format, &mut findings)?;
+            own.recover(auditor, chunk, is_detached, format, &mut findings)?;
         }
         Ok(findings)
     }
@@ -130,6 +132,7 @@ impl TopicPublisher {
         &mut self,
         auditor: Auditor<'_>,
         chunk: Chunk,
+        is_detached: bool,
         format: OutputFormat,
         findings: &mut Vec<Finding>,
     ) -> Result<(), LogError> {
@@ -142,6 +145,11 @@ impl TopicPublisher {
                      the user of the nodes Read on that topic (docs/KAFKA.md)"
                 );
                 findings.push((IncidentKind::ReadBackDenied, detail));
+            }
+            // Without reading, only the offsets and the fate of the changelog hint at a loss.
+            let is_short = usize::try_from(chunk.end.0 - self.receipt.from.0).unwrap_or(0) < self.receipt.records;
+            if !is_replaced(&self.receipt, &chunk) && (is_short || (is_detached && self.receipt.records > 0)) {
+                findings.push((IncidentKind::OutputsLost, describe_loss(topic, None)));
             }
             *self = Self { is_denied: chunk.is_denied, ..Self::new(topic, fresh) };
             return Ok(());
@@ -216,8 +224,8 @@ fn describe_loss(topic: Topic, since_ms: Option<i64>) -> String {
     let now = WallTime(wall_clock_ms());
     let when = since_ms.map_or_else(|| format!("before {now}"), |ms| format!("between {} and {now}", WallTime(ms)));
     format!(
-        "the {topic} topic has lost committed records that the active cannot write again: {what} {when} may be missing. Open \
-         windows are complete. hotspare verify computes the missing records from the input"
+        "Kafka has lost commits that the active cannot write again: {what} {when} may be missing from the {topic} topic. Open \
+         windows are complete. hotspare verify compares the topic with the input"
     )
 }
 

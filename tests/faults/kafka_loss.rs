@@ -42,7 +42,7 @@ impl<'b> Plant<'b> {
         let ts = BASE_MS + hour * HOUR_MS;
         let mut records = vec![Rec::new(0, "junk", format!("junk {}", self.rejected))];
         for device in (0..DEVICES).map(|device| format!("d{device}")) {
-            records.push(Rec::new(0, device.clone(), format!(r#"{{"device_id":"{device}","ts":{ts},"value":2}}"#)));
+            records.push(Rec::new(0, device.clone(), format!(r#"{{"device":"{device}","ts":{ts},"value":2}}"#)));
             *self.counts.entry((device, ts)).or_default() += 1;
         }
         (self.records, self.rejected) = (self.records + records.len() as u64, self.rejected + 1);

@@ -12,13 +12,13 @@ spec:
     acls:
       - resource: {type: topic, name: readings}
         operations: [Read, DescribeConfigs]
-      # Add Create to these three if config.topics.create is true and the topics below are not here. `hotspare verify` also needs Read.
+      # Add Create to these three if config.topics.create is true and the topics below are not here.
       - resource: {type: topic, name: plant-changelog}
         operations: [Read, Write, DescribeConfigs]
       - resource: {type: topic, name: plant-windows}
-        operations: [Write, DescribeConfigs]
+        operations: [Read, Write, DescribeConfigs]
       - resource: {type: topic, name: plant-dead-letters}
-        operations: [Write, DescribeConfigs]
+        operations: [Read, Write, DescribeConfigs]
       - resource: {type: transactionalId, name: plant-, patternType: prefix}
         operations: [Write]
       - resource: {type: group, name: plant}

@@ -73,9 +73,9 @@ impl Tenure {
             replica.detach();
             return Err(End::Interrupted("the changelog does not end with this replica's commit".to_owned()));
         }
-        let format = replica.semantics().output().format;
-        let findings = replica.publisher.recover(auditor, chunks, format).map_err(interrupted)?;
-        if is_trimmed || replica.is_detached() {
+        let (is_detached, format) = (replica.is_detached(), replica.semantics().output().format);
+        let findings = replica.publisher.recover(auditor, chunks, is_detached, format).map_err(interrupted)?;
+        if is_trimmed || is_detached {
             self.statuses.update(self.partition, |status| (status.role, status.reseeding) = (Role::Promoting, true));
             let result = self.reseed(owned, writer, &topic_id);
             self.statuses.update(self.partition, |status| status.reseeding = false);
