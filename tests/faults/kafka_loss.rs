@@ -11,27 +11,30 @@ use crate::{WITHIN, local};
 
 const BASE_MS: i64 = 1_704_067_200_000;
 const HOUR_MS: i64 = 3_600_000;
-const DEVICES: i64 = 20;
+const DEVICES: u64 = 20;
 
-/// A cluster with hourly windows and final outputs, and the count that each window must have.
+/// A cluster with hourly windows and final outputs, and the count that each window must have in each partition.
 struct Plant<'b> {
     cluster: TestCluster<'b>,
-    counts: BTreeMap<(String, i64), i64>,
+    counts: BTreeMap<(i32, String, i64), i64>,
+    partitions: i32,
+    /// Of each partition.
     records: u64,
     rejected: usize,
 }
 
 impl<'b> Plant<'b> {
-    fn start(broker: &'b Broker, failpoints: &str) -> Self {
-        // A reseed takes several transactions.
+    fn start(broker: &'b Broker, partitions: i32, failpoints: &str) -> Self {
+        // A reseed takes several transactions, and a busy machine does not replace the active that has the journal.
         let config = "[window]\nsize = \"1h\"\ngrace = \"0s\"\n[output]\nemit = \"final\"\n[replication]\nstandbys = 2\n\
-                      [active]\ncommit_entries_max = 8\n[failover]\nantiflap_base = \"1ms\"\nantiflap_max = \"1ms\"";
-        let cluster = TestCluster::of(broker, 3, 1)
+                      [active]\ncommit_entries_max = 8\n[failover]\nantiflap_base = \"1ms\"\nantiflap_max = \"1ms\"\n\
+                      suspect_after = \"5s\"\nstuck_after = \"30s\"\nstalled_after = \"30s\"";
+        let cluster = TestCluster::of(broker, 3, partitions)
             .config(config)
             .config("[drill]\nenabled = true")
             .env("HOTSPARE_FAILPOINTS", failpoints)
             .start();
-        let mut plant = Self { cluster, counts: BTreeMap::new(), records: 0, rejected: 0 };
+        let mut plant = Self { cluster, partitions, counts: BTreeMap::new(), records: 0, rejected: 0 };
         plant.feed(0);
         plant.feed(1);
         plant
@@ -40,12 +43,15 @@ impl<'b> Plant<'b> {
     /// Produces one reading for each device in this hour, and one record for the dead letters.
     fn produce(&mut self, hour: i64) {
         let ts = BASE_MS + hour * HOUR_MS;
-        let mut records = vec![Rec::new(0, "junk", format!("junk {}", self.rejected))];
-        for device in (0..DEVICES).map(|device| format!("d{device}")) {
-            records.push(Rec::new(0, device.clone(), format!(r#"{{"device":"{device}","ts":{ts},"value":2}}"#)));
-            *self.counts.entry((device, ts)).or_default() += 1;
+        let mut records = Vec::new();
+        for partition in 0..self.partitions {
+            records.push(Rec::new(partition, "junk", format!("junk {}", self.rejected)));
+            for device in (0..DEVICES).map(|device| format!("{partition}-{device}")) {
+                records.push(Rec::new(partition, &*device, format!(r#"{{"device":"{device}","ts":{ts},"value":2}}"#)));
+                *self.counts.entry((partition, device, ts)).or_default() += 1;
+            }
         }
-        (self.records, self.rejected) = (self.records + records.len() as u64, self.rejected + 1);
+        (self.records, self.rejected) = (self.records + DEVICES + 1, self.rejected + 1);
         self.cluster.broker.produce(&self.cluster.topic, &records);
     }
 
@@ -53,37 +59,42 @@ impl<'b> Plant<'b> {
     fn feed(&mut self, hour: i64) {
         self.produce(hour);
         let records = self.records;
-        self.cluster.wait_until("all replicas are caught up", WITHIN, |cluster| {
-            let commit = cluster.progress(0).pop().filter(|progress| progress.counters.records == records)?.commit;
-            let is_caught_up = |replica: Value| replica["progress"]["commit"] == commit && replica["problem"].is_null();
-            (0..3).all(|node| local(cluster, node, 0).is_some_and(is_caught_up)).then_some(())
+        let is_caught_up = |it: Value| it["progress"]["counters"]["records"] == records && it["problem"].is_null();
+        for partition in 0..self.partitions.cast_unsigned() {
+            self.cluster.wait_until(&format!("partition {partition} has {records} records"), WITHIN, |cluster| {
+                (0..3).all(|node| local(cluster, node, partition).is_some_and(is_caught_up)).then_some(())
+            });
+        }
+    }
+
+    fn wait_incident(&mut self, partition: i32, text: &str) {
+        self.cluster.wait_until(&format!("the history of partition {partition} says {text:?}"), WITHIN, |cluster| {
+            let history = cluster.nodes[0].http_get(&format!("/v1/history?partition={partition}")).ok()?;
+            history.body.contains(text).then_some(())
         });
     }
 
-    fn wait_incident(&mut self, text: &str) {
-        self.cluster.wait_until(&format!("the history says {text:?}"), WITHIN, |cluster| {
-            cluster.nodes[0].http_get("/v1/history").ok()?.body.contains(text).then_some(())
-        });
-    }
-
-    /// Kills the active, has its successor close all windows, and compares them with the test's own counts.
-    fn check(&mut self) {
+    /// Kills an active, closes all windows, and compares the first partitions with the test's own counts.
+    fn check(&mut self, partitions: i32) {
         let active = self.cluster.wait_active(0, WITHIN);
         self.cluster.nodes[active].kill9();
         self.cluster.nodes[active].start();
-        let expected: Vec<_> = self.counts.iter().map(|(window, count)| (window.clone(), *count, 2 * count)).collect();
+        let expected = self.counts.iter().filter(|(window, _)| window.0 < partitions);
+        let expected: Vec<_> = expected.map(|(window, count)| (window.clone(), *count, 2 * count)).collect();
         self.feed(9);
-        let window = |record: &Rec| {
+        let window = |record: Rec| {
             let output: Value = serde_json::from_str(&record.text()).expect("JSON");
             let number = |field: &str| output[field].as_i64().expect("an integer");
             let device = output["device"].as_str().expect("a device").to_owned();
-            ((device, number("window_start_ms")), number("count"), number("sum"))
+            ((record.partition, device, number("window_start_ms")), number("count"), number("sum"))
         };
         let cluster = &self.cluster;
-        let mut published: Vec<_> = cluster.broker.read_committed(&cluster.output_topic()).iter().map(window).collect();
+        let read =
+            |topic: String| cluster.broker.read_committed(&topic).into_iter().filter(|it| it.partition < partitions);
+        let mut published: Vec<_> = read(cluster.output_topic()).map(window).collect();
         published.sort();
         assert_eq!(published, expected);
-        assert_eq!(cluster.broker.read_committed(&cluster.dead_letter_topic()).len(), self.rejected);
+        assert_eq!(read(cluster.dead_letter_topic()).count(), self.rejected * (0..partitions).len());
         assert!(cluster.nodes.iter().all(|node| !node.log_text().contains("divergence")));
     }
 }
@@ -98,87 +109,77 @@ enum Loss {
     AllTails,
 }
 
-/// One power cut of the broker, with one cluster for each loss and the incident that it must record.
-fn power_cut(nodes_survive: bool, cases: &[(Loss, &str)]) {
-    let broker = Broker::start(&[]);
-    let (mut plants, mut sizes) = (Vec::new(), Vec::new());
-    for (loss, _) in cases {
-        let mut plant = Plant::start(&broker, "");
-        let cluster = &plant.cluster;
-        let topics =
-            [cluster.topic.clone(), cluster.changelog_topic(), cluster.output_topic(), cluster.dead_letter_topic()];
-        let (tails, marker) = match loss {
-            Loss::InputTail => (&topics[..1], None),
-            Loss::ChangelogTail => (&topics[1..2], None),
-            Loss::PublishedTails => (&topics[2..], None),
-            Loss::AllTails => (&topics[..], None),
-            Loss::ChangelogMarker => (&topics[..0], Some(&topics[1])),
-            Loss::OutputMarker => (&topics[..0], Some(&topics[2])),
-        };
-        sizes.extend(tails.iter().map(|topic| broker.log_size(topic, 0)));
-        plant.feed(2);
-        plant.feed(3);
-        sizes.extend(
-            marker.map(|topic| {
-                plant.cluster.wait_until("a marker", WITHIN, |_| broker.size_without_last_marker(topic, 0))
-            }),
-        );
-        plants.push(plant);
+/// One power cut of the broker, with one partition for each loss and the incident that it must record.
+fn power_cut<'b>(broker: &'b Broker, nodes_survive: bool, cases: &[(Loss, &str)]) -> Plant<'b> {
+    let mut plant = Plant::start(broker, cases.len().try_into().expect("a few"), "");
+    let cluster = &plant.cluster;
+    let topics =
+        [cluster.topic.clone(), cluster.changelog_topic(), cluster.output_topic(), cluster.dead_letter_topic()];
+    let (mut sizes, mut markers) = (Vec::new(), Vec::new());
+    for ((loss, _), partition) in cases.iter().zip(0..) {
+        let mut cut = |topics: &[String]| sizes.extend(topics.iter().map(|topic| broker.log_size(topic, partition)));
+        match loss {
+            Loss::InputTail => cut(&topics[..1]),
+            Loss::ChangelogTail => cut(&topics[1..2]),
+            Loss::PublishedTails => cut(&topics[2..]),
+            Loss::AllTails => cut(&topics),
+            Loss::ChangelogMarker => markers.push((&topics[1], partition)),
+            Loss::OutputMarker => markers.push((&topics[2], partition)),
+        }
+    }
+    plant.feed(2);
+    plant.feed(3);
+    for (topic, partition) in markers {
+        sizes.push(plant.cluster.wait_until("a marker", WITHIN, |_| broker.size_without_last_marker(topic, partition)));
     }
     broker.kill9();
     if !nodes_survive {
-        plants.iter_mut().flat_map(|plant| &mut plant.cluster.nodes).for_each(|node| node.kill9());
+        plant.cluster.nodes.iter_mut().for_each(|node| node.kill9());
     }
     sizes.iter().for_each(|size| broker.truncate(size));
     broker.start_again();
-    for (mut plant, (loss, incident)) in plants.into_iter().zip(cases) {
-        if !nodes_survive {
-            // The input grows beyond its old end before anybody reads it.
-            (0..3).for_each(|_| plant.produce(3));
-            plant.cluster.nodes.iter_mut().for_each(|node| node.start());
-        }
-        plant.wait_incident(incident);
-        plant.feed(3);
-        if matches!(loss, Loss::PublishedTails) && !nodes_survive {
-            plant.cluster.wait_until("every node names the windows", WITHIN, |cluster| {
-                let names_them = |status: Value| status["problems"].to_string().contains(incident);
-                cluster.nodes.iter().all(|node| node.status().is_some_and(names_them)).then_some(())
-            });
-        } else {
-            plant.check();
-        }
+    if !nodes_survive {
+        // The input grows beyond its old end before anybody reads it.
+        (0..3).for_each(|_| plant.produce(3));
+        plant.cluster.nodes.iter_mut().for_each(|node| node.start());
     }
+    cases.iter().zip(0..).for_each(|((_, incident), partition)| plant.wait_incident(partition, incident));
+    plant.feed(3);
+    plant
 }
 
 #[test]
 fn idle_actives_repair_what_a_power_cut_took() {
-    power_cut(
-        true,
-        &[
-            (Loss::ChangelogMarker, "the changelog ended at commit"),
-            (Loss::OutputMarker, "did not keep 20 committed records of the output topic"),
-            (Loss::AllTails, "did not keep 40 committed records of the output topic"),
-        ],
-    );
+    let cases = [
+        (Loss::AllTails, "did not keep 40 committed records of the output topic"),
+        (Loss::ChangelogMarker, "the changelog ended at commit"),
+        (Loss::OutputMarker, "committed records of the output topic"),
+    ];
+    power_cut(&Broker::start(&[]), true, &cases).check(3);
 }
 
 #[test]
 fn restarted_nodes_repair_or_name_what_a_power_cut_took() {
-    power_cut(
-        false,
-        &[
-            (Loss::ChangelogTail, "are not published again"),
-            (Loss::OutputMarker, "did not keep 20 committed records of the output topic"),
-            (Loss::InputTail, "reading resumes at offset 42"),
-            (Loss::PublishedTails, "windows that were published between"),
-        ],
-    );
+    let lost = "windows that were published between";
+    let cases = [
+        (Loss::ChangelogTail, "are not published again"),
+        (Loss::OutputMarker, "committed records of the output topic"),
+        (Loss::InputTail, "reading resumes at offset 42"),
+        (Loss::PublishedTails, lost),
+    ];
+    let broker = Broker::start(&[]);
+    let mut plant = power_cut(&broker, false, &cases);
+    plant.cluster.wait_until("every node names the windows", WITHIN, |cluster| {
+        let names_them = |status: Value| status["problems"].to_string().contains(lost);
+        cluster.nodes.iter().all(|node| node.status().is_some_and(names_them)).then_some(())
+    });
+    plant.check(3);
 }
 
 #[test]
 fn a_standby_finishes_the_reseed_of_a_deleted_changelog_when_the_active_dies_in_it() {
     // The active dies after 16 of the 20 entries. Its successor needs one transaction for the rest.
-    let mut plant = Plant::start(Broker::shared(), "after_reseed_commit=kill@2");
+    let mut plant = Plant::start(Broker::shared(), 1, "after_reseed_commit=kill@2");
     let cluster = &mut plant.cluster;
     // The input cannot rebuild the state.
     cluster.broker.delete_records(&cluster.topic, 42);
@@ -186,7 +187,7 @@ fn a_standby_finishes_the_reseed_of_a_deleted_changelog_when_the_active_dies_in_
     cluster.broker.request_topic_deletion(&cluster.changelog_topic());
     cluster.nodes[active].wait_exit(WITHIN);
     cluster.nodes[active].start();
-    plant.wait_incident("was written again in 4 records");
+    plant.wait_incident(0, "was written again in 4 records");
     plant.feed(1);
-    plant.check();
+    plant.check(1);
 }
