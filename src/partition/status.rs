@@ -109,12 +109,15 @@ pub struct Bar {
 
 impl Bar {
     fn stands(&self, replica: &Replica) -> bool {
+        if self.origin.is_none() && self.next_input.is_none() {
+            // The changelog was empty. Any progress record ends the bar, also one without an origin.
+            return replica.progress().is_none();
+        }
         let of = |origin: Option<&Arc<Origin>>| {
             let origin = origin.map(|origin| (origin.cluster_id.clone(), origin.input_topic_id.clone()));
             origin.unwrap_or_default()
         };
-        self.origin.is_some() == replica.origin().is_some()
-            && of(self.origin.as_ref()) == of(replica.origin())
+        of(self.origin.as_ref()) == of(replica.origin())
             && self.next_input.is_none_or(|next| replica.next_input() == Some(next))
     }
 }

@@ -162,8 +162,11 @@ fn with_all_disks_full_no_node_promises_a_failover_and_raft_resumes_when_there_i
     };
     start(&mut cluster);
     let mut workload = Workload::new(83, 1);
-    cluster.broker.produce(&cluster.topic, &workload.chunk(20));
     disks.iter().for_each(Disk::fill);
+    cluster.wait_until("a checkpoint fails", WITHIN, |cluster| {
+        cluster.broker.produce(&cluster.topic, &workload.chunk(20));
+        problems(cluster, 0).contains(".ckpt").then_some(())
+    });
     // Operations use up the last page of each Raft log.
     cluster.wait_until("every node says that raft has no quorum", WITHIN, |cluster| {
         let pause = serde_json::json!({ "for": "1s", "reason": "fills the Raft log" });
@@ -184,6 +187,9 @@ fn with_all_disks_full_no_node_promises_a_failover_and_raft_resumes_when_there_i
 
     disks.iter().for_each(Disk::free);
     cluster.wait_ready();
+    cluster.wait_until("no disk problem is left, though no input arrives", WITHIN, |cluster| {
+        (0..3).all(|node| !problems(cluster, node).contains("No space left")).then_some(())
+    });
     let history = |cluster: &TestCluster<'_>, node: usize| {
         ["/v1/history", "/v1/operations"].map(|path| cluster.nodes[node].http_get(path).expect("it answers").body)
     };

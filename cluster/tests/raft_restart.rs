@@ -1,0 +1,68 @@
+//! Raft resumes inside the process after a storage error.
+#![allow(missing_docs)]
+
+mod common;
+
+use common::{ALICE, Node, Place, settled, wait};
+use hotspare_cluster::{Act, ActRequest};
+
+async fn pause(node: &Node) -> bool {
+    let act = Act::Pause { partition: None, for_ms: 600_000 };
+    let request = ActRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+    node.cluster.act(request, Some(ALICE)).await.is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_peers() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let mut nodes = Vec::new();
+    for slot in ["a", "b", "c"] {
+        let mut options = place.options(slot);
+        options.settings.snapshot_entries = 4;
+        nodes.push(Node::start(options, 1).await.unwrap());
+    }
+    let leads = |node: &Node| node.view().is_leader && settled(&node.view(), 1, 1);
+    let leader = wait("there is a leader", || nodes.iter().position(leads)).await;
+    let victim = nodes.remove(leader);
+    // The leader still tries to replicate to this node when it fails.
+    nodes.remove(0).stop().await;
+    let peer = nodes.remove(0);
+    for _ in 0..10 {
+        pause(&victim).await;
+    }
+
+    // A directory in the place of a temporary file makes the write fail.
+    let raft = place.data_dir(&victim.view().slot).join("raft");
+    let obstacles = ["snapshot.tmp", "log.tmp"].map(|name| raft.join(name));
+    for obstacle in &obstacles {
+        wait("no write is under way", || std::fs::create_dir(obstacle).ok()).await;
+    }
+    for _ in 0..20 {
+        if victim.view().raft_failed.is_none() {
+            pause(&victim).await;
+        }
+    }
+    wait("the peer knows that raft has stopped", || peer.view().nodes.into_iter().find(|node| node.raft_stopped()))
+        .await;
+    let before = victim.cluster.operations().len();
+
+    for obstacle in &obstacles {
+        std::fs::remove_dir(obstacle).unwrap();
+    }
+    wait("raft resumes", || {
+        assert!(victim.cluster.operations().len() >= before, "the state never goes back");
+        victim.view().led_index.filter(|_| victim.view().raft_failed.is_none())
+    })
+    .await;
+    for _ in 0..10 {
+        pause(&victim).await;
+    }
+    wait("both nodes have the same new state", || {
+        let operations = victim.cluster.operations();
+        (operations.len() > before && operations == peer.cluster.operations()).then_some(())
+    })
+    .await;
+    victim.stop().await;
+    peer.stop().await;
+}
