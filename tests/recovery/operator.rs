@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use hotspare::PartitionId;
+use hotspare::kafka::{KafkaLog, KafkaOptions};
+use hotspare::partition::newest::newest;
 use serde_json::{Value, json};
 
 use crate::WITHIN;
@@ -108,8 +111,9 @@ impl Readings {
     /// Sends readings and waits until the cluster has counted all readings so far.
     pub fn feed(&mut self, cluster: &mut TestCluster<'_>, count: i64) {
         self.send(cluster, count);
-        cluster.wait_until("all readings are counted", WITHIN, |cluster| {
-            let counted = |partition| Some(cluster.progress(partition).last()?.counters.counted);
+        let log = KafkaLog::new(KafkaOptions::from_config(&cluster.loaded_config())).expect("a client");
+        cluster.wait_until("all readings are counted", WITHIN, |_| {
+            let counted = |partition| Some(newest(&log, PartitionId(partition)).ok()??.progress.counters.counted);
             (counted(0)? + counted(1)? >= self.sent.unsigned_abs()).then_some(())
         });
     }
