@@ -16,7 +16,7 @@ use hotspare::checkpoint::Settings;
 use hotspare::kafka::model::{Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
 use hotspare::kafka::{Log, TopicNames};
 use hotspare::partition::active::{ActiveRules, End, Tenure};
-use hotspare::partition::amendment::{amend, read_on};
+use hotspare::partition::amendment::amend;
 use hotspare::partition::control::Control;
 use hotspare::partition::restore::Restore;
 use hotspare::partition::snapshot::CheckpointRules;
@@ -94,7 +94,7 @@ impl Node {
                 output: "windows".to_owned(),
                 dead_letters: "dead-letters".to_owned(),
             },
-            transaction_timeout: Duration::from_secs(5),
+            transaction_timeout: Duration::from_secs(2),
             operation_timeout: Duration::from_millis(500),
         };
         let log: Arc<dyn Log> = Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options));
@@ -326,7 +326,10 @@ fn an_input_that_was_created_anew_is_read_only_once_an_operator_says_from_where(
     assert!(bar.why.contains("created anew: offset 50 belongs to the one with id"), "{}", bar.why);
     assert_eq!(committed(&kafka, "windows"), before, "nothing is read");
     let topic_id = node.log.input_reader(P0).expect("a reader").topic_id();
-    let amended = amend(&*node.log, P0, |progress, origin| read_on(progress, origin, Offset(0), &topic_id));
+    let amended = amend(&*node.log, P0, |progress, origin| {
+        progress.next_input_offset = Offset(0);
+        (origin.input_topic_id, origin.input_leader_epoch, origin.begun_anew_at) = (topic_id, None, progress.commit);
+    });
     assert_eq!(amended.expect("it is written").map(|newest| newest.progress.next_input_offset), Some(Offset(0)));
     wait_known(&node, "the operator's word", |status| {
         status.origin.as_ref().is_some_and(|origin| origin.begun_anew_at > 0)

@@ -9,6 +9,7 @@ use hotspare::Offset;
 use hotspare::kafka::model::Kafka;
 use hotspare::partition::active::End;
 use hotspare::partition::reseed::MARKER_KEY;
+use hotspare_cluster::IncidentKind;
 
 use super::{Node, P0, Running, WITHIN, broker, calm_run, committed, feed, finish, stopped_after, wait_known};
 
@@ -226,8 +227,20 @@ fn a_successor_recovers_from_a_lost_tail_of_the_changelog() {
 }
 
 #[test]
-fn a_successor_recovers_when_all_topics_lose_their_tails() {
-    lose_tails((Fate::Dies, TOPICS.to_vec(), 0));
+fn a_successor_reports_the_lost_records_that_only_the_dead_active_had() {
+    in_parallel(subsets(), |topics| {
+        let mut pair = Pair::start(Fate::Dies);
+        let ends: Vec<_> = topics.iter().map(|topic| (topic, pair.end_of(topic))).collect();
+        pair.replicate_batch();
+        pair.running.0.stop();
+        ends.into_iter().for_each(|(topic, end)| assert_eq!(pair.kafka().truncate(topic, 0, end), Ok(end)));
+        let running = pair.standby.promote(2);
+        pair.standby.wait_consumed(2, pair.fed, &running);
+        let incidents = pair.standby.statuses.take_incidents();
+        let reported = incidents.iter().filter(|incident| incident.kind == IncidentKind::OutputsLost).count();
+        assert_eq!(reported, topics.iter().filter(|topic| **topic != "changelog").count());
+        assert!(matches!(finish(running), End::Stopped));
+    });
 }
 
 fn damage_changelog(damage: fn(&mut Kafka, i64)) {

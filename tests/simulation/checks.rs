@@ -15,6 +15,8 @@ use crate::world::{COPIES, Nodes, Seen, Shape, VOTERS};
 
 pub struct Checks {
     shape: Shape,
+    /// A replica that is restored from a damaged changelog is divergent until the reseed.
+    may_lack_entries: bool,
     /// What did not hold.
     pub failures: Vec<String>,
     /// Why not all replicas are level yet.
@@ -34,9 +36,9 @@ fn running(nodes: &Nodes) -> Vec<Seen> {
 }
 
 impl Checks {
-    pub fn new(shape: Shape) -> Self {
+    pub fn new(shape: Shape, may_lack_entries: bool) -> Self {
         let (failures, missing, actives, newest, history, commits) = Default::default();
-        Self { shape, failures, missing, actives, newest, history, commits }
+        Self { shape, may_lack_entries, failures, missing, actives, newest, history, commits }
     }
 
     /// What holds at every moment.
@@ -44,7 +46,7 @@ impl Checks {
         for node in running(nodes) {
             self.look_at_epochs(&node.cluster);
             for (partition, status) in node.statuses.all() {
-                if status.checks.different > 0 || status.role == Role::Divergent {
+                if status.checks.different > 0 || (status.role == Role::Divergent && !self.may_lack_entries) {
                     let slot = node.cluster.identity().slot;
                     self.failures.push(format!("replica of {partition} on {slot} differs: {:?}", status.problem));
                 }

@@ -133,7 +133,7 @@ impl World {
             starts: Vec::new(),
             dice: Dice::new(seed, 5),
             ends: Arc::default(),
-            checks: Checks::new(shape),
+            checks: Checks::new(shape, scenario.is_some_and(Scenario::destroys_records)),
         }
     }
 

@@ -151,6 +151,8 @@ pub(super) fn spawn(name: String, body: impl FnOnce() + 'static) -> Number {
         let host = shared.current.expect("a thread belongs to a host");
         let stack = shared.stacks.pop();
         let stack = stack.unwrap_or_else(|| DefaultStack::new(STACK_BYTES).expect("no memory for a stack"));
+        // corosensei refuses a closure that captures more than 1 KiB.
+        let body = Box::new(body);
         let coroutine = Coroutine::with_stack(stack, move |yielder, ()| {
             YIELDER.set(Some(std::ptr::from_ref(yielder)));
             body();
