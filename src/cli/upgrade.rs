@@ -67,7 +67,8 @@ pub fn run(command: &UpgradeCommand, out: &mut dyn Write, err: &mut dyn Write) -
 #[must_use]
 pub fn render(status: &StatusDoc) -> String {
     use Align::{Left, Right};
-    let columns = [("NODE", Left), ("VERSION", Left), ("LEVEL", Right), ("STATE", Left), ("ACTIVE", Right)];
+    let columns =
+        [("NODE", Left), ("VERSION", Left), ("LEVEL", Right), ("STATE", Left), ("ACTIVE", Right), ("RULES", Left)];
     let row = |node: &NodeDoc| {
         vec![
             node.slot.to_string(),
@@ -75,6 +76,7 @@ pub fn render(status: &StatusDoc) -> String {
             or_unknown(node.format_level, |level| level.to_string()),
             format!("{:?}", node.state).to_lowercase(),
             node.actives.to_string(),
+            or_unknown(node.rules.clone(), |rules| rules),
         ]
     };
     let mut text = table(&columns, &status.nodes.iter().map(row).collect::<Vec<_>>());
@@ -97,7 +99,12 @@ fn advice(status: &StatusDoc) -> String {
     }
     let newest = status.nodes.iter().filter_map(|node| node.version.as_deref()).max_by_key(|version| order(version));
     let level = status.nodes.iter().filter_map(|node| node.format_level).max();
-    let is_older = |node: &&NodeDoc| node.version.as_deref() != newest || node.format_level < level;
+    let newest_nodes =
+        status.nodes.iter().filter(|node| node.version.as_deref() == newest && node.format_level == level);
+    let rules = newest_nodes.filter_map(|node| node.rules.as_deref()).max();
+    let is_older = |node: &&NodeDoc| {
+        node.version.as_deref() != newest || node.format_level < level || node.rules.as_deref() < rules
+    };
     let older = status.nodes.iter().filter(is_older);
     // As a rolling update goes: where the load is equal, the highest number first.
     if let Some(next) = older.min_by_key(|node| (node.actives, Reverse(node.slot.clone()))) {
@@ -139,13 +146,23 @@ mod tests {
     #[test]
     fn the_next_one_has_the_fewest_actives_and_the_level_comes_last() {
         let begin = shown(["1.9.0", "1.9.0", "1.10.0"], [2, 2, 3], 2);
-        assert!(begin.starts_with("NODE        VERSION  LEVEL  STATE  ACTIVE\nhotspare-0  1.9.0"), "{begin}");
+        assert!(begin.starts_with("NODE        VERSION  LEVEL  STATE  ACTIVE  RULES\nhotspare-0  1.9.0"), "{begin}");
         assert!(begin.contains("format level of the cluster: 2\nnext: hotspare-"), "{begin}");
         assert!(begin.contains("to version 1.10.0, once hotspare can-stop hotspare-"), "{begin}");
         let all = shown(["1.10.0"; 3], [3; 3], 2);
         assert!(all.contains("hotspare upgrade finalize raises the format level to 3"), "{all}");
         let done = shown(["1.10.0"; 3], [3; 3], 3);
         assert!(done.ends_with("nothing to do: one version, and its formats are in use\n"), "{done}");
+    }
+
+    #[test]
+    fn a_node_with_an_older_zone_database_is_next() {
+        let mut status = status(&snapshot(view()));
+        for (node, rules) in status.nodes.iter_mut().zip(["1/2027b", "1/2027a", "1/2027b"]) {
+            node.rules = Some(rules.to_owned());
+        }
+        let text = render(&status);
+        assert!(text.contains("1/2027a\n") && text.contains("next: hotspare-1 ("), "{text}");
     }
 
     #[test]

@@ -197,30 +197,3 @@ fn of_two_operators_the_second_looks_again_and_what_needs_another_state_is_refus
     );
     assert!(code == 3 && said.contains("set window.idle_close"), "{said}");
 }
-
-#[test]
-fn nodes_follow_and_restore_more_than_a_hundred_changes() {
-    let tokens = Tokens::new();
-    let mut cluster = tokens.plan(Broker::shared(), 3, 1).start();
-    cluster.wait_ready();
-    let mut workload = Workload::new(88, 1);
-    cluster.broker.produce(&cluster.topic, &workload.chunk(200));
-    cluster.wait_clean();
-    let window = |grace: u32| format!("{INPUT}[window]\nsize = \"10s\"\ngrace = \"{grace}s\"\n");
-    for grace in 10..112 {
-        let settings: toml::Table =
-            format!("[input]\ntopic = {:?}\n{}", cluster.topic, window(grace)).parse().expect("TOML");
-        let body = serde_json::json!({ "settings": settings });
-        cluster.wait_until("the change is done", WITHIN, |cluster| {
-            let accepted = cluster.nodes[0].http_post_as(ROOT, "/v1/configure", &body).ok()?.json();
-            let path = format!("/v1/operations/{}?wait=4s", accepted["operation"].as_str()?);
-            (cluster.nodes[0].http_get(&path).ok()?.json()["state"] == "done").then_some(())
-        });
-    }
-    // The changelog still holds commits whose settings the newest commit no longer lists.
-    cluster.nodes.iter_mut().for_each(harness::node::Node::kill9);
-    cluster.nodes.iter_mut().for_each(harness::node::Node::start);
-    cluster.broker.produce(&cluster.topic, &workload.chunk(200));
-    assert_eq!(cluster.wait_clean().partitions[0].first_input_offset.0, 200);
-    wait_applied(&mut cluster, &window(111));
-}

@@ -8,6 +8,7 @@ use hotspare::changelog::{Origin, Progress};
 use hotspare::config::{self, Config};
 use hotspare::kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
 use hotspare::kafka::{Log, Message, Topic, TopicNames};
+use hotspare::partition::machine::Replica;
 use hotspare::partition::reseed::{Limits, MARKER_KEY, reseed_offline};
 use hotspare::reading::InputRecord;
 use hotspare::semantics::Semantics;
@@ -311,11 +312,25 @@ fn a_saved_state_is_checked_across_a_reseed_and_exposes_a_silent_empty_start() {
 }
 
 #[test]
-fn after_more_than_a_hundred_changes_the_check_starts_at_the_oldest_listed_one() {
+fn replicas_and_verify_follow_more_than_a_hundred_changes() {
     let mut partition = Partition::new();
     for seconds in 1..=105 {
         partition.configure(&format!("grace = \"{seconds}s\"\n"));
         partition.feed(1);
     }
     partition.assert_verified(75..130);
+    // A standby begins with the first settings, a restored replica with the newest.
+    for settings in [partition.config.semantics(), partition.store.semantics()] {
+        let mut replica = Replica::from_store(Store::new(Arc::clone(settings), P0), Offset(0));
+        for entry in partition.kafka().entries("changelog", 0).unwrap() {
+            let Some(record) = entry.data() else { continue };
+            let headers: Vec<_> = record.headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
+            if record.key.as_deref() == Some(Progress::key()) {
+                replica.note_origin(Origin::of(&headers));
+            }
+            replica.follow(Offset(entry.offset), record.key.as_deref(), record.value.as_deref()).unwrap();
+        }
+        assert_eq!(replica.semantics().hash(), partition.store.semantics().hash());
+        assert_eq!(replica.store().digest(), partition.store.digest());
+    }
 }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::*;
 
 const BERLIN: &str = "Europe/Berlin";
-const DAYS: &str = "[input]\ntopic = \"t\"\n[input.time]\nzone = \"Europe/Berlin\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n\
+const DAYS: &str = "[input]\ntopic = \"readings\"\n[input.time]\nzone = \"Europe/Berlin\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n\
     [window]\nkind = \"calendar\"\nunit = \"day\"\nzone = \"Europe/Berlin\"\n";
 const HOUR_MS: i64 = 3_600_000;
 
@@ -62,7 +62,7 @@ fn assert_round_trip(settings: &Semantics) {
 #[test]
 fn the_baseline_keeps_the_hash_and_the_text_of_format_level_4() {
     let baseline = days("", Rules::default());
-    assert_eq!(baseline.hash(), 0x0);
+    assert_eq!(baseline.hash(), 0xbfc0_2231_9b39_4800, "as release 7219f4c reports it");
     assert!(!baseline.written().contains("rules"));
     let newer = Arc::new(days("", early_winter()));
     assert!(newer.hash() != baseline.hash() && newer.settings_hash() == baseline.hash());
