@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use rdkafka::producer::Producer as _;
 use serde_json::Value;
 
 use crate::harness::broker::Broker;
 use crate::harness::cluster::TestCluster;
-use crate::harness::records::Rec;
+use crate::harness::records::{Failures, Rec, send};
 use crate::{WITHIN, local};
 
 const BASE_MS: i64 = 1_704_067_200_000;
@@ -52,7 +53,10 @@ impl<'b> Plant<'b> {
             }
         }
         (self.records, self.rejected) = (self.records + DEVICES + 1, self.rejected + 1);
-        self.cluster.broker.produce(&self.cluster.topic, &records);
+        // A new producer, because a truncated input refuses the sequence numbers of the shared one.
+        let producer = self.cluster.broker.client().create_with_context(Failures::default()).expect("a producer");
+        records.iter().for_each(|record| send(&producer, &self.cluster.topic, record));
+        producer.flush(WITHIN).expect("all records are written");
     }
 
     /// Produces, and waits until every replica has counted all records and has no problem.
