@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, TryLockError};
 
 use hotspare_cluster::Offset;
 use xxhash_rust::xxh3::xxh3_128;
@@ -396,8 +396,15 @@ impl Directory {
         })
     }
 
+    /// Polls, because the lock is held across disk writes and a simulated thread must yield while it waits.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        loop {
+            match self.state.try_lock() {
+                Ok(state) => return state,
+                Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
+                Err(TryLockError::WouldBlock) => hotspare_system::thread::sleep(std::time::Duration::from_millis(1)),
+            }
+        }
     }
 }
 

@@ -206,7 +206,10 @@ impl Log for KafkaLog {
             ends = writer.abort_leftovers(&open).map_err(|error| LogError::Unavailable(error.to_string()))?;
         }
         let id = options.transactional_id(partition);
-        Err(LogError::Unavailable(format!("fencing {id}: a transaction stays open")))
+        Err(LogError::Unavailable(format!(
+            "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
+             and abort it"
+        )))
     }
 
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {

@@ -55,8 +55,8 @@ enum ScanEnd {
 
 /// A transaction in the log, or a record outside of transactions.
 pub(super) struct LoggedTransaction {
-    pub(super) is_own: bool,
-    pub(super) is_committed: bool,
+    producer_id: Option<i64>,
+    is_committed: bool,
     /// The timestamp of the last record before its marker.
     pub(super) timestamp_ms: i64,
     pub(super) records: Vec<OwnedRecord>,
@@ -151,20 +151,25 @@ impl Auditor<'_> {
         }
         let is_expected = receipt.records > 0 && receipt.from >= chunk.start;
         let mut outcome = (receipt.records == 0).then_some(Outcome::Kept);
-        let mut has_later = false;
-        let end = self.scan(topic, chunk, &mut |LoggedTransaction { is_own, is_committed, mut records, .. }| {
-            // Without its own marker, a transaction is merged with the next one.
-            if outcome.is_none()
-                && let Some(last) = records.iter().rposition(|record| hash(&record.message(topic)) == receipt.last_hash)
-            {
-                let found: Vec<_> = records.drain(..=last).skip((last + 1).saturating_sub(receipt.records)).collect();
-                outcome = Some(if is_committed { Outcome::Kept } else { Outcome::Aborted(found) });
-            }
-            if is_own && is_committed {
-                has_later |= !records.is_empty();
-                records.iter().for_each(|record| later(&record.message(topic)));
-            }
-        })?;
+        // The receipt has another producer id than the writer if the transactional id has expired since.
+        let (mut own, mut has_later) = (vec![self.writer.producer_id()], false);
+        let end =
+            self.scan(topic, chunk, &mut |LoggedTransaction { producer_id, is_committed, mut records, .. }| {
+                // Without its own marker, a transaction is merged with the next one.
+                if outcome.is_none()
+                    && let Some(last) =
+                        records.iter().rposition(|record| hash(&record.message(topic)) == receipt.last_hash)
+                {
+                    let found: Vec<_> =
+                        records.drain(..=last).skip((last + 1).saturating_sub(receipt.records)).collect();
+                    own.extend(producer_id);
+                    outcome = Some(if is_committed { Outcome::Kept } else { Outcome::Aborted(found) });
+                }
+                if is_committed && producer_id.is_some_and(|id| own.contains(&id)) {
+                    has_later |= !records.is_empty();
+                    records.iter().for_each(|record| later(&record.message(topic)));
+                }
+            })?;
         Ok(match (end, outcome) {
             (ScanEnd::Open, _) => Outcome::Open,
             (_, Some(outcome)) => outcome,
@@ -174,7 +179,7 @@ impl Auditor<'_> {
         })
     }
 
-    /// Passes each transaction that the writer committed from this offset on to `each`.
+    /// Passes each committed transaction from this offset on to `each`.
     pub(super) fn for_each_commit(
         &self,
         topic: Topic,
@@ -182,7 +187,7 @@ impl Auditor<'_> {
         each: &mut dyn FnMut(LoggedTransaction),
     ) -> Result<(), LogError> {
         self.scan(topic, self.chunk(topic, from)?, &mut |transaction| {
-            if transaction.is_own && transaction.is_committed {
+            if transaction.producer_id.is_some() && transaction.is_committed {
                 each(transaction);
             }
         })?;
@@ -201,7 +206,7 @@ impl Auditor<'_> {
         let (mut foreign_records, mut last_ms) = (0, 0);
         loop {
             for entry in chunk.entries {
-                let (is_own, is_committed, records) = match entry {
+                let (producer_id, is_committed, records) = match entry {
                     LogEntry::Record { producer_id, timestamp_ms, record } => {
                         foreign_records = if producer_id == Some(own) { 0 } else { foreign_records + 1 };
                         last_ms = timestamp_ms;
@@ -209,13 +214,13 @@ impl Auditor<'_> {
                             open.entry(producer_id).or_default().push(record);
                             continue;
                         }
-                        (false, true, vec![record])
+                        (None, true, vec![record])
                     }
                     LogEntry::Marker { producer_id, is_commit } => {
-                        (producer_id == own, is_commit, open.remove(&producer_id).unwrap_or_default())
+                        (Some(producer_id), is_commit, open.remove(&producer_id).unwrap_or_default())
                     }
                 };
-                each(LoggedTransaction { is_own, is_committed, timestamp_ms: last_ms, records });
+                each(LoggedTransaction { producer_id, is_committed, timestamp_ms: last_ms, records });
             }
             let next = chunk.next;
             if next >= end {

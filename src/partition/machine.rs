@@ -59,6 +59,8 @@ pub struct Replica {
     progress_offset: Option<Offset>,
     is_unconfirmed: bool,
     is_detached: bool,
+    /// While a retained replica is promoted: the older state that the changelog holds.
+    fallback: Option<Box<Replica>>,
     /// Whether the marker of an unfinished reseed is live.
     is_reseeding: bool,
     /// Whether it started empty at an offset above 0, and has not had the active's digest since.
@@ -176,6 +178,7 @@ impl Replica {
             progress_offset: None,
             is_unconfirmed: false,
             is_detached: false,
+            fallback: None,
             is_reseeding: false,
             reseeded_at: 0,
         }

@@ -424,7 +424,7 @@ impl Worker {
             let Some(mut owned) = self.replicas.remove(&partition) else { continue };
             if let Some(retained) = self.retained.remove(&partition) {
                 let rebuilt = std::mem::replace(&mut owned.0, retained);
-                owned.0.replace(*rebuilt);
+                owned.0.set_fallback(rebuilt);
             }
             self.statuses.update(partition, |status| status.reseeding = false);
             if let Err(error) = self.reader.unassign(partition) {

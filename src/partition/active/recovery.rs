@@ -17,9 +17,10 @@ use hotspare_system::thread;
 use super::{End, Running, Tenure};
 use crate::{
     changelog::Origin,
-    kafka::{Chunk, Log, LogError, Topic, Writer},
+    kafka::{Chunk, Event, Log, LogError, Topic, Writer},
     partition::{
         audit::{Auditor, Expectation},
+        machine::Replica,
         newest::highest_epoch,
         reseed::{Limits, ReseedError, reseed},
         standby::Owned,
@@ -75,6 +76,23 @@ impl Tenure {
         }
         let (is_detached, format) = (replica.is_detached(), replica.semantics().output().format);
         let findings = replica.publisher.recover(auditor, chunks, is_detached, format).map_err(interrupted)?;
+        if let Some(older) = replica.take_fallback()
+            && findings.iter().any(|(kind, _)| *kind == IncidentKind::OutputsLost)
+            && self.can_replay(&older, replica).map_err(interrupted)?
+        {
+            // A replay from the changelog's state computes the lost outputs again. Only a new epoch supersedes the retained states.
+            if replica.epoch_seen() >= self.epoch {
+                return Err(End::Overtaken(replica.epoch_seen()));
+            }
+            checkpoints.save_aside(replica);
+            checkpoints.changelog_changed(&topic_id);
+            let from = older.next_input().unwrap_or_default();
+            let detail = format!("Kafka lost commits with their outputs; the input is replayed from offset {from}");
+            self.statuses.report_incident(self.partition, IncidentKind::OutputsRewritten, detail);
+            let newer = std::mem::replace(replica, older);
+            replica.replace(*newer);
+            return self.recover(owned, writer);
+        }
         if is_trimmed || is_detached {
             self.statuses.update(self.partition, |status| (status.role, status.reseeding) = (Role::Promoting, true));
             let result = self.reseed(owned, writer, &topic_id);
@@ -83,6 +101,23 @@ impl Tenure {
         }
         findings.into_iter().for_each(|(kind, detail)| self.statuses.report_incident(self.partition, kind, detail));
         Ok(())
+    }
+
+    /// Whether the input still holds all records between two states, and the replay can see which outputs are published.
+    fn can_replay(&self, older: &Replica, newer: &Replica) -> Result<bool, LogError> {
+        let (from, to) = (older.next_input().unwrap_or_default(), newer.next_input().unwrap_or_default());
+        let (start, end) = self.log.bounds(Topic::Input, self.partition)?;
+        if from < start || to > end || newer.publisher.readable_topics().count() < newer.publisher.receipts().count() {
+            return Ok(false);
+        }
+        // The input may have lost its tail as well, and grown again.
+        let mut input = self.log.reader(Topic::Input, "replay")?;
+        input.resume(self.partition, to, newer.origin().and_then(|origin| origin.input_leader_epoch))?;
+        let mut is_intact = None;
+        input.poll(self.rules.promote_timeout, &mut |event| {
+            is_intact.get_or_insert(!matches!(event, Event::Error(..)));
+        });
+        is_intact.ok_or_else(|| LogError::Unavailable(format!("the input returns nothing at offset {to}")))
     }
 
     fn reseed(

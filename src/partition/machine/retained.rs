@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_cluster::Offset;
 
-use super::Replica;
+use super::{Checks, Replica};
 use crate::{
     changelog::Progress,
     partition::reseed::ReseedCommit,
@@ -39,7 +39,19 @@ impl Replica {
 
     /// Marks the state as one that the changelog lacks.
     pub fn detach(&mut self) {
-        self.is_detached = true;
+        (self.is_detached, self.fallback) = (true, None);
+    }
+
+    /// Prepares a retained replica for its promotion. Keeps the rebuilt replica if a replay of the input leads from it to this state.
+    pub fn set_fallback(&mut self, rebuilt: Box<Self>) {
+        let lineage = |replica: &Self| Some((replica.progress()?.semantics_hash, replica.origin()?.begun_anew_at));
+        self.epoch_seen = self.epoch_seen.max(rebuilt.epoch_seen);
+        self.fallback = Some(rebuilt).filter(|rebuilt| rebuilt.is_proven() && lineage(rebuilt) == lineage(self));
+    }
+
+    /// Takes the replica that [`Replica::set_fallback`] has kept.
+    pub fn take_fallback(&mut self) -> Option<Box<Self>> {
+        self.fallback.take()
     }
 
     /// The offset from which to follow the changelog. The replica reads its last progress record again, to [`Replica::confirm`] it.
@@ -81,7 +93,8 @@ impl Replica {
     /// Replaces another replica of the partition, and inherits its counters and the epochs that it has seen.
     pub fn replace(&mut self, other: Self) {
         self.epoch_seen = self.epoch_seen.max(other.epoch_seen);
-        self.checks.add(other.checks);
+        // A difference during a rebuild shows what the changelog lacked. It is no divergence.
+        self.checks = Checks { equal: self.checks.equal + other.checks.equal, ..other.checks };
         let devices = other.devices.clone();
         // Dropping a replica unregisters the partition's devices.
         drop(other);

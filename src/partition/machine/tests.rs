@@ -1,4 +1,5 @@
 use super::*;
+use crate::kafka::{Message, Topic};
 
 /// A progress record as an active of this epoch writes it, of a state without entries.
 fn progress(semantics: &Semantics, epoch: u64, commit: u64, next_input: i64) -> Progress {
