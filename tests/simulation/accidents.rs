@@ -8,12 +8,15 @@ use hotspare_system::simulation::faults::Dice;
 
 use crate::world::{STORM_BEGIN, STORM_END};
 
+const TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
+
 /// The kind of accident that a seed has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
     LostMarkers,
     BrokerRestarts,
     LostTails,
+    LostOutputs,
     DeletedChangelog,
     TrimmedChangelog,
 }
@@ -28,7 +31,8 @@ pub enum Accident {
     StopLosingMarkers,
     ShutDown,
     Start,
-    LoseChangelogTail {
+    LoseTail {
+        topic: Topic,
         partition: u32,
         offsets: u64,
     },
@@ -72,8 +76,12 @@ impl Scenario {
                         (up, Accident::Start),
                     ]);
                 }
-                Self::LostTails => {
-                    drawn.push((at, Accident::LoseChangelogTail { partition, offsets: 1 + dice.below(40) }))
+                Self::LostTails => drawn
+                    .push((at, Accident::LoseTail { topic: Topic::Changelog, partition, offsets: 1 + dice.below(40) })),
+                Self::LostOutputs => {
+                    drawn.extend(
+                        TOPICS.map(|topic| (at, Accident::LoseTail { topic, partition, offsets: dice.below(12) })),
+                    );
                 }
                 Self::DeletedChangelog => drawn.push((at, Accident::RecreateChangelog)),
                 Self::TrimmedChangelog => {
@@ -89,13 +97,13 @@ impl Scenario {
 /// Any subset of the next commit and abort markers of the three topics.
 fn lost_markers(dice: &mut Dice, partition: u32) -> impl Iterator<Item = Accident> {
     let markers = move |topic| [true, false].map(|commit| Accident::LoseMarker { topic, partition, commit });
-    [Topic::Changelog, Topic::Output, Topic::DeadLetters].into_iter().flat_map(markers).filter(|_| dice.chance(500))
+    TOPICS.into_iter().flat_map(markers).filter(|_| dice.chance(500))
 }
 
 impl Accident {
     pub fn apply(self, kafka: &mut Kafka, topics: &TopicNames) {
         let changelog = &topics.changelog;
-        let bounds = |partition| kafka.bounds(changelog, partition).expect("the changelog exists");
+        let bounds = |topic, partition| kafka.bounds(topics.of(topic), partition).expect("the topic exists");
         match self {
             Self::LoseMarker { topic, partition, commit } => {
                 kafka.lose_next_marker(topics.of(topic), partition, commit)
@@ -103,13 +111,13 @@ impl Accident {
             Self::StopLosingMarkers => kafka.stop_losing_markers(),
             Self::ShutDown => kafka.shut_down(),
             Self::Start => kafka.start(),
-            Self::LoseChangelogTail { partition, offsets } => {
-                let offset = bounds(partition).end.saturating_sub_unsigned(offsets);
-                kafka.truncate(changelog, partition, offset).expect("the changelog exists");
+            Self::LoseTail { topic, partition, offsets } => {
+                let offset = bounds(topic, partition).end.saturating_sub_unsigned(offsets);
+                kafka.truncate(topics.of(topic), partition, offset).expect("the topic exists");
             }
             Self::RecreateChangelog => kafka.recreate_topic(changelog).expect("the changelog exists"),
             Self::TrimChangelog { partition, offsets_kept } => {
-                let bounds = bounds(partition);
+                let bounds = bounds(Topic::Changelog, partition);
                 let offset = bounds.stable.saturating_sub_unsigned(offsets_kept).max(bounds.start);
                 kafka.delete_before(changelog, partition, offset).expect("the offset is in the log");
             }

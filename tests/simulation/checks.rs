@@ -46,7 +46,7 @@ impl Checks {
         for node in running(nodes) {
             self.look_at_epochs(&node.cluster);
             for (partition, status) in node.statuses.all() {
-                if status.checks.different > 0 || (status.role == Role::Divergent && !self.may_lack_entries) {
+                if (status.checks.different > 0 || status.role == Role::Divergent) && !self.may_lack_entries {
                     let slot = node.cluster.identity().slot;
                     self.failures.push(format!("replica of {partition} on {slot} differs: {:?}", status.problem));
                 }

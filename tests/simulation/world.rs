@@ -154,7 +154,12 @@ impl World {
     fn storm(&mut self) {
         let nodes = self.shape.nodes;
         let is_mild = self.scenario.is_some_and(Scenario::destroys_records);
-        let faults = if is_mild { 2 } else { 12 };
+        let faults = match self.scenario {
+            // Only the active can write lost outputs again, so it has to survive.
+            Some(Scenario::LostOutputs) => 0,
+            _ if is_mild => 2,
+            _ => 12,
+        };
         let storm = Storm { hosts: nodes, begin: STORM_BEGIN, end: STORM_END, faults, with_kafka: true };
         let mut faults = storm.draw(self.seed).into_iter().peekable();
         let mut deeds = operators::draw(self.seed, self.shape).into_iter().filter(|_| !is_mild).peekable();
@@ -471,6 +476,8 @@ impl World {
                 self.kafka.lock().expect("nobody panics with it").set_available(!is_silent);
             }
             Fault::InputHeld(is_open) => self.hold_input(is_open),
+            // Ids expire after a week without an active, and not between a loss and its repair.
+            Fault::IdsExpired if self.scenario.is_some() => {}
             Fault::IdsExpired => self.kafka.lock().expect("nobody panics with it").expire_transactional_ids(),
             Fault::KafkaStall(host, true) => drop(weather.stalled.insert(host)),
             Fault::KafkaStall(host, false) => drop(weather.stalled.remove(&host)),
