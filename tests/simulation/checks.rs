@@ -6,17 +6,17 @@ use hotspare::changelog::Progress;
 use hotspare::config::Config;
 use hotspare::kafka::Log;
 use hotspare::kafka::model::{Isolation, Kafka};
-use hotspare::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED};
+use hotspare::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, INCIDENTS};
 use hotspare::verify;
 use hotspare::{Epoch, NodeId, PartitionId};
-use hotspare_cluster::{Cluster, EventResult, Role};
+use hotspare_cluster::{Cluster, EventResult, IncidentKind, Role};
 
+use crate::accidents::Scenario;
 use crate::world::{COPIES, Nodes, Seen, Shape, VOTERS};
 
 pub struct Checks {
     shape: Shape,
-    /// A replica that is restored from a damaged changelog is divergent until the reseed.
-    may_lack_entries: bool,
+    scenario: Option<Scenario>,
     /// What did not hold.
     pub failures: Vec<String>,
     /// Why not all replicas are level yet.
@@ -36,17 +36,19 @@ fn running(nodes: &Nodes) -> Vec<Seen> {
 }
 
 impl Checks {
-    pub fn new(shape: Shape, may_lack_entries: bool) -> Self {
+    pub fn new(shape: Shape, scenario: Option<Scenario>) -> Self {
         let (failures, missing, actives, newest, history, commits) = Default::default();
-        Self { shape, may_lack_entries, failures, missing, actives, newest, history, commits }
+        Self { shape, scenario, failures, missing, actives, newest, history, commits }
     }
 
     /// What holds at every moment.
     pub fn look(&mut self, nodes: &Nodes, kafka: &Kafka, config: &Config) {
+        // A replica that is restored from a damaged changelog is divergent until the reseed.
+        let may_lack_entries = self.scenario.is_some_and(Scenario::destroys_records);
         for node in running(nodes) {
             self.look_at_epochs(&node.cluster);
             for (partition, status) in node.statuses.all() {
-                if (status.checks.different > 0 || status.role == Role::Divergent) && !self.may_lack_entries {
+                if (status.checks.different > 0 || status.role == Role::Divergent) && !may_lack_entries {
                     let slot = node.cluster.identity().slot;
                     self.failures.push(format!("replica of {partition} on {slot} differs: {:?}", status.problem));
                 }
@@ -167,13 +169,18 @@ impl Checks {
         Ok(())
     }
 
-    /// No checkpoint was other than it says, when it was written or loaded: here no disk damages one.
-    pub fn checkpoints(&mut self, node: &Seen) {
+    /// No checkpoint was other than it says, when it was written or loaded: here no disk damages one. No incident was a false alarm.
+    pub fn counters(&mut self, node: &Seen) {
         let slot = node.cluster.identity().slot;
         let counted = node.statuses.meters().tally().values;
         let refused = counted.get(CHECKPOINTS_DISCARDED.name).into_iter().flatten();
         if refused.flat_map(|(reasons, _)| reasons).any(|reason| reason == "checksum") {
             self.failures.push(format!("a checkpoint on {slot} does not hold the state that it names"));
+        }
+        for kind in counted.get(INCIDENTS.name).into_iter().flatten().flat_map(|(kinds, _)| kinds) {
+            if self.scenario.is_none() || kind == IncidentKind::OutputsLost.name() {
+                self.failures.push(format!("{slot} has reported the incident {kind}"));
+            }
         }
         if let Some(failures) = counted.get(CHECKPOINT_FAILURES.name) {
             self.failures.push(format!("a checkpoint on {slot} failed: {failures:?}"));

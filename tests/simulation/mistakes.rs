@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use hotspare::kafka::{
-    Chunk, CommitError, Committed, Event, Fenced, Log, LogError, LogIdentity, Message, Reader, Topic, Topics, Writer,
+    Chunk, CommitError, Committed, Event, Fenced, Log, LogEntry, LogError, LogIdentity, Message, Reader, Topic, Topics,
+    Writer,
 };
 use hotspare::{Offset, PartitionId};
 
@@ -103,7 +104,17 @@ impl Log for Mistaken {
     }
 
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        self.log.read_back(partition, from)
+        let mut chunks = self.log.read_back(partition, from)?;
+        for ((topic, _), chunk) in from.iter().zip(&mut chunks) {
+            // Reading back would show the later commits, and so correct the mistake.
+            if (self.mistake, *topic) == (Mistake::NotCaughtUp, Topic::Changelog)
+                && let Some(marker) = chunk.entries.iter().position(|entry| matches!(entry, LogEntry::Marker { .. }))
+            {
+                chunk.entries.truncate(marker + 1);
+                chunk.next = chunk.end;
+            }
+        }
+        Ok(chunks)
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {

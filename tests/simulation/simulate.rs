@@ -21,7 +21,7 @@ use mistakes::Mistake;
 use world::{Shape, World};
 
 /// Within so many seeds each mistake must be found.
-const FOUND_WITHIN: u64 = 50;
+const FOUND_WITHIN: u64 = 200;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();

@@ -133,7 +133,7 @@ impl World {
             starts: Vec::new(),
             dice: Dice::new(seed, 5),
             ends: Arc::default(),
-            checks: Checks::new(shape, scenario.is_some_and(Scenario::destroys_records)),
+            checks: Checks::new(shape, scenario),
         }
     }
 
@@ -271,7 +271,7 @@ impl World {
             self.checks.verify(&self.configs[0], &log);
             self.checks.history(&self.nodes);
             let seen: Vec<_> = self.shape.hosts().filter_map(|host| self.seen(host)).collect();
-            seen.iter().for_each(|seen| self.checks.checkpoints(seen));
+            seen.iter().for_each(|seen| self.checks.counters(seen));
             tell_operations(self.seen(HostId(0)));
         }
         let failure = (!self.checks.failures.is_empty()).then(|| self.checks.failures.join("; "));
@@ -453,7 +453,7 @@ impl World {
         match fault {
             Fault::Crash(host, how) => {
                 let seen = self.nodes[host.0].lock().expect("nobody panics with it").take();
-                seen.iter().for_each(|seen| self.checks.checkpoints(seen));
+                seen.iter().for_each(|seen| self.checks.counters(seen));
                 self.simulation.crash(host, how);
                 // Threads that are forgotten keep what they have open; a kernel gives the locks of the dead away.
                 let _missing = std::fs::remove_file(self.disk(host).join("lock"));
