@@ -53,14 +53,22 @@ fn main() -> ExitCode {
     }
 }
 
-/// Makes each mistake, and tells how many seeds it took to find it.
+/// Makes all mistakes in parallel, and reports how many seeds it took to find each.
 fn find_mistakes(arguments: &Arguments) -> ExitCode {
-    let mut code = ExitCode::SUCCESS;
-    for mistake in Mistake::value_variants() {
+    let seeds = arguments.first_seed..arguments.first_seed + FOUND_WITHIN;
+    let search = |mistake: &Mistake| {
         let name = mistake.to_possible_value().expect("it has a name").get_name().to_owned();
-        let seeds = arguments.first_seed..arguments.first_seed + FOUND_WITHIN;
         let found =
             seeds.clone().find_map(|seed| Some((seed, seeds::run_apart(seed, arguments, Some(&name)).failure?)));
+        (name, found)
+    };
+    let results: Vec<_> = std::thread::scope(|scope| {
+        let searches: Vec<_> =
+            Mistake::value_variants().iter().map(|mistake| scope.spawn(|| search(mistake))).collect();
+        searches.into_iter().map(|search| search.join().expect("no panic")).collect()
+    });
+    let mut code = ExitCode::SUCCESS;
+    for (name, found) in results {
         match found {
             Some((seed, failure)) => {
                 let failure: String = failure.chars().take(140).collect();
