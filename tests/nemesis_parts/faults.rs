@@ -49,7 +49,7 @@ impl Scene<'_> {
             Kind::LostMarker => return self.lose_marker(step),
             Kind::LostTail => return Ok(self.lose_tail(step)),
             Kind::DeletedChangelog => return Ok(self.delete_changelog()),
-            Kind::FullDisk => self.fill_disk(victim, step.hold)?,
+            Kind::FullDisk => self.fill_disk(step.hold)?,
             Kind::ReadOnlyDisk => self.break_disk(victim, step.hold)?,
             Kind::Kill | Kind::LostVolume => {
                 self.cluster.nodes[victim].kill9();
@@ -165,13 +165,11 @@ impl Scene<'_> {
         }
     }
 
-    fn fill_disk(&mut self, node: usize, hold: Duration) -> Result<(), String> {
+    fn fill_disk(&self, hold: Duration) -> Result<(), String> {
         let disk = self.disks.full.as_ref().map_err(Clone::clone)?;
         disk.fill();
         std::thread::sleep(hold);
         disk.free();
-        // Raft has stopped there if it had anything to write: it says that a restart is the cure.
-        self.restart(node);
         Ok(())
     }
 
@@ -186,12 +184,5 @@ impl Scene<'_> {
         self.disks.breaks.as_ref().expect("the disk can be repaired");
         self.cluster.nodes[node].start();
         Ok(())
-    }
-
-    fn restart(&mut self, node: usize) {
-        if self.cluster.nodes[node].is_running() {
-            self.cluster.nodes[node].kill9();
-        }
-        self.cluster.nodes[node].start();
     }
 }
