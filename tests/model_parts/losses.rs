@@ -221,14 +221,16 @@ fn a_surviving_active_writes_the_lost_tails_of_any_topics_again() {
 fn a_successor_recovers_from_a_lost_tail_of_the_changelog() {
     for extra in [0, 1] {
         let with_changelog = subsets().filter(|topics| topics.contains(&"changelog"));
-        let replayed = with_changelog.map(|topics| (Fate::AllDie, topics, extra));
-        in_parallel(replayed.chain([(Fate::Dies, vec!["changelog"], extra)]), lose_tails);
+        in_parallel(
+            with_changelog.flat_map(|topics| [Fate::Dies, Fate::AllDie].map(|fate| (fate, topics.clone(), extra))),
+            lose_tails,
+        );
     }
 }
 
 #[test]
 fn a_successor_reports_the_lost_records_that_only_the_dead_active_had() {
-    in_parallel(subsets(), |topics| {
+    in_parallel(subsets().filter(|topics| !topics.contains(&"changelog")), |topics| {
         let mut pair = Pair::start(Fate::Dies);
         let ends: Vec<_> = topics.iter().map(|topic| (topic, pair.end_of(topic))).collect();
         pair.replicate_batch();
@@ -238,7 +240,7 @@ fn a_successor_reports_the_lost_records_that_only_the_dead_active_had() {
         pair.standby.wait_consumed(2, pair.fed, &running);
         let incidents = pair.standby.statuses.take_incidents();
         let reported = incidents.iter().filter(|incident| incident.kind == IncidentKind::OutputsLost).count();
-        assert_eq!(reported, topics.iter().filter(|topic| **topic != "changelog").count());
+        assert_eq!(reported, topics.len());
         assert!(matches!(finish(running), End::Stopped));
     });
 }
@@ -302,7 +304,9 @@ fn reseed_until(end: Option<i64>) -> Option<Range<i64>> {
 fn the_standby_completes_a_reseed_that_is_interrupted_at_any_step() {
     let reseed = reseed_until(None).expect("a reseed of several transactions");
     // The tombstone of the marker key, the progress record and the commit marker end the reseed.
-    in_parallel(reseed.start + 1..=reseed.end + 3, |end| drop(reseed_until(Some(end))));
+    in_parallel(reseed.start + 1..=reseed.end + 3, |end| {
+        reseed_until(Some(end));
+    });
 }
 
 #[test]
