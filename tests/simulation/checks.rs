@@ -17,6 +17,8 @@ use crate::world::{COPIES, Nodes, Seen, Shape, VOTERS};
 pub struct Checks {
     shape: Shape,
     scenario: Option<Scenario>,
+    /// By process, whether Kafka had lost a marker before the process started.
+    started_after_loss: BTreeMap<u64, bool>,
     /// What did not hold.
     pub failures: Vec<String>,
     /// Why not all replicas are level yet.
@@ -38,7 +40,17 @@ fn running(nodes: &Nodes) -> Vec<Seen> {
 impl Checks {
     pub fn new(shape: Shape, scenario: Option<Scenario>) -> Self {
         let (failures, missing, actives, newest, history, commits) = Default::default();
-        Self { shape, scenario, failures, missing, actives, newest, history, commits }
+        Self {
+            shape,
+            scenario,
+            started_after_loss: BTreeMap::new(),
+            failures,
+            missing,
+            actives,
+            newest,
+            history,
+            commits,
+        }
     }
 
     /// What holds at every moment.
@@ -47,8 +59,12 @@ impl Checks {
         let may_lack_entries = self.scenario.is_some_and(Scenario::destroys_records);
         for node in running(nodes) {
             self.look_at_epochs(&node.cluster);
+            // Its checkpoint may hold a commit that Kafka aborted later. The digest shows that, and the replica is rebuilt.
+            let may_be_stale =
+                *self.started_after_loss.entry(node.cluster.incarnation()).or_insert(kafka.markers_lost() > 0);
             for (partition, status) in node.statuses.all() {
-                if (status.checks.different > 0 || status.role == Role::Divergent) && !may_lack_entries {
+                if (status.checks.different > 0 || status.role == Role::Divergent) && !may_lack_entries && !may_be_stale
+                {
                     let slot = node.cluster.identity().slot;
                     self.failures.push(format!("replica of {partition} on {slot} differs: {:?}", status.problem));
                 }
@@ -141,6 +157,11 @@ impl Checks {
         for number in 0..self.shape.partitions {
             let partition = PartitionId(number);
             let end = kafka.bounds(&config.input.topic, number).map_err(|code| code.to_string())?.end;
+            for topic in [config.topics.changelog(), config.topics.output(), config.topics.dead_letters()] {
+                if kafka.bounds(topic, number).is_ok_and(|bounds| bounds.stable < bounds.end) {
+                    return Err(format!("a transaction in {topic}/{number} has no marker"));
+                }
+            }
             // What is aborted, and control records, need no commit.
             let has_records = |from| {
                 let found = kafka.fetch(&config.input.topic, number, from, Isolation::Committed, usize::MAX);

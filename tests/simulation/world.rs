@@ -40,6 +40,8 @@ const FEED_END: Duration = Duration::from_millis(13_500);
 const FEED_EVERY: Duration = Duration::from_millis(40);
 /// After all faults have ended, all is consumed and all replicas are level within this time.
 const BACK_WITHIN: Duration = Duration::from_secs(15);
+/// The periodic check of an active finds a loss that no later write shows within this time.
+const LOSS_FOUND_WITHIN: Duration = Duration::from_millis(2_500);
 /// In milliseconds, as the next.
 const LOOK_EVERY: u128 = 5;
 const TIDY_EVERY: u128 = 500;
@@ -246,13 +248,14 @@ impl World {
                 self.start(host);
             }
         }
+        let earliest_end = FEED_END + if self.scenario.is_some() { LOSS_FOUND_WITHIN } else { Duration::ZERO };
         while self.checks.failures.is_empty() {
             self.go_on();
             let now = self.simulation.now();
             if is_time(now, TIDY_EVERY) {
                 self.tidy();
             }
-            if now > FEED_END && is_time(now, LOOK_EVERY) {
+            if now > earliest_end && is_time(now, LOOK_EVERY) {
                 let kafka = self.kafka.lock().expect("nobody panics with it");
                 if self.checks.is_level(&self.nodes, &kafka, &self.configs[0]) {
                     break;
