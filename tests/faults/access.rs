@@ -68,6 +68,9 @@ fn grant(cluster: &TestCluster<'_>, user: &str, function: &str) {
     let lines = manual.lines().filter_map(|line| line.strip_prefix(function)?.strip_prefix(" --"));
     let mut granted = 0;
     for line in lines {
+        // Existing clusters have no `Read` on the topics that they publish to, and must keep working.
+        let is_published = function == "acl" && (line.ends_with("-windows") || line.ends_with("-dead-letters"));
+        let line = if is_published { line.trim_start_matches("operation Read --") } else { line };
         let words = line.replace("plant", &cluster.name).replace("readings", &cluster.topic);
         allow(cluster.broker, user, &format!("--{words}"));
         granted += 1;
@@ -111,6 +114,9 @@ fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_
     broker.produce(&cluster.topic, &Workload::new(1, 1).chunk(200));
     cluster.wait_until("there are outputs", WITHIN, |cluster| {
         (!cluster.broker.read_committed(&format!("{}-windows", cluster.name)).is_empty()).then_some(())
+    });
+    cluster.wait_until("the history names the missing right", WITHIN, |cluster| {
+        cluster.nodes[0].http_get("/v1/history").ok()?.body.contains("may not read the output topic").then_some(())
     });
     // Who writes the outputs may not read them, and nobody else anything.
     for (user, right) in [("hotspare", "Read"), ("checker", "Describe")] {

@@ -128,7 +128,8 @@ fn an_unreadable_progress_record_keeps_every_standby_from_being_promoted() {
     cluster.nodes[active].start();
     produce(&cluster, &mut workload);
     cluster.wait_until("it is said why there is no active", WITHIN, |cluster| {
-        let status = cluster.nodes[others[0]].status()?;
+        // Only the Raft leader lists the candidates.
+        let status = cluster.nodes[cluster.raft_leader()?].status()?;
         status["problems"].to_string().contains("divergent").then_some(())
     });
     wait_role(&mut cluster, &[0, 1, 2], "divergent", &parts);
