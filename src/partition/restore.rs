@@ -20,7 +20,7 @@ use super::{
 use crate::{
     changelog::Progress,
     checkpoint::{Directory, Expect, Header, Loaded, Reason, Refused},
-    kafka::{Log, LogError, Topic},
+    kafka::{Log, LogEntry, LogError, Topic},
     metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS},
     semantics::Semantics,
     store::{Backing, Store},
@@ -164,6 +164,11 @@ impl Restore {
         let partition = expect.partition;
         let load = |loaded: Loaded| {
             check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
+            if self.is_aborted(&loaded.header) {
+                let commit = Progress::decode(&loaded.header.progress).map_or(0, |progress| progress.commit);
+                let newest = newest.map_or(0, |newest| newest.progress.commit);
+                return Err(loaded.refused(Reason::CommitNotInChangelog { commit, newest }));
+            }
             let origin = loaded.header.origin.clone().or_else(|| newest?.origin.clone());
             let mut replica = self.load(semantics, partition, loaded)?;
             replica.note_origin(origin);
@@ -182,6 +187,17 @@ impl Restore {
         let replica = replica?;
         checkpoints.loaded(replica.next());
         Some(replica)
+    }
+
+    /// Whether Kafka aborted the commit after an active had checkpointed it. If this cannot be seen, the digest shows it later.
+    fn is_aborted(&self, header: &Header) -> bool {
+        let from = [(Topic::Changelog, Offset(header.changelog_offset.0 - 1))];
+        let chunks = self.log.read_back(header.partition, &from).unwrap_or_default();
+        let mut entries = chunks.iter().flat_map(|chunk| &chunk.entries);
+        let Some(LogEntry::Record { producer_id: Some(_), record, .. }) = entries.next() else { return false };
+        let marker = entries.find(|entry| matches!(entry, LogEntry::Marker { .. }));
+        record.value.as_ref() == Some(&header.progress)
+            && matches!(marker, Some(LogEntry::Marker { is_commit: false, .. }))
     }
 
     fn distrusted(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {

@@ -1,6 +1,7 @@
 //! The records of one commit.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -29,7 +30,7 @@ pub struct Transaction {
     pub(super) origin: Origin,
     /// The encoded progress record and its headers.
     progress: Vec<u8>,
-    headers: Headers,
+    headers: OnceCell<Headers>,
 }
 
 impl Transaction {
@@ -38,7 +39,7 @@ impl Transaction {
         Self { progress: batch.progress.encode(), repaired, rewritten, batch, suppressed, shortened, origin, headers }
     }
 
-    /// Fills in the receipts for the next attempt with this writer, and encodes the origin.
+    /// Fills in the receipts for the next attempt with this writer.
     pub(super) fn seal(&mut self, writer: &dyn Writer) {
         for topic in [Topic::Output, Topic::DeadLetters] {
             let last = self.published(topic).zip(1..).last().map(|(message, count)| (count, hash(&message)));
@@ -46,13 +47,14 @@ impl Transaction {
                 (receipt.from, receipt.records, receipt.last_hash) = (writer.end(topic), records, last_hash);
             }
         }
-        self.headers = self.origin.headers();
+        self.headers.take();
     }
 
     /// In the order in which they are written: the dead letters and then the progress record are the last.
     #[must_use]
     pub fn messages(&self) -> Vec<Message<'_>> {
-        let Self { repaired, batch, progress, headers, .. } = self;
+        let Self { repaired, batch, progress, .. } = self;
+        let headers = self.headers.get_or_init(|| self.origin.headers());
         let mut messages = Vec::with_capacity(self.letters_at() + batch.dead_letters.len() + 1);
         messages.extend(repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref())));
         messages.extend(batch.entries().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
