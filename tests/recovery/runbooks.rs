@@ -92,6 +92,9 @@ fn a_lost_changelog_is_reseeded_from_a_backup() {
 #[test]
 fn a_running_active_refills_the_changelog_that_the_operator_creates() {
     let (operator, mut readings, mut cluster) = started(1, "");
+    cluster.nodes[0].kill9();
+    cluster.nodes[0].start_with_env(&[("HOTSPARE_TOPICS__CREATE", "false")]);
+    readings.feed(&mut cluster, 10);
     cluster.broker.delete_records(&cluster.topic, 150);
     cluster.broker.delete_topic(&cluster.changelog_topic());
     operator.run(commands(RUNBOOKS, "The changelog lost records or was deleted"), 0, &[]);
