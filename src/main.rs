@@ -1,17 +1,15 @@
 //! The `hotspare` command.
 
-use std::{
-    io::{self, IsTerminal as _, Write as _},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
-use hotspare::{
-    cli::{self, printable::Printable, state::StateCommand},
-    config::{self, Config, sections::LogFormat},
-    failpoints, node,
-};
+use hotspare_cli::printable::Printable;
+use hotspare_cli::state::StateCommand;
+use hotspare_config::Config;
+use hotspare_config::sections::LogFormat;
+use hotspare_system::failpoints;
 
 /// Hot-standby replication cluster for windowed sensor aggregation on Kafka.
 #[derive(Parser)]
@@ -24,7 +22,7 @@ struct Arguments {
 #[derive(clap::Args)]
 struct ConfigArguments {
     /// The configuration file.
-    #[arg(long, value_name = "FILE", default_value = config::DEFAULT_PATH, global = true)]
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH, global = true)]
     config: PathBuf,
     /// Sets a key over file and environment, for example `failover.suspect_after=400ms`.
     #[arg(long = "set", value_name = "KEY=VALUE", global = true)]
@@ -61,54 +59,54 @@ enum Command {
         command: ConfigCommand,
     },
     /// Start three nodes on a real Kafka, kill them under load, and verify every window.
-    Demo(cli::demo::DemoArgs),
+    Demo(hotspare_cli::demo::DemoArgs),
     /// Fail on purpose, and show that the cluster goes on.
     Drill {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(subcommand)]
-        command: cli::drill::DrillCommand,
+        command: hotspare_cli::drill::DrillCommand,
     },
     /// Send readings to the input topic: of synthetic sensors, or of a file.
-    Generate(cli::generate::GenerateArgs),
+    Generate(hotspare_cli::generate::GenerateArgs),
     /// Print the published windows, one JSON object a line.
     Outputs {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        command: cli::outputs::OutputsArgs,
+        command: hotspare_cli::outputs::OutputsArgs,
     },
     /// Show the open windows of a device: what it measured so far.
-    Windows(cli::windows::WindowsArgs),
+    Windows(hotspare_cli::windows::WindowsArgs),
     /// Show the state of the cluster.
-    Status(cli::status::StatusArgs),
+    Status(hotspare_cli::status::StatusArgs),
     /// Show all nodes with their ids and votes.
-    Members(cli::members::MembersArgs),
+    Members(hotspare_cli::members::MembersArgs),
     /// Plan and finalize a rolling upgrade.
     Upgrade {
         #[command(subcommand)]
-        command: cli::upgrade::UpgradeCommand,
+        command: hotspare_cli::upgrade::UpgradeCommand,
     },
     #[command(flatten)]
-    Operate(cli::operate::OperateCommand),
+    Operate(hotspare_cli::operate::OperateCommand),
     /// Read the partitions that the input has got since the cluster was made, too.
     AdoptPartitions {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        common: cli::operate::ActArgs,
+        common: hotspare_cli::operate::ActArgs,
     },
     /// After the loss of most disks: let one stopped survivor go on alone.
     UnsafeRecover {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        command: cli::recover::RecoverArgs,
+        command: hotspare_cli::recover::RecoverArgs,
     },
     /// Show failovers and switchovers, the newest first.
-    History(cli::history::HistoryArgs),
+    History(hotspare_cli::history::HistoryArgs),
     /// Compute all windows again from the input, and compare them with the published ones.
-    Verify(cli::verify::VerifyArgs),
+    Verify(hotspare_cli::verify::VerifyArgs),
     /// Print completions for a shell.
     Completions {
         /// The shell.
@@ -132,20 +130,20 @@ enum Command {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(subcommand)]
-        command: cli::topics::TopicsCommand,
+        command: hotspare_cli::topics::TopicsCommand,
     },
 }
 
 #[derive(Subcommand)]
 enum ConfigCommand {
     /// Suggest an [input] section from sample records, with a confidence for each line.
-    Init(cli::config_init::InitArgs),
+    Init(hotspare_cli::config_init::InitArgs),
     /// Check a configuration: all broken rules at once, and how long a failover will take.
     Check {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        command: cli::config_check::CheckArgs,
+        command: hotspare_cli::config_check::CheckArgs,
     },
     /// Compare [input], [window] and [output] with the settings by which the cluster computes. Exit code 3: they differ.
     Diff(ConfigArguments),
@@ -154,7 +152,7 @@ enum ConfigCommand {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        common: cli::operate::ActArgs,
+        common: hotspare_cli::operate::ActArgs,
     },
 }
 
@@ -185,7 +183,7 @@ fn run(command: Command) -> anyhow::Result<u8> {
         Command::Node(arguments) => with_config(&arguments, run_node),
         Command::Try { config, explain, records } => {
             let mut out = io::BufWriter::new(io::stdout().lock());
-            let run = if explain { cli::try_::explain } else { cli::try_::run };
+            let run = if explain { hotspare_cli::try_::explain } else { hotspare_cli::try_::run };
             let note = run(&config, &records, &mut out)?;
             out.flush()?;
             if let Some(note) = note {
@@ -194,20 +192,20 @@ fn run(command: Command) -> anyhow::Result<u8> {
             Ok(0)
         }
         Command::Config { command: ConfigCommand::Init(arguments) } => {
-            cli::config_init::run(&arguments, &mut io::stdout())?;
+            hotspare_cli::config_init::run(&arguments, &mut io::stdout())?;
             Ok(0)
         }
-        Command::Config { command: ConfigCommand::Check { config, command } } => {
-            with_config(&config, |config| Ok(cli::config_check::run(&command, &config, &mut out(), &mut err())?))
-        }
+        Command::Config { command: ConfigCommand::Check { config, command } } => with_config(&config, |config| {
+            Ok(hotspare_cli::config_check::run(&command, &config, &mut out(), &mut err())?)
+        }),
         Command::Config { command: ConfigCommand::Diff(config) } => {
-            with_config(&config, |config| Ok(cli::config_diff::run(&config, &mut out(), &mut err())?))
+            with_config(&config, |config| Ok(hotspare_cli::config_diff::run(&config, &mut out(), &mut err())?))
         }
-        Command::Config { command: ConfigCommand::Apply { config, common } } => {
-            with_config(&config, |config| Ok(cli::config_diff::apply(&config, &common, &mut out(), &mut err())?))
-        }
+        Command::Config { command: ConfigCommand::Apply { config, common } } => with_config(&config, |config| {
+            Ok(hotspare_cli::config_diff::apply(&config, &common, &mut out(), &mut err())?)
+        }),
         Command::AdoptPartitions { config, common } => {
-            with_config(&config, |config| Ok(cli::adopt::run(&config, &common, &mut out(), &mut err())?))
+            with_config(&config, |config| Ok(hotspare_cli::adopt::run(&config, &common, &mut out(), &mut err())?))
         }
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut Arguments::command(), "hotspare", &mut io::stdout());
@@ -217,37 +215,37 @@ fn run(command: Command) -> anyhow::Result<u8> {
             clap_mangen::generate_to(Arguments::command(), folder)?;
             Ok(0)
         }
-        Command::Windows(arguments) => Ok(cli::windows::run(&arguments, &mut out(), &mut err())?),
-        Command::Status(arguments) => Ok(cli::status::run(&arguments, &mut out(), &mut err())?),
-        Command::Members(arguments) => Ok(cli::members::run(&arguments, &mut out(), &mut err())?),
-        Command::Upgrade { command } => Ok(cli::upgrade::run(&command, &mut out(), &mut err())?),
-        Command::Operate(command) => Ok(cli::operate::run(&command, &mut out(), &mut err())?),
-        Command::History(arguments) => Ok(cli::history::run(&arguments, &mut out(), &mut err())?),
+        Command::Windows(arguments) => Ok(hotspare_cli::windows::run(&arguments, &mut out(), &mut err())?),
+        Command::Status(arguments) => Ok(hotspare_cli::status::run(&arguments, &mut out(), &mut err())?),
+        Command::Members(arguments) => Ok(hotspare_cli::members::run(&arguments, &mut out(), &mut err())?),
+        Command::Upgrade { command } => Ok(hotspare_cli::upgrade::run(&command, &mut out(), &mut err())?),
+        Command::Operate(command) => Ok(hotspare_cli::operate::run(&command, &mut out(), &mut err())?),
+        Command::History(arguments) => Ok(hotspare_cli::history::run(&arguments, &mut out(), &mut err())?),
         Command::Verify(arguments) => {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(cli::verify::run(&arguments, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::verify::run(&arguments, &mut out, &mut err))?)
         }
         Command::Demo(arguments) => {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(cli::demo::run(&arguments, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::demo::run(&arguments, &mut out, &mut err))?)
         }
         Command::Drill { config, command } => with_config(&config, |config| {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(cli::drill::run(&command, config, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::drill::run(&command, config, &mut out, &mut err))?)
         }),
         Command::Generate(arguments) => {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(cli::generate::run(&arguments, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::generate::run(&arguments, &mut out, &mut err))?)
         }
         Command::Outputs { config, command } => {
-            with_config(&config, |config| Ok(cli::outputs::run(command, &config, &mut out(), &mut err())?))
+            with_config(&config, |config| Ok(hotspare_cli::outputs::run(command, &config, &mut out(), &mut err())?))
         }
         Command::UnsafeRecover { config, command } => with_config(&config, |config| {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(cli::recover::run(&command, &config, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::recover::run(&command, &config, &mut out, &mut err))?)
         }),
         Command::State { command: StateCommand::Inspect { path }, .. } => {
-            Ok(cli::state::inspect(&path, &mut out(), &mut err())?)
+            Ok(hotspare_cli::state::inspect(&path, &mut out(), &mut err())?)
         }
         Command::State { config, command: StateCommand::Kafka(command) } => with_config(&config, |config| {
             if config.drill.enabled
@@ -255,17 +253,17 @@ fn run(command: Command) -> anyhow::Result<u8> {
             {
                 failpoints::arm(&text)?;
             }
-            Ok(cli::state::run(&command, &config, &mut out(), &mut err(), &mut ask)?)
+            Ok(hotspare_cli::state::run(&command, &config, &mut out(), &mut err(), &mut ask)?)
         }),
         Command::Topics { config, command } => with_config(&config, |config| {
             let (mut out, mut err, mut ask) = (out(), err(), ask);
-            Ok(cli::topics::run(&command, &config, &mut out, &mut err, &mut ask)?)
+            Ok(hotspare_cli::topics::run(&command, &config, &mut out, &mut err, &mut ask)?)
         }),
     }
 }
 
 fn with_config(arguments: &ConfigArguments, then: impl FnOnce(Config) -> anyhow::Result<u8>) -> anyhow::Result<u8> {
-    match config::load(Some(&arguments.config), std::env::vars(), &arguments.sets) {
+    match hotspare_config::load(Some(&arguments.config), std::env::vars(), &arguments.sets) {
         Ok(config) => then(config),
         Err(errors) => {
             writeln!(err(), "{errors}")?;
@@ -283,16 +281,16 @@ fn run_node(config: Config) -> anyhow::Result<u8> {
     for risk in config.risks() {
         tracing::warn!("{risk}");
     }
-    node::folder::keep_private(&config.node.data_dir);
-    if std::env::var_os(hotspare::demo::DIE_WITH_PARENT).is_some() {
+    hotspare_node::folder::keep_private(&config.node.data_dir);
+    if std::env::var_os(hotspare_validation::demo::DIE_WITH_PARENT).is_some() {
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
-    node::memory::give_back_large_pieces();
-    if let Err(error) = node::memory::share_until_the_end() {
+    hotspare_node::memory::give_back_large_pieces();
+    if let Err(error) = hotspare_node::memory::share_until_the_end() {
         tracing::warn!(%error, "others will hear later of this process's death, the more memory it has");
     }
     let runtime = runtime()?;
-    let ended = runtime.block_on(node::run(config));
+    let ended = runtime.block_on(hotspare_node::run(config));
     // All that must end has ended. A name that is being looked up, of a server that does not answer, is not waited for.
     runtime.shutdown_background();
     if let Err(error) = ended {

@@ -1,16 +1,14 @@
 //! Nodes that are cut off from Kafka but not from each other, and the other way round.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
-
-mod harness;
+#![allow(unreachable_pub, reason = "a test")]
 
 use std::time::Duration;
 
-use harness::brokers::{Brokers, Seat};
-use harness::cluster::TestCluster;
-use harness::network::{Network, Place};
-use harness::skip;
-use harness::workload::{MESSY, Workload};
+use hotspare_harness::brokers::{Brokers, Seat};
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::network::{Network, Place};
+use hotspare_harness::skip;
+use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
 /// Far more than anything here takes, for a machine that is busy with other things.

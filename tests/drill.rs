@@ -1,8 +1,6 @@
 //! `hotspare drill` on real processes that somebody starts again.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
-
-mod harness;
+#![allow(unreachable_pub, reason = "a test")]
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
@@ -10,10 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use harness::broker::Broker;
-use harness::cluster::TestCluster;
-use harness::records::Rec;
-use harness::workload::MESSY;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::records::Rec;
+use hotspare_harness::workload::MESSY;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -140,8 +138,9 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
     let junit = std::fs::read_to_string(out.join("junit.xml")).expect("a file");
     assert!(junit.contains("tests=\"3\" failures=\"0\" errors=\"0\""), "{junit}");
     cluster.wait_until("each node counts the drill", WITHIN, |cluster| {
-        let count =
-            |node: &harness::node::Node| node.metric("hotspare_drills_total", "scenario=\"freeze\",verdict=\"pass\"");
+        let count = |node: &hotspare_harness::node::Node| {
+            node.metric("hotspare_drills_total", "scenario=\"freeze\",verdict=\"pass\"")
+        };
         cluster.nodes.iter().all(|node| count(node) == Some(1.0)).then_some(())
     });
 

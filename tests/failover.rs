@@ -1,8 +1,6 @@
 //! Kills, wherever and whenever: the result is that of a run without any.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
-
-mod harness;
+#![allow(unreachable_pub, reason = "a test")]
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -11,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use harness::broker::Broker;
-use harness::cluster::TestCluster;
-use harness::collector::Collector;
-use harness::records::Rec;
-use harness::workload::{MESSY, Workload};
-use hotspare::PartitionId;
-use hotspare::store::Store;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::collector::Collector;
+use hotspare_harness::records::Rec;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_types::PartitionId;
+use hotspare_windows::store::Store;
 use serde_json::Value;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
@@ -27,7 +25,7 @@ const SIGKILL: i32 = 9;
 /// The epoch of a partition, as a node sees it that is not `except`.
 fn epoch(cluster: &TestCluster<'_>, partition: usize, except: usize) -> Option<u64> {
     let others = cluster.nodes.iter().enumerate().filter(|(node, _)| *node != except);
-    let seen = |node: &harness::node::Node| node.status()?["partitions"][partition]["epoch"].as_u64();
+    let seen = |node: &hotspare_harness::node::Node| node.status()?["partitions"][partition]["epoch"].as_u64();
     others.filter_map(|(_, node)| seen(node)).max()
 }
 

@@ -1,17 +1,15 @@
 //! Nodes come, leave and lose their disks, on real processes and a real Kafka, while readings flow.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
-
-mod harness;
+#![allow(unreachable_pub, reason = "a test")]
 
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use harness::broker::Broker;
-use harness::cluster::{Plan, TestCluster};
-use harness::records::Rec;
-use harness::workload::{MESSY, Workload};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::records::Rec;
+use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
@@ -87,7 +85,7 @@ fn a_node_that_comes_while_the_cluster_is_formed_gets_an_id_of_its_own() {
         .plan(Broker::shared(), 4, 1, "[drill]\nenabled = true")
         .env("HOTSPARE_FAILPOINTS", "leader_before_form=hang");
     let cluster = plan.start();
-    let id = |node: &harness::node::Node| node.status().and_then(|status| status["self"]["node_id"].as_u64());
+    let id = |node: &hotspare_harness::node::Node| node.status().and_then(|status| status["self"]["node_id"].as_u64());
     let ids: BTreeSet<_> = cluster.nodes.iter().filter_map(id).collect();
     assert_eq!(ids.len(), 4, "{ids:?}");
 }
@@ -96,12 +94,12 @@ fn a_node_that_comes_while_the_cluster_is_formed_gets_an_id_of_its_own() {
 fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_back_only_when_told() {
     let operator = Operator::new();
     let mut cluster = operator.plan(Broker::shared(), 5, 4, "[planner]\nrebalance_after = \"1s\"").prepare();
-    cluster.nodes[..3].iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes[..3].iter_mut().for_each(hotspare_harness::node::Node::start);
     let mut workload = Workload::new(71, 4);
     fed_until(&mut cluster, &mut workload, "three nodes work", |cluster| {
         (0..4).all(|partition| cluster.active_of(partition).is_some()).then_some(())
     });
-    cluster.nodes[3..].iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes[3..].iter_mut().for_each(hotspare_harness::node::Node::start);
     fed_until(&mut cluster, &mut workload, "the new ones hold replicas and take an active", |cluster| {
         let status = cluster.nodes[0].status()?;
         let (d, e) = (node_of(&status, "hotspare-3")?, node_of(&status, "hotspare-4")?);
@@ -200,7 +198,7 @@ const JOIN_POINTS: [&str; 6] = [
 ];
 
 /// Starts those that have died again, unarmed; gives how many.
-fn revive(nodes: &mut [harness::node::Node]) -> usize {
+fn revive(nodes: &mut [hotspare_harness::node::Node]) -> usize {
     nodes.iter_mut().filter_map(|node| (!node.is_running()).then(|| node.start())).count()
 }
 

@@ -1,19 +1,16 @@
 //! The first screen of the README does what it says: its configuration, its commands, and the window that comes out.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-mod harness;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
-use std::{
-    io::{BufRead as _, BufReader},
-    os::unix::process::CommandExt as _,
-    path::Path,
-    process::{Command, Stdio},
-    sync::mpsc,
-    time::Duration,
-};
-
-use harness::{broker::Broker, ports::Port};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::ports::Port;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 const README: &str = include_str!("../README.md");
@@ -60,6 +57,6 @@ fn a_new_user_sees_the_window_that_the_readme_shows() {
     shell.wait().expect("bash has ended");
     drop(lines);
     let _ = reading.join();
-    let log = harness::tail_of(&folder.path().join("node.log"), 20);
+    let log = hotspare_harness::tail_of(&folder.path().join("node.log"), 20);
     assert_eq!(found.last().map(String::as_str), Some(window), "{found:#?}\n{log}");
 }

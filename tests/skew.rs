@@ -1,19 +1,17 @@
 //! Nodes of two versions side by side. The released programs are `COMMIT/hotspare` in the folder `HOTSPARE_TEST_RELEASES`
 //! (default: `../shared/releases`, relative to the checkout).
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
-
-mod harness;
+#![allow(unreachable_pub, reason = "a test")]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use harness::broker::Broker;
-use harness::cluster::TestCluster;
-use harness::node::Node;
-use harness::workload::{MESSY, Workload};
-use hotspare_cluster::FORMAT_LEVEL;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_types::FORMAT_LEVEL;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
 const WITHIN: Duration = Duration::from_secs(90);
@@ -175,7 +173,7 @@ fn upgrade_from_release(commit: &str, level: u32) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     if !folder.is_dir() {
         let reason = format!("there is no folder {}; HOTSPARE_TEST_RELEASES names another", folder.display());
-        return harness::skip(&format!("the rolling upgrade from release {commit}"), &reason);
+        return hotspare_harness::skip(&format!("the rolling upgrade from release {commit}"), &reason);
     }
     let old = folder.join(commit).join("hotspare");
     assert!(old.is_file(), "the released program {} is missing", old.display());

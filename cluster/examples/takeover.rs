@@ -3,7 +3,6 @@
 //! `cargo run -p hotspare-cluster --example takeover -- [ROUNDS] [PARTITIONS]`. Three processes on loopback; each
 //! round kills one, waits until all its partitions are ordered to survivors, and starts it again. Half of the rounds
 //! kill the Raft leader.
-#![allow(missing_docs)]
 
 #[path = "../tests/common/mod.rs"]
 mod common;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use hotspare_types::{Epoch, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::history::{EventKind, Reason};
-use crate::ids::{Epoch, NodeId, PartitionId};
 
 /// The newest assignment of each partition that this node knows of.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

@@ -1,8 +1,8 @@
 //! Whether nodes may be stopped now, from what one node sees. No clock, no sockets.
 
-use crate::ids::{PartitionId, Slot};
+use hotspare_types::{PartitionId, ReplicaReport, Role, Slot};
+
 use crate::judge::{follows, obstacle};
-use crate::report::{ReplicaReport, Role};
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// What would break if these nodes stopped now; nothing: they may.

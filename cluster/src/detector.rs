@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hotspare_types::{Longest, Slot};
+
 use crate::history::{ACCEPTS_CONNECTIONS, Evidence};
-use crate::ids::Slot;
-use crate::longest::Longest;
 use crate::options::Settings;
 use crate::view::Liveness;
 

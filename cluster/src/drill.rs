@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::{Epoch, PartitionId, PromotionPoint, WallTime};
 use serde::{Deserialize, Serialize};
-
-use crate::history::WallTime;
-use crate::ids::{Epoch, PartitionId};
 
 /// The longest time for which a drill is kept without a word of whoever runs it: a quarter of an hour.
 pub const DRILL_MS_MAX: u64 = 15 * 60 * 1000;
@@ -32,20 +30,6 @@ impl Verdict {
             Self::Unknown => "unknown",
         }
     }
-}
-
-/// Where in a promotion a node dies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum PromotionPoint {
-    /// It has the order.
-    Ordered,
-    /// Earlier writers are fenced.
-    Fenced,
-    /// It has applied the changelog to its end.
-    CaughtUp,
-    /// It has committed, and told nobody yet.
-    Committed,
 }
 
 /// What a node does to itself in a drill. Each fault ends by itself.

@@ -3,22 +3,21 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use hotspare_types::{
+    Epoch, FORMAT_LEVEL, IncidentKind, InputPlace, NodeId, Offset, OperationId, PartitionId, Piece, PieceAsk,
+    PromotionPhases, Slot, WallTime,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::drill::{Fault, Verdict};
-use crate::features::FORMAT_LEVEL;
-use crate::history::{EventKind, Evidence, NodeRef, Phases, Reason, WallTime};
+use crate::history::{EventKind, Evidence, NodeRef, Phases, Reason};
 use crate::identity;
-use crate::ids::{Epoch, NodeId, Offset, PartitionId, Slot};
-use crate::incident::{Incident, IncidentKind};
-use crate::operation::{
-    Act, ActError, ActRequest, Acted, InputPlace, OperationId, PassedOn, Preflight, TokenHash, Which,
-};
-use crate::piece::{Piece, PieceAsk};
+use crate::incident::Incident;
+use crate::operation::{Act, ActError, ActRequest, Acted, PassedOn, Preflight, TokenHash, Which};
 use crate::raft::offline;
-use crate::report::{HandoverStep, HandoverWord, PromotionOutcome, PromotionPhases, PromotionResult};
+use crate::report::{HandoverStep, HandoverWord, PromotionOutcome, PromotionResult};
 use crate::state::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
 use crate::transport::{Hello, Notice, Request, Response};
 

@@ -4,11 +4,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use hotspare_types::{NodeId, Slot};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use crate::disk::{self, Framed};
-use crate::ids::{NodeId, Slot};
 
 /// Format that this program writes, and the newest it reads.
 pub(crate) const FORMAT: u8 = 1;

@@ -1,9 +1,7 @@
 //! Incidents: Kafka lost or changed data that a replica relied on. Pure: no clock and no IO.
 
+use hotspare_types::{IncidentKind, IncidentReport, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
-
-use crate::history::WallTime;
-use crate::ids::{PartitionId, Slot};
 
 /// How long status and metrics show an incident, in hours.
 pub const INCIDENT_SHOWN_HOURS: u64 = 24;
@@ -12,49 +10,6 @@ const HOUR_MS: u64 = 3_600_000;
 const PER_KIND_MAX: usize = 100;
 /// A longer description is cut. The log of the node has the full text.
 const DETAIL_CHARS_MAX: usize = 2_000;
-
-/// What happened in an incident.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum IncidentKind {
-    /// The changelog lacked committed state, and a replica wrote its whole state again.
-    ChangelogReseeded,
-    /// Kafka aborted or lost acknowledged outputs, and the active wrote them again.
-    OutputsRewritten,
-    /// Kafka has outputs that are newer than the state. The active does not publish them twice.
-    OutputsAhead,
-    /// The input lost its tail, and reading resumed where the logs diverge.
-    InputTruncated,
-    /// Kafka lost outputs that cannot be written again.
-    OutputsLost,
-    /// Kafka does not allow the active to read back what it wrote.
-    ReadBackDenied,
-}
-
-impl IncidentKind {
-    /// All kinds.
-    pub const ALL: [Self; 6] = [
-        Self::ChangelogReseeded,
-        Self::OutputsRewritten,
-        Self::OutputsAhead,
-        Self::InputTruncated,
-        Self::OutputsLost,
-        Self::ReadBackDenied,
-    ];
-
-    /// The name in JSON, logs and metrics.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ChangelogReseeded => "changelog_reseeded",
-            Self::OutputsRewritten => "outputs_rewritten",
-            Self::OutputsAhead => "outputs_ahead",
-            Self::InputTruncated => "input_truncated",
-            Self::OutputsLost => "outputs_lost",
-            Self::ReadBackDenied => "read_back_denied",
-        }
-    }
-}
 
 /// One incident of the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,17 +46,6 @@ impl Incident {
         (self.partition, self.kind, &self.detail) == (other.partition, other.kind, &other.detail)
             && self.at.0.abs_diff(other.at.0) < HOUR_MS
     }
-}
-
-/// An incident as a replica reports it to the control plane.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IncidentReport {
-    /// The input partition.
-    pub partition: PartitionId,
-    /// What happened.
-    pub kind: IncidentKind,
-    /// A description for the operator.
-    pub detail: String,
 }
 
 /// A bounded list of incidents without duplicates, in the order of insertion.

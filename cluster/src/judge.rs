@@ -1,12 +1,12 @@
 //! The one judge of a partition's replicas, asked by planner, preflight, `can-stop`, status and metrics: may this one take over, and why
 //! not; is the partition worked on, and what keeps it from that. Pure functions of what nodes tell.
 
+use hotspare_types::{Offset, PartitionId, ReplicaReport, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::features::major_and_minor;
 use crate::history::CandidateReason;
-use crate::ids::{Offset, PartitionId};
-use crate::report::{NodeReport, ReplicaReport, Role};
+use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// A standby this far behind is warm enough for a planned change, in milliseconds.

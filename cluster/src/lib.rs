@@ -14,17 +14,12 @@ mod drill;
 mod features;
 #[cfg(test)]
 mod golden;
-mod histogram;
 mod history;
 mod identity;
-mod ids;
 mod incident;
-pub mod invariants;
 mod judge;
-mod longest;
 mod operation;
 mod options;
-mod piece;
 mod planner;
 mod raft;
 mod recover;
@@ -38,27 +33,19 @@ mod view;
 pub use agent::{Cluster, HandOver, JoinError, StartError};
 pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
-pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, PromotionPoint, Verdict};
-pub use features::FORMAT_LEVEL;
-pub use histogram::{Histogram, PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
+pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use history::{
-    CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, NodeRef, PassedOver, Phases, Reason, WallTime,
+    CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, NodeRef, PassedOver, Phases, Reason,
 };
 pub use identity::{Identity, IdentityError};
-pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
-pub use incident::{INCIDENT_SHOWN_HOURS, Incident, IncidentKind, IncidentReport};
+pub use incident::{INCIDENT_SHOWN_HOURS, Incident};
 pub use judge::{PartitionState, Waits, follows, obstacle, partition_state, reseeding_node, trouble, waits};
-pub use longest::Longest;
 pub use operation::{
-    Act, ActError, ActRequest, Acted, Candidate, Drain, InputPlace, Operation, OperationId, OperationState,
-    PAUSE_MS_MAX, PartitionPreflight, Pause, Preflight, Step, StepState, Task, TokenHash, Which,
+    Act, ActError, ActRequest, Acted, Candidate, Drain, Operation, OperationState, PAUSE_MS_MAX, PartitionPreflight,
+    Pause, Preflight, Step, StepState, Task, TokenHash, Which,
 };
 pub use options::{Options, Settings};
-pub use piece::{PIECE_BYTES_MAX, Piece, PieceAsk};
 pub use recover::{RecoverError, Recovered, Survivor};
-pub use report::{
-    HandoverStep, HandoverWord, NodeReport, OpenTransaction, PromotionOutcome, PromotionPhases, PromotionResult,
-    ReplicaReport, Replicas, Role,
-};
+pub use report::{HandoverStep, HandoverWord, NodeReport, PromotionOutcome, PromotionResult, Replicas};
 pub use totals::{LastChange, Totals, phases_by_name};
 pub use view::{Liveness, Meters, NodeView, PartitionView, View, WithheldView};

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::ids::Slot;
+use hotspare_types::Slot;
+
 use crate::tls::PeerTls;
 
 /// How a node takes part in a cluster.

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Role, WallTime};
+
 use crate::detector::{Cause, Moment, Verdict, ms_between};
-use crate::history::{EventKind, Evidence, PassedOver, Phases, Reason, WallTime};
-use crate::ids::{Epoch, NodeId, Offset, PartitionId};
-use crate::operation::OperationId;
+use crate::history::{EventKind, Evidence, PassedOver, Phases, Reason};
 use crate::options::Settings;
-use crate::report::{NodeReport, Role};
+use crate::report::NodeReport;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
 
@@ -26,8 +26,7 @@ mod unwell;
 mod withhold;
 
 use candidates::{Choice, choose};
-pub(crate) use members::Change;
-pub(crate) use members::next_change;
+pub(crate) use members::{Change, next_change};
 pub(crate) use preflight::{Resolved, preflight};
 pub(crate) use withhold::flap;
 

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::history::{NodeRef, WallTime};
+use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
+
+use crate::history::NodeRef;
 use crate::identity::{self, Identity, IdentityError, Lock};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
 use crate::raft::Member;
 use crate::raft::offline::{self, Offline};
 use crate::state::Recovery;

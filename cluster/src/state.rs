@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, PromotionPhases, Slot, WallTime, invariants};
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::{Assignment, Order};
 use crate::features;
-use crate::history::{EventKind, EventResult, History, HistoryEvent, NodeRef, Phases, Reason, WallTime, is_automatic};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
-use crate::invariants;
-use crate::operation::{Drain, OperationId, Pause};
-use crate::report::{PromotionOutcome, PromotionPhases, PromotionResult};
+use crate::history::{EventKind, EventResult, History, HistoryEvent, NodeRef, Phases, Reason, is_automatic};
+use crate::operation::{Drain, Pause};
+use crate::report::{PromotionOutcome, PromotionResult};
 
 mod command;
 mod members;

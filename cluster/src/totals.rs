@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::WallTime;
+use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 use serde::{Deserialize, Serialize};
 
 use crate::drill::DrillTotals;
-use crate::histogram::{Histogram, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
-use crate::history::{EventResult, HistoryEvent, Phases, WallTime};
+use crate::history::{EventResult, HistoryEvent, Phases};
 
 /// Replicated counters; names of kinds, reasons and phases are those of the history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::metrics::Histogram;
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::histogram::Histogram;
-use crate::history::{PassedOver, WallTime};
-use crate::ids::{Epoch, NodeId, Offset, PartitionId, Slot};
+use crate::history::PassedOver;
 use crate::incident::Incident;
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;

@@ -1,12 +1,11 @@
 //! A node of this version goes on from the data folder of the version before.
-#![allow(missing_docs)]
 
 mod common;
 
 use std::path::Path;
 
 use common::{Node, Place, wait};
-use hotspare_cluster::{NodeId, PartitionId};
+use hotspare_types::{NodeId, PartitionId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_goes_on_from_the_files_of_the_first_release_under_its_id_and_above_its_epochs() {

@@ -1,12 +1,12 @@
 //! Three agents in this process, on loopback, with a data plane that only pretends.
-#![allow(missing_docs)]
 
 mod common;
 
 use std::time::Duration;
 
 use common::{Node, Place, settled, wait};
-use hotspare_cluster::{EventKind, EventResult, Liveness, PartitionId, Reason, StartError};
+use hotspare_cluster::{EventKind, EventResult, Liveness, Reason, StartError};
+use hotspare_types::PartitionId;
 
 const SLOTS: [&str; 3] = ["a", "b", "c"];
 
@@ -213,7 +213,7 @@ async fn an_epoch_seen_in_the_changelog_is_jumped_over() {
     place.standbys = 0;
     let node = place.start("a").await.unwrap();
     wait("it is active", || (node.actives().len() == 1).then_some(())).await;
-    node.cluster.report_epoch_seen(PartitionId(0), hotspare_cluster::Epoch(41));
+    node.cluster.report_epoch_seen(PartitionId(0), hotspare_types::Epoch(41));
     wait("its epoch is above", || (node.actives().get(&PartitionId(0))?.0 > 41).then_some(())).await;
     node.stop().await;
 }

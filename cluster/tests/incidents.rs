@@ -1,10 +1,10 @@
 //! Incidents reach every node and outlive the node that reported them.
-#![allow(missing_docs)]
 
 mod common;
 
 use common::{Node, Place, settled, wait};
-use hotspare_cluster::{FORMAT_LEVEL, IncidentKind, IncidentReport, Options, PartitionId};
+use hotspare_cluster::Options;
+use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId};
 
 async fn start(place: &Place, slot: &str, format_level: u32) -> Node {
     Node::start(Options { format_level, ..place.options(slot) }, place.partitions).await.unwrap()

@@ -1,12 +1,12 @@
 //! Nodes come, leave and lose their disks: agents in this process, on loopback, with a data plane that only pretends.
-#![allow(missing_docs)]
 
 mod common;
 
 use std::collections::BTreeSet;
 
 use common::{ALICE, Node, Place, settled, wait};
-use hotspare_cluster::{Act, ActError, ActRequest, Acted, Liveness, NodeId, OperationState, Slot};
+use hotspare_cluster::{Act, ActError, ActRequest, Acted, Liveness, OperationState};
+use hotspare_types::{NodeId, Slot};
 
 /// `a`, `b`, `c` form the cluster, whoever else there is joins it.
 async fn start(place: &Place, slot: &str, voters: usize) -> Node {

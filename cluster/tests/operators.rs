@@ -1,5 +1,4 @@
 //! What operators ask for through a node that does not lead: the leader finds out itself who that is.
-#![allow(missing_docs)]
 
 mod common;
 
@@ -37,7 +36,7 @@ fn refusal(answer: Result<Acted, ActError>) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_takes_the_name_from_its_own_tokens_and_refuses_who_has_none() {
     let folder = tempfile::tempdir().unwrap();
-    let nodes = nodes(&Place::new(folder.path(), &["a", "b", "c"], 1), hotspare_cluster::FORMAT_LEVEL).await;
+    let nodes = nodes(&Place::new(folder.path(), &["a", "b", "c"], 1), hotspare_types::FORMAT_LEVEL).await;
     let follower = &nodes[0].cluster;
     assert!(refusal(follower.act(pause(false), None).await).contains("needs the token of an operator"));
     let unknown = Some(TokenHash([2; 32]));

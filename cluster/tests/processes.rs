@@ -1,5 +1,4 @@
 //! Nodes as processes of their own, killed with SIGKILL.
-#![allow(missing_docs)]
 
 mod common;
 

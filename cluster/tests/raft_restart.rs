@@ -1,5 +1,4 @@
 //! Raft resumes inside the process after a storage error.
-#![allow(missing_docs)]
 
 mod common;
 

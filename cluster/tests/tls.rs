@@ -1,5 +1,4 @@
 //! Peers that speak TLS, over real sockets: who has a certificate of the authority comes in, under its own name only.
-#![allow(missing_docs)]
 
 mod common;
 
@@ -9,7 +8,8 @@ use std::time::Duration;
 
 use common::{Node, Place, wait};
 use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls};
-use hotspare_cluster::{Liveness, Options, Slot};
+use hotspare_cluster::{Liveness, Options};
+use hotspare_types::Slot;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;

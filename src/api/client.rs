@@ -1,16 +1,13 @@
 //! Asks nodes over HTTP, one after the other until one answers.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use hotspare_cluster::tls::provider;
+use hotspare_types::text_file;
+use hotspare_types::units::Timespan;
 use serde::de::DeserializeOwned;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
-
-use crate::{config::Timespan, text_file};
 
 /// Exit code: done, healthy.
 pub const EXIT_DONE: u8 = 0;
@@ -189,7 +186,8 @@ impl Client {
         if let Some(agent) = self.agent.get() {
             return Ok(agent);
         }
-        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider()).root_certs(self.authorities()?);
+        let provider = rustls::crypto::aws_lc_rs::default_provider().into();
+        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider).root_certs(self.authorities()?);
         let config = ureq::Agent::config_builder()
             .timeout_global(Some(self.timeout))
             .http_status_as_error(false)
@@ -323,11 +321,9 @@ fn detail(body: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io::{Read, Write},
-        net::TcpListener,
-        thread,
-    };
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+    use std::thread;
 
     use super::*;
 

@@ -1,12 +1,12 @@
 //! The shape of `/v1/status` and its parts. Read by the command line too, so both directions are served from here.
 //! `/v1` only grows: fields are added, never renamed or removed.
 
-use std::{collections::BTreeMap, ops::Deref};
+use std::collections::BTreeMap;
+use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
-use hotspare_cluster::{
-    Epoch, NodeId, NodeView, Offset, Operation, PartitionId, Pause, Role, Slot, WallTime, WithheldView,
-};
+use hotspare_cluster::{NodeView, Operation, Pause, WithheldView};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 /// How the cluster is, as this node sees it.

@@ -2,19 +2,16 @@
 
 use std::io::{self, Write};
 
-use hotspare_cluster::PartitionId;
+use hotspare_api::client::{EXIT_REFUSED, EXIT_UNREACHABLE};
+use hotspare_config::Config;
+use hotspare_kafka::KafkaLog;
+use hotspare_node::http::ActBody;
+use hotspare_node::topics::{RepairPlan, Role, TopicsError, ensure, repair, wanted};
+use hotspare_replica::newest::followed;
+use hotspare_types::PartitionId;
 
-use super::{
-    client::{EXIT_REFUSED, EXIT_UNREACHABLE},
-    operate::{self, ActArgs},
-};
-use crate::{
-    config::Config,
-    http::ActBody,
-    kafka::{KafkaLog, KafkaOptions},
-    partition::newest::followed,
-    topics::{RepairPlan, Role, TopicsError, ensure, repair, wanted},
-};
+use crate::operate;
+use crate::operate::ActArgs;
 
 /// Runs the command: first the topics grow, then the cluster takes the partitions in. Blocks.
 ///
@@ -53,7 +50,7 @@ fn look(config: &Config) -> Result<Looked, TopicsError> {
         return Ok(Err(format!("the input topic \"{}\" does not exist", config.input.topic)));
     };
     let failed = |error| TopicsError::new(config, error);
-    let log = KafkaLog::new(KafkaOptions::from_config(config)).map_err(failed)?;
+    let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
     let (_, settings) = followed(&log, config.semantics(), PartitionId(0)).map_err(failed)?;
     if !settings.closes_the_silent() {
         let why = "Kafka sends some devices to other partitions from now on, and nothing would close the windows that they leave open. \

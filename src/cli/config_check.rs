@@ -1,22 +1,17 @@
 //! `hotspare config check`: what a configuration says, and how long a failover takes with it.
 
-use std::{
-    fmt::Write as _,
-    io::{self, Write},
-    path::PathBuf,
-};
+use std::fmt::Write as _;
+use std::io::{self, Write};
+use std::path::PathBuf;
 
+use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, Format};
 use hotspare_cluster::{EventResult, Phases};
+use hotspare_config::Config;
+use hotspare_node::http::prediction::{BUILT_IN_FROM, DETECT_KILLED_MS, ELECT_MS, FailoverTiming, PROMOTION_MS};
+use hotspare_types::units::Timespan;
+use hotspare_validation::outage::percentile;
 
-use super::{
-    client::{Client, ClientArgs, ClientError, EXIT_DONE, Format},
-    history::History,
-};
-use crate::{
-    config::{Config, Timespan},
-    http::prediction::{BUILT_IN_FROM, DETECT_KILLED_MS, ELECT_MS, FailoverTiming, PROMOTION_MS},
-    outage::percentile,
-};
+use crate::history::History;
 
 /// `hotspare config check`.
 #[derive(Clone, Debug, clap::Args)]
@@ -163,8 +158,9 @@ fn prediction(config: &Config, promotion: &Promotion) -> String {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_config::load;
+
     use super::*;
-    use crate::config::load;
 
     fn checked(sets: &[&str]) -> String {
         let minimal = [

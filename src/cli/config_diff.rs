@@ -1,27 +1,22 @@
 //! `hotspare config diff` and `config apply`: what a configuration says against the settings by which the cluster computes, and the change from
 //! the one to the other.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Write},
-    sync::Arc,
-};
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::sync::Arc;
 
-use hotspare_cluster::PartitionId;
+use hotspare_api::client::{EXIT_DONE, EXIT_REFUSED, EXIT_UNREACHABLE};
+use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_node::http::ActBody;
+use hotspare_node::topics::{Role, Severity, TopicProblem, ensure};
+use hotspare_replica::newest::followed;
+use hotspare_types::PartitionId;
+use hotspare_windows::settings::{Difference, Semantics};
 
-use super::{
-    client::{EXIT_DONE, EXIT_REFUSED, EXIT_UNREACHABLE},
-    operate::{self, ActArgs},
-    status::show::{Align, table},
-};
-use crate::{
-    config::Config,
-    http::ActBody,
-    kafka::{KafkaLog, KafkaOptions, LogError, Topic, Topics as _},
-    partition::newest::followed,
-    semantics::{Difference, Semantics},
-    topics::{Role, Severity, TopicProblem, ensure},
-};
+use crate::operate;
+use crate::operate::ActArgs;
+use crate::status::show::{Align, table};
 
 /// What the newest commit of a partition says of the settings.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -134,7 +129,7 @@ fn unbounded(config: &Config) -> Option<String> {
 }
 
 fn look(config: &Config) -> Result<Looked, LogError> {
-    let log = KafkaLog::new(KafkaOptions::from_config(config))?;
+    let log = KafkaLog::new(config.kafka_options())?;
     let own = config.semantics();
     let mut looked = Looked { found: BTreeMap::new(), other: None, rules: Vec::new() };
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {

@@ -3,10 +3,8 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use crate::{
-    propose::{ProposeError, propose},
-    text_file::read_bytes,
-};
+use hotspare_types::text_file::read_bytes;
+use hotspare_windows::infer::{ProposeError, propose};
 
 /// `hotspare config init`.
 #[derive(Clone, Debug, clap::Args)]

@@ -1,21 +1,16 @@
 //! `hotspare demo`: the way through, on a real Kafka, with kills.
 
-use std::{
-    io::{self, Write},
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use hotspare_types::units::Timespan;
+use hotspare_validation::demo;
+use hotspare_validation::demo::{DemoError, Options, RestartPlan, unique_name};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::kafka::KafkaArgs;
-use crate::{
-    config::Timespan,
-    demo::{self, DemoError, Options, RestartPlan, unique_name},
-};
+use crate::kafka::KafkaArgs;
 
 /// Exit code: nothing lost, doubled or wrong.
 pub const EXIT_DONE: u8 = 0;

@@ -1,26 +1,24 @@
 //! `hotspare drill`: failures on purpose, and what they cost.
 
-use std::{
-    fs,
-    io::{self, BufRead as _, Write},
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
-};
+use std::fs;
+use std::io::{self, BufRead as _, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{PartitionId, Verdict};
+use hotspare_api::client::{ClientArgs, EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE, EXIT_USAGE, Format};
+use hotspare_cluster::Verdict;
+use hotspare_config::Config;
+use hotspare_system::atomic_file;
+use hotspare_types::PartitionId;
+use hotspare_types::units::Timespan;
+use hotspare_validation::drill;
+use hotspare_validation::drill::{Baseline, DrillError, Options, Report, Scenario};
+use hotspare_validation::outage::OutputReader;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{
-    client::{ClientArgs, EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE, EXIT_USAGE, Format},
-    verify::{EXIT_DIFFERENT, EXIT_UNKNOWN},
-};
-use crate::{
-    atomic_file,
-    config::{Config, Timespan},
-    drill::{self, Baseline, DrillError, Options, Report, Scenario},
-    outage::OutputReader,
-};
+use crate::verify::{EXIT_DIFFERENT, EXIT_UNKNOWN};
 
 /// `hotspare drill`.
 #[derive(Clone, Debug, clap::Subcommand)]

@@ -1,25 +1,21 @@
 //! `hotspare generate`: a synthetic fleet, or a replay of a file, into the input topic.
 
-use std::{
-    io::{self, Write},
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use hotspare_config::Config;
 use hotspare_system::wall_clock_ms;
+use hotspare_types::units::Timespan;
+use hotspare_validation::generate::Source;
+use hotspare_validation::generate::feed::{Fed, FeedError, FeedOptions, feed};
+use hotspare_validation::generate::fleet::{Fleet, FleetOptions};
+use hotspare_validation::generate::replay::{Mapping, Pace, Readings, Replay};
+use hotspare_validation::generate::shape::Shape;
 
-use super::kafka::KafkaArgs;
-use crate::{
-    config::{self, Config, Timespan},
-    generate::{
-        Source,
-        feed::{Fed, FeedError, FeedOptions, feed},
-        fleet::{Fleet, FleetOptions},
-        replay::{Mapping, Pace, Readings, Replay},
-        shape::Shape,
-    },
-};
+use crate::kafka::KafkaArgs;
 
 /// Exit code: all records are acknowledged.
 pub const EXIT_DONE: u8 = 0;
@@ -162,7 +158,9 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
     }
     let config = match &args.config {
         None => None,
-        Some(path) => Some(config::load(Some(path), std::env::vars(), &[]).map_err(|errors| errors.to_string())?),
+        Some(path) => {
+            Some(hotspare_config::load(Some(path), std::env::vars(), &[]).map_err(|errors| errors.to_string())?)
+        }
     };
     let shape = match &config {
         None => Shape::default(),

@@ -1,19 +1,14 @@
 //! `hotspare history`.
 
-use std::{
-    fmt::Write as _,
-    io::{self, Write},
-    path::{Path, PathBuf},
-};
+use std::fmt::Write as _;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 
+use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, EXIT_ERROR, Format};
+use hotspare_api::document::StatusDoc;
 use hotspare_cluster::{CandidateReason, EventKind, EventResult, HistoryEvent, Incident, Phases};
+use hotspare_validation::history_report;
 use serde::Deserialize;
-
-use super::{
-    client::{Client, ClientArgs, EXIT_DONE, EXIT_ERROR, Format},
-    history_report,
-};
-use crate::http::document::StatusDoc;
 
 /// Events of one request for the report.
 const PAGE: u32 = 1000;
@@ -286,8 +281,8 @@ mod tests {
 
     #[test]
     fn incidents_stand_between_the_events_by_time() {
-        let at = |ms| hotspare_cluster::WallTime(event().at.0 + ms);
-        let incident = Incident { at: at(1), ..crate::http::fixture::incidents().remove(0) };
+        let at = |ms| hotspare_types::WallTime(event().at.0 + ms);
+        let incident = Incident { at: at(1), ..hotspare_node::http::fixture::incidents().remove(0) };
         let history = History {
             events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
             incidents: vec![incident],

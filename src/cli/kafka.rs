@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::{config::KafkaSection, text_file};
+use hotspare_config::KafkaSection;
+use hotspare_types::text_file;
 
 const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
 const ADDRESS: &str = "bootstrap.servers";

@@ -1,7 +1,6 @@
 //! The commands, one file each.
 
 pub mod adopt;
-pub mod client;
 pub mod config_check;
 pub mod config_diff;
 pub mod config_init;
@@ -9,7 +8,6 @@ pub mod demo;
 pub mod drill;
 pub mod generate;
 pub mod history;
-pub mod history_report;
 pub mod kafka;
 pub mod members;
 pub mod operate;

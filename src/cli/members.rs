@@ -2,11 +2,10 @@
 
 use std::io::{self, Write};
 
-use super::{
-    client::{Client, ClientArgs, EXIT_DONE, Format},
-    status::show::{Align, age, or_unknown, table},
-};
-use crate::http::document::{NodeDoc, StatusDoc};
+use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, Format};
+use hotspare_api::document::{NodeDoc, StatusDoc};
+
+use crate::status::show::{Align, age, or_unknown, table};
 
 /// `hotspare members`.
 #[derive(Clone, Debug, clap::Args)]
@@ -70,17 +69,16 @@ pub fn render(status: &StatusDoc, all: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_node::http::fixture::{snapshot, view};
+    use hotspare_node::http::status;
+
     use super::*;
-    use crate::http::{
-        fixture::{snapshot, view},
-        status,
-    };
 
     #[test]
     fn members_are_a_line_each_and_gone_ids_are_shown_when_asked_for() {
         let mut view = view();
         view.nodes[0].voter = false;
-        view.tombstones = vec![hotspare_cluster::NodeId(2)];
+        view.tombstones = vec![hotspare_types::NodeId(2)];
         let status = status(&snapshot(view));
         assert_eq!(
             render(&status, true),

@@ -1,28 +1,20 @@
 //! `hotspare switchover`, `failover`, `drain`, `undrain`, `pause`, `resume`, `can-stop`: what operators ask for.
 
-use std::{
-    fmt::Write as _,
-    io::{self, Write},
-    time::{Duration, Instant},
-};
+use std::fmt::Write as _;
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{
-    Candidate, InputPlace, Operation, OperationId, OperationState, PartitionId, PartitionPreflight, Preflight, Slot,
-    Step, StepState,
+use hotspare_api::client::{
+    Answer, Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, EXIT_GOES_ON, EXIT_REFUSED, EXIT_UNREACHABLE,
+    EXIT_USAGE, Format,
 };
+use hotspare_cluster::{Candidate, Operation, OperationState, PartitionPreflight, Preflight, Step, StepState};
+use hotspare_node::http::{ActBody, Joins};
+use hotspare_types::units::Timespan;
+use hotspare_types::{InputPlace, OperationId, PartitionId, Slot};
 use serde::Deserialize;
 
-use super::{
-    client::{
-        Answer, Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, EXIT_GOES_ON, EXIT_REFUSED, EXIT_UNREACHABLE,
-        EXIT_USAGE, Format,
-    },
-    history::phases,
-};
-use crate::{
-    config::Timespan,
-    http::{ActBody, Joins},
-};
+use crate::history::phases;
 
 /// One look at an operation lasts at most so long.
 const LOOK: Duration = Duration::from_secs(2);
@@ -231,7 +223,7 @@ pub fn run(command: &OperateCommand, out: &mut dyn Write, err: &mut dyn Write) -
             ("pause", common, ActBody { partition, lasts: Some(*lasts), ..ActBody::default() })
         }
         OperateCommand::RestartInput { which, from, common } => {
-            writeln!(err, "{}", crate::partition::amendment::MIRROR_WARNING)?;
+            writeln!(err, "{}", hotspare_replica::amendment::MIRROR_WARNING)?;
             let from = Some(if *from == From::Start { InputPlace::Start } else { InputPlace::End });
             ("restart-input", common, ActBody { from, ..which.body() })
         }

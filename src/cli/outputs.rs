@@ -1,18 +1,13 @@
 //! `hotspare outputs`: the windows as they are published.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, Write},
-    time::Duration,
-};
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::time::Duration;
 
-use hotspare_cluster::PartitionId;
-
-use super::client::{EXIT_DONE, EXIT_ERROR, EXIT_UNREACHABLE};
-use crate::{
-    config::Config,
-    kafka::{Event, KafkaLog, KafkaOptions, LogError, Reader, Topic, Topics as _},
-};
+use hotspare_api::client::{EXIT_DONE, EXIT_ERROR, EXIT_UNREACHABLE};
+use hotspare_config::Config;
+use hotspare_kafka::{Event, KafkaLog, LogError, Reader, Topic, Topics as _};
+use hotspare_types::PartitionId;
 
 /// How long to wait for more before what was read is shown.
 const LOOK: Duration = Duration::from_millis(100);
@@ -85,7 +80,7 @@ pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dy
 
 /// A reader of all partitions from their beginnings; none where the topic does not exist.
 fn open(config: &Config) -> Result<Option<Opened>, LogError> {
-    let log = KafkaLog::new(KafkaOptions::from_config(config))?;
+    let log = KafkaLog::new(config.kafka_options())?;
     let Some(partitions) = log.partitions(Topic::Output)? else { return Ok(None) };
     let partitions: BTreeSet<_> = (0..partitions).map(PartitionId).collect();
     let mut reader = log.reader(Topic::Output, "outputs")?;

@@ -1,20 +1,18 @@
 //! `hotspare unsafe-recover`: offline, on one survivor, after a majority of disks is lost for good.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Write},
-    path::PathBuf,
-};
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::PathBuf;
 
-use hotspare_cluster::{NodeId, NodeRef, RecoverError, Slot, Survivor, WallTime, tls::TlsError};
-
-use super::client::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE, EXIT_USAGE};
-use crate::{
-    config::Config,
-    kafka::{KafkaLog, KafkaOptions, LogError, Topic, Topics as _},
-    node::certificates,
-    partition::{amendment::amend, newest::highest_epoch},
-};
+use hotspare_api::client::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE, EXIT_USAGE};
+use hotspare_cluster::tls::TlsError;
+use hotspare_cluster::{NodeRef, RecoverError, Survivor};
+use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_node::certificates;
+use hotspare_replica::amendment::amend;
+use hotspare_replica::newest::highest_epoch;
+use hotspare_types::{NodeId, Slot, WallTime};
 
 /// `hotspare unsafe-recover`.
 #[derive(Clone, Debug, clap::Args)]
@@ -115,7 +113,7 @@ async fn recover(args: &RecoverArgs, config: &Config, out: &mut dyn Write) -> Re
     if !answering.is_empty() {
         return Err(RecoverError::Refused(format!("not all are lost: {}", answering.join("; "))).into());
     }
-    let log = KafkaLog::new(KafkaOptions::from_config(config))?;
+    let log = KafkaLog::new(config.kafka_options())?;
     let highest = highest(&log, &survivor)?;
     let highest_known: Vec<_> = highest.keys().copied().collect();
     let own = survivor.node();
@@ -162,7 +160,7 @@ async fn recover(args: &RecoverArgs, config: &Config, out: &mut dyn Write) -> Re
 fn highest(
     log: &KafkaLog,
     survivor: &Survivor,
-) -> Result<BTreeMap<hotspare_cluster::PartitionId, hotspare_cluster::Epoch>, LogError> {
+) -> Result<BTreeMap<hotspare_types::PartitionId, hotspare_types::Epoch>, LogError> {
     let there = log.partitions(Topic::Changelog)?.unwrap_or(0);
     let partitions = survivor.partitions().into_iter().filter(|partition| partition.0 < there);
     partitions.map(|partition| Ok((partition, highest_epoch(log, partition)?))).collect()

@@ -1,10 +1,8 @@
 //! Text that waits for its turn: written in any order, read group by group. Much of it waits on the disk.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Read, Seek as _, SeekFrom, Write},
-    ops::Range,
-};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek as _, SeekFrom, Write};
+use std::ops::Range;
 
 use tempfile::SpooledTempFile;
 

@@ -1,21 +1,18 @@
 //! `hotspare state`: export, inspect, import, reseed and discard.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, Write},
-    path::{Path, PathBuf},
-};
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 
-use hotspare_cluster::{InputPlace, Offset, PartitionId, WallTime};
+use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, LogError};
+use hotspare_node::backup;
+use hotspare_node::backup::{BackupError, Manifest, Plan, ResumeAt};
+use hotspare_node::topics::TopicsError;
+use hotspare_replica::checkpoint::Loaded;
+use hotspare_types::{InputPlace, Offset, PartitionId, WallTime};
 
-use super::topics::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
-use crate::{
-    backup::{self, BackupError, Manifest, Plan, ResumeAt},
-    checkpoint::Loaded,
-    config::Config,
-    kafka::{Admin, KafkaLog, KafkaOptions, LogError, clients},
-    topics::TopicsError,
-};
+use crate::topics::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
 
 /// Commands about the state.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -170,7 +167,7 @@ fn try_run(
     out: &mut dyn Write,
     ask: &mut dyn FnMut(&str) -> bool,
 ) -> Result<(), Failure> {
-    let log = KafkaLog::new(KafkaOptions::from_config(config)).map_err(BackupError::Log)?;
+    let log = KafkaLog::new(config.kafka_options()).map_err(BackupError::Log)?;
     let (plan, confirm, question) = match command {
         KafkaCommand::Export { folder } => {
             backup::export(&log, config, folder)?;
@@ -222,7 +219,7 @@ fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> 
 
 fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError> {
     let with_offsets = |group: &String| {
-        let admin = Admin::new(&clients(&config.kafka, &config.cluster.name), config.kafka.operation_timeout.get());
+        let admin = config.kafka_admin();
         admin.group_offsets(group, &config.input.topic).map(|offsets| (group.clone(), offsets))
     };
     Ok(ResumeAt {

@@ -5,12 +5,12 @@ mod amend;
 use std::io::{self, Write};
 
 pub use amend::{AmendArgs, Place};
-
-use hotspare_cluster::{Offset, PartitionId};
-
-use crate::config::Config;
-use crate::kafka::{KafkaLog, KafkaOptions, Topic, Topics as _};
-use crate::topics::{Found, Role, Severity, TopicProblem, TopicsError, create, ensure, plan_repair, repair, wanted};
+use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, Topic, Topics as _};
+use hotspare_node::topics::{
+    Found, Role, Severity, TopicProblem, TopicsError, create, ensure, plan_repair, repair, wanted,
+};
+use hotspare_types::{Offset, PartitionId};
 
 /// Exit code: done.
 pub const EXIT_DONE: u8 = 0;
@@ -194,7 +194,7 @@ fn run_repair(
 /// Whether anything stands in the changelog.
 fn is_written(config: &Config, partitions: u32) -> Result<bool, Failure> {
     let failed = |error| Failure::Topics(TopicsError::new(config, error));
-    let log = KafkaLog::new(KafkaOptions::from_config(config)).map_err(failed)?;
+    let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
     for partition in (0..partitions).map(PartitionId) {
         if log.bounds(Topic::Changelog, partition).map_err(failed)?.1 > Offset(0) {
             return Ok(true);

@@ -1,30 +1,24 @@
 //! `hotspare try`: runs a file of records through the pure rooms and shows what comes out.
 
-use std::{
-    collections::BTreeMap,
-    fs::{self, File},
-    io::{self, BufRead as _, BufReader, Seek as _, Write},
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::UNIX_EPOCH,
-};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Seek as _, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
-use hotspare_cluster::{Epoch, Offset, PartitionId, WallTime};
+use hotspare_types::{Epoch, Offset, PartitionId, WallTime, text_file};
+use hotspare_windows::changelog::Counters;
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::payload_file;
+use hotspare_windows::payload_file::first_line;
+use hotspare_windows::record_file::{Line, has_records};
+use hotspare_windows::settings::{OutputFormat, Semantics, SemanticsError};
+use hotspare_windows::store::Store;
+use hotspare_windows::window::is_final;
+use hotspare_windows::window::text::{as_string, write_string};
 
-use super::spool::Spool;
-use crate::{
-    changelog::Counters,
-    payload_file::{self, first_line},
-    reading::InputRecord,
-    record_file::{Line, has_records},
-    semantics::{OutputFormat, Semantics, SemanticsError},
-    store::Store,
-    text_file,
-    window::{
-        is_final,
-        text::{as_string, write_string},
-    },
-};
+use crate::spool::Spool;
 
 /// So many records make a batch, as a transaction would: it keeps the undo log short.
 const BATCH_RECORDS_MAX: u64 = 1000;
@@ -306,8 +300,9 @@ fn counters_text(partitions: &[&Counters]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::run;
     use std::io::Write;
+
+    use super::run;
 
     const CONFIG: &str = "[cluster]\nname = \"plant\"\n[input]\ntopic = \"t\"\n";
 

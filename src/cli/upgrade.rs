@@ -1,22 +1,17 @@
 //! `hotspare upgrade status`, `upgrade finalize`: from one version to the next.
 
-use std::{
-    cmp::Reverse,
-    fmt::Write as _,
-    io::{self, Write},
-};
+use std::cmp::Reverse;
+use std::fmt::Write as _;
+use std::io::{self, Write};
 
+use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, Format};
+use hotspare_api::document::{NodeDoc, StatusDoc};
 use hotspare_cluster::Liveness;
+use hotspare_node::http::ActBody;
 
-use super::{
-    client::{Client, ClientArgs, EXIT_DONE, Format},
-    operate::{self, ActArgs},
-    status::show::{Align, or_unknown, table},
-};
-use crate::http::{
-    ActBody,
-    document::{NodeDoc, StatusDoc},
-};
+use crate::operate;
+use crate::operate::ActArgs;
+use crate::status::show::{Align, or_unknown, table};
 
 /// `hotspare upgrade`.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -128,11 +123,10 @@ fn advice(status: &StatusDoc) -> String {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_node::http::fixture::{snapshot, view};
+    use hotspare_node::http::status;
+
     use super::*;
-    use crate::http::{
-        fixture::{snapshot, view},
-        status,
-    };
 
     fn shown(versions: [&str; 3], levels: [u32; 3], of_cluster: u32) -> String {
         let mut view = view();

@@ -1,18 +1,15 @@
 //! `hotspare windows`.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, Write},
-};
+use std::collections::BTreeSet;
+use std::io::{self, Write};
 
-use hotspare_cluster::{PartitionId, WallTime};
+use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, Format};
+use hotspare_node::http::windows::WindowsDoc;
+use hotspare_types::units::Timespan;
+use hotspare_types::{PartitionId, WallTime};
 use serde::Deserialize;
 
-use super::{
-    client::{Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, Format},
-    status::show::{Align, age, or_unknown, table},
-};
-use crate::{config::Timespan, http::windows::WindowsDoc};
+use crate::status::show::{Align, age, or_unknown, table};
 
 /// `hotspare windows`.
 #[derive(Clone, Debug, clap::Args)]

@@ -2,15 +2,14 @@
 //! configuration as the sections declare it. Keys that follow from how the pods stand are the chart's own and left out.
 
 use std::borrow::Cow;
-use std::path::Path;
 
+use hotspare_types::testing::assert_up_to_date;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
-use super::rules::{STANDBYS_MAX, VOTERS};
-use super::{ByteSize, Properties, Sections, Timespan};
-use crate::generated::assert_up_to_date;
+use crate::rules::{STANDBYS_MAX, VOTERS};
+use crate::{Properties, Sections};
 
 /// The pods' addresses, names and folders: `deploy/helm/hotspare/templates/_helpers.tpl` sets them.
 const SET_BY_THE_CHART: [(&str, &[&str]); 6] = [
@@ -21,26 +20,6 @@ const SET_BY_THE_CHART: [(&str, &[&str]); 6] = [
     ("AuthSection", &["tokens_file"]),
     ("TlsSection", &["peer_cert", "peer_key", "peer_ca"]),
 ];
-
-impl JsonSchema for Timespan {
-    fn schema_name() -> Cow<'static, str> {
-        "Timespan".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$" })
-    }
-}
-
-impl JsonSchema for ByteSize {
-    fn schema_name() -> Cow<'static, str> {
-        "ByteSize".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": ["string", "integer"], "pattern": "^[0-9]+(B|KiB|MiB|GiB|TiB)$|^0$", "maximum": 0 })
-    }
-}
 
 impl JsonSchema for Properties {
     fn schema_name() -> Cow<'static, str> {
@@ -68,7 +47,7 @@ pub(super) fn sections_schema() -> Value {
 }
 
 fn values_schema() -> String {
-    let outer = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/helm/values.outer.json");
+    let outer = hotspare_types::testing::repository_root().join("deploy/helm/values.outer.json");
     let mut outer: Value = serde_json::from_str(&std::fs::read_to_string(outer).unwrap()).unwrap();
     let mut definitions = sections_schema()["definitions"].take();
     definitions["ClusterSection"]["properties"]["voters"]["enum"] = json!(VOTERS);

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::source::Origin;
+use crate::source::Origin;
 
 /// One thing that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::{fmt, fs, io};
 
+use hotspare_types::text_file;
+use hotspare_types::units::Timespan;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::sections::section;
-use super::units::Timespan;
-use crate::text_file;
+use crate::sections::section;
 
 section! {
     /// `[kafka]`: the Kafka client.

@@ -2,12 +2,12 @@
 
 mod error;
 mod kafka;
+mod kafka_options;
 mod read;
 mod risks;
 mod rules;
 pub mod sections;
 mod source;
-mod units;
 
 #[cfg(test)]
 mod chart_schema;
@@ -20,16 +20,14 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
-use hotspare_cluster::PartitionId;
-use serde::Serialize;
-
 pub use error::{ConfigError, ConfigErrors};
+pub use hotspare_types::units::{ByteSize, Timespan, UnitError};
+use hotspare_types::{PartitionId, text_file};
+use hotspare_windows::settings::Semantics;
 pub use kafka::{KafkaSection, Properties, Property, SecretError};
 pub use sections::Sections;
+use serde::Serialize;
 pub use source::Origin;
-pub use units::{ByteSize, Timespan, UnitError};
-
-use crate::{semantics::Semantics, text_file};
 use source::{Sources, path_of};
 
 /// Where the file is looked for if no other is named.

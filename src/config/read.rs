@@ -9,7 +9,7 @@ use serde::Deserialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-use super::sections::Sections;
+use crate::sections::Sections;
 
 /// How alike two names must be to be taken for each other; 1 is equal.
 const SIMILARITY_MIN: f64 = 0.8;

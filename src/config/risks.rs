@@ -1,8 +1,13 @@
 //! What a configuration permits and yet gives secrets away, each with its repair.
 
-use std::{fs, net::SocketAddr, os::unix::fs::MetadataExt as _, path::Path};
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
-use super::{Config, kafka::Property, sections::Sections};
+use crate::Config;
+use crate::kafka::Property;
+use crate::sections::Sections;
 
 /// Properties that name a file with a key.
 const KEY_FILES: [&str; 2] = ["ssl.key.location", "ssl.keystore.location"];
@@ -59,9 +64,10 @@ fn is_readable_for_all(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs::Permissions, os::unix::fs::PermissionsExt as _};
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt as _;
 
-    use crate::config::load;
+    use crate::load;
 
     fn risks(sets: &[&str]) -> String {
         let minimal =

@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
+use hotspare_types::testing::assert_up_to_date;
 use serde_json::Value;
 
-use super::WITHOUT_EFFECT;
-use super::chart_schema::sections_schema;
-use crate::generated::assert_up_to_date;
+use crate::WITHOUT_EFFECT;
+use crate::chart_schema::sections_schema;
 
 const HEAD: &str = "# Settings
 

@@ -1,5 +1,5 @@
-use super::sections::Fencing;
-use super::*;
+use crate::sections::Fencing;
+use crate::*;
 
 pub(super) const MINIMAL: &str = r#"[cluster]
 name = "plant"
@@ -288,7 +288,7 @@ fn the_hash_tells_settings_that_must_be_equal_from_those_that_need_not() {
 
 #[test]
 fn the_configurations_of_the_chart_and_of_every_overlay_are_accepted() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = hotspare_types::testing::repository_root();
     let overlays = root.join("deploy/kubernetes/overlays");
     let files = std::fs::read_dir(overlays).unwrap().map(|entry| entry.unwrap().path().join("hotspare.toml"));
     let files = files.filter(|file| file.exists()).chain([root.join("deploy/kubernetes/base/hotspare.toml")]);
@@ -300,7 +300,7 @@ fn the_configurations_of_the_chart_and_of_every_overlay_are_accepted() {
     .map(|(name, value)| (name.to_owned(), value.to_owned()));
     let mut count = 0;
     for file in files.chain([root.join("tests/kubernetes/all.toml")]) {
-        let config = super::load(Some(&file), env.iter().cloned(), &[]).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = crate::load(Some(&file), env.iter().cloned(), &[]).unwrap_or_else(|errors| panic!("{errors}"));
         assert_eq!(config.cluster.seeds.len(), config.cluster.voters as usize);
         assert!(config.cluster.seeds.contains(&config.peers.advertise), "{}", config.peers.advertise);
         count += 1;
@@ -310,7 +310,7 @@ fn the_configurations_of_the_chart_and_of_every_overlay_are_accepted() {
 
 #[test]
 fn the_configurations_of_the_manual_and_of_the_package_are_accepted() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = hotspare_types::testing::repository_root();
     let text = |file: &str| std::fs::read_to_string(root.join(file)).unwrap();
     let blocks =
         |text: &str| text.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect();
@@ -324,7 +324,8 @@ fn the_configurations_of_the_manual_and_of_the_package_are_accepted() {
 
 #[test]
 fn the_configuration_in_the_compose_file_is_accepted() {
-    let compose = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/compose.yaml")).unwrap();
+    let compose =
+        std::fs::read_to_string(hotspare_types::testing::repository_root().join("deploy/compose.yaml")).unwrap();
     let (_, after) = compose.split_once("  hotspare:\n    content: |\n").unwrap();
     let lines = after.lines().map_while(|line| line.strip_prefix("      "));
     let config =

@@ -1,24 +1,22 @@
 //! How connections to brokers are made: where to, how protected, under which name. All of it is read anew for each connection, so that
 //! changed secrets and certificates are picked up.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use rustls::ClientConfig;
 
-use super::{
-    error::RequestError,
-    login::Login,
-    options::{Clients, Kind},
-    setting::{Properties, text},
-    tls::{self, TlsSettings},
-};
+use crate::error::RequestError;
+use crate::login::Login;
+use crate::options::{Clients, Kind};
+use crate::setting::{Properties, text};
+use crate::tls;
+use crate::tls::TlsSettings;
 
 /// A pause is told of for so long.
 const OF_LATE: Duration = Duration::from_secs(10);
@@ -56,7 +54,7 @@ impl Access {
 
     /// Brokers that asked for a pause of late, and how long it was.
     pub(super) fn throttled(&self) -> BTreeMap<String, Duration> {
-        let mut throttled = self.throttled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttled = self.throttled.lock();
         throttled.retain(|_, (at, _)| at.elapsed() < OF_LATE);
         throttled.iter().map(|(address, (_, pause))| (address.clone(), *pause)).collect()
     }
@@ -131,7 +129,7 @@ impl Settings {
     }
 
     pub(super) fn note_throttled(&self, address: &str, pause: Duration) {
-        let mut throttled = self.access.throttled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttled = self.access.throttled.lock();
         throttled.insert(address.to_owned(), (Instant::now(), pause));
     }
 

@@ -1,33 +1,27 @@
 //! Topics as they are, and changes of them.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PartitionId};
-use kafka_protocol::{
-    error::ResponseError,
-    messages::{
-        CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-        IncrementalAlterConfigsRequest, OffsetFetchRequest,
-        create_partitions_request::CreatePartitionsTopic,
-        create_topics_request::{CreatableTopic, CreatableTopicConfig},
-        describe_configs_request::DescribeConfigsResource,
-        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-    },
-    protocol::StrBytes,
+use hotspare_types::{Offset, PartitionId};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest, OffsetFetchRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 
-use super::{
-    Kind, LogError,
-    access::Access,
-    brokers::{Brokers, Coordinated, topic_name},
-    error::{RequestError, check, check_told},
-    options::Clients,
-    versions::Spoken,
-};
+use crate::access::Access;
+use crate::brokers::{Brokers, Coordinated, topic_name};
+use crate::error::{RequestError, check, check_told};
+use crate::options::Clients;
+use crate::versions::Spoken;
+use crate::{Kind, LogError};
 
 /// What a setting belongs to.
 const OF_A_TOPIC: i8 = 2;

@@ -1,23 +1,20 @@
 //! Batches of records as a broker hands them out. Nothing is copied: a record is borrowed from the answer, or from its batch where that
 //! was compressed.
 
-use std::{borrow::Cow, io::Read as _};
+use std::borrow::Cow;
+use std::io::Read as _;
 
 use bytes::{Buf, Bytes};
-use hotspare_cluster::Offset;
-use kafka_protocol::{
-    compression::{Decompressor, Gzip, Snappy},
-    messages::fetch_response::AbortedTransaction,
-};
+use hotspare_types::Offset;
+use hotspare_types::bytes::Reader;
+use kafka_protocol::compression::{Decompressor, Gzip, Snappy};
+use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
-use super::{
-    LATER, LogEntry, OwnedRecord, Producer, Record, messages,
-    records::{
-        APPENDED, CHECKED_AT, COMPRESSION, CONTROL, COUNTED_AT, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LZ4, MAGIC,
-        MAGIC_AT, SNAPPY, ZSTD,
-    },
+use crate::records::{
+    APPENDED, CHECKED_AT, COMPRESSION, CONTROL, COUNTED_AT, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LZ4, MAGIC, MAGIC_AT,
+    SNAPPY, ZSTD,
 };
-use crate::changelog::bytes::Reader;
+use crate::{LATER, LogEntry, OwnedRecord, Producer, Record, messages};
 
 /// The end of the key of a commit marker: the type of the control record.
 const COMMIT: [u8; 2] = [0, 1];
@@ -287,7 +284,7 @@ fn read_record<'a>(reader: &mut Reader<'a>, batch: &Opened, later_key: Option<&'
     let offset = Offset(batch.first.checked_add(record.signed()?)?);
     let (key, value) = (read_field(&mut record)?, read_field(&mut record)?);
     let count = usize::try_from(record.signed()?).ok()?;
-    let headers = super::Headers::Batch(Headers { bytes: record.rest(), count });
+    let headers = crate::Headers::Batch(Headers { bytes: record.rest(), count });
     let timestamp_ms = batch.appended_ms.unwrap_or(timestamp_ms);
     Some(Record { offset, timestamp_ms, key, value, later_key, producer: batch.producer, headers })
 }
@@ -336,16 +333,13 @@ fn unpack(compression: i16, mut packed: Bytes) -> anyhow::Result<Bytes> {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use kafka_protocol::{
-        indexmap::IndexMap,
-        protocol::StrBytes,
-        records::{self, Compression, RecordBatchEncoder, RecordEncodeOptions, TimestampType},
-    };
+    use kafka_protocol::indexmap::IndexMap;
+    use kafka_protocol::protocol::StrBytes;
+    use kafka_protocol::records::{self, Compression, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
     use proptest::prelude::*;
 
     use super::*;
-
-    use crate::kafka::messages::tests::message;
+    use crate::messages::tests::message;
 
     type Text = Option<Vec<u8>>;
     /// Offset, time, key, value, headers.
@@ -408,6 +402,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn what_others_wrote_is_read_as_it_was(
             given in proptest::collection::vec((1i64..4, 0i64..1 << 41, text(), text(), proptest::collection::btree_map("[a-zé]{0,9}", text(), 0..3)), 1..60),

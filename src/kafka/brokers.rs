@@ -1,30 +1,26 @@
 //! The brokers of a Kafka cluster: who they are, who leads what, and questions that any of them answers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc::channel},
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
 
-use kafka_protocol::{
-    error::ResponseError,
-    messages::{
-        FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, TopicName,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-        metadata_request::MetadataRequestTopic,
-        metadata_response::{MetadataResponse, MetadataResponseTopic},
-        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
-    },
-    protocol::StrBytes,
+use hotspare_system::sync::{Mutex, MutexGuard};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, TopicName,
 };
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::{
-    access::Access,
-    connection::Connection,
-    error::{RequestError, check},
-    versions::Spoken,
-};
+use crate::access::Access;
+use crate::connection::Connection;
+use crate::error::{RequestError, check};
+use crate::versions::Spoken;
 
 /// If a broker has not let us in after so long, the next one is tried as well.
 const NEXT_AFTER: Duration = Duration::from_millis(250);
@@ -83,7 +79,7 @@ struct Known {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 pub(super) fn topic_name(topic: &str) -> TopicName {

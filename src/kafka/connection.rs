@@ -1,29 +1,23 @@
 //! A connection to one broker: plain or TLS, logged in, with the versions that both sides know.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    io,
-    os::fd::{AsFd, BorrowedFd},
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use kafka_protocol::{
-    messages::{
-        ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
-        SaslHandshakeRequest,
-    },
-    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange},
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
 };
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange};
 
-use super::{
-    access::Settings,
-    cut,
-    error::{RequestError, check},
-    setting::text,
-    stream::Stream,
-    versions::Spoken,
-};
+use crate::access::Settings;
+use crate::cut;
+use crate::error::{RequestError, check};
+use crate::setting::text;
+use crate::stream::Stream;
+use crate::versions::Spoken;
 
 /// More than a batch may have anywhere, and less than what text or a TLS alert reads as.
 const FRAME_BYTES_MAX: usize = 256 << 20;

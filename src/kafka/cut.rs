@@ -1,13 +1,10 @@
 //! Cuts the clients of this process off from all brokers for a while, as a network does that swallows everything. For drills.
 
-use std::{
-    io,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use hotspare_system::sync::Mutex;
 
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
@@ -16,7 +13,7 @@ static UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Cuts for so long from now on; for no time it ends a cut.
 pub fn cut(lasts: Duration) {
-    *UNTIL.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + lasts);
+    *UNTIL.lock() = Some(Instant::now() + lasts);
     IS_CUT.store(true, Ordering::Release);
 }
 
@@ -25,7 +22,7 @@ pub(super) fn is_cut() -> bool {
     if !IS_CUT.load(Ordering::Acquire) {
         return false;
     }
-    let until = *UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
+    let until = *UNTIL.lock();
     let lasts = until.is_some_and(|until| until > Instant::now());
     IS_CUT.store(lasts, Ordering::Release);
     lasts

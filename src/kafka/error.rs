@@ -2,7 +2,8 @@
 
 use std::io;
 
-use kafka_protocol::{error::ResponseError, protocol::StrBytes};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::protocol::StrBytes;
 
 /// What went wrong on a topic.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -216,7 +217,7 @@ fn is_forbidden(error: ResponseError) -> bool {
 }
 
 /// The missing right, if a broker has refused a request with this code.
-pub(crate) fn forbidden(what: &'static str, of: &str, code: i32) -> Option<LogError> {
+pub fn forbidden(what: &'static str, of: &str, code: i32) -> Option<LogError> {
     let error = ResponseError::try_from_code(i16::try_from(code).ok()?).filter(|error| is_forbidden(*error))?;
     Some(RequestError::Refused { what, of: of.to_owned(), error }.into())
 }

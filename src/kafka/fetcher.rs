@@ -1,28 +1,22 @@
 //! Reading partitions: a record is borrowed from the broker's answer, and while that is worked on, the next one arrives.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{
-        Arc, Mutex, PoisonError,
-        mpsc::{Receiver, RecvTimeoutError, Sender, channel},
-    },
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use uuid::Uuid;
 
-use super::{
-    Event, LogError, Reader,
-    batches::Batches,
-    brokers::{Brokers, Edge},
-    error::{RequestError, is_moved},
-    fetches::{Asked, Fetched, Fetches, Wish},
-    leader_epochs::LeaderEpochs,
-    number,
-};
+use crate::batches::Batches;
+use crate::brokers::{Brokers, Edge};
+use crate::error::{RequestError, is_moved};
+use crate::fetches::{Asked, Fetched, Fetches, Wish};
+use crate::leader_epochs::LeaderEpochs;
+use crate::{Event, LogError, Reader, number};
 
 /// Most events of one call.
 const EVENTS_MAX: usize = 1024;
@@ -541,7 +535,7 @@ impl Reader for Fetcher {
     }
 
     fn note_progress(&mut self, partition: PartitionId, next: Offset) {
-        self.source.progress.lock().unwrap_or_else(PoisonError::into_inner).insert(number(partition), next.0);
+        self.source.progress.lock().insert(number(partition), next.0);
     }
     fn topic_id(&self) -> String {
         if self.topic_id.is_nil() { String::new() } else { self.topic_id.to_string() }

@@ -1,27 +1,19 @@
 //! Asking one broker for more records, one request at a time.
 
-use std::{
-    os::fd::{AsFd, BorrowedFd},
-    time::{Duration, Instant},
-};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::{Duration, Instant};
 
-use kafka_protocol::{
-    error::ResponseError,
-    messages::{
-        FetchRequest,
-        fetch_request::{FetchPartition, FetchTopic},
-        fetch_response::PartitionData,
-    },
-    protocol::StrBytes,
-};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::{
-    batches::Batches,
-    brokers::{READ_COMMITTED, topic_name},
-    connection::{Connection, Piece},
-    error::{RequestError, check},
-};
+use crate::batches::Batches;
+use crate::brokers::{READ_COMMITTED, topic_name};
+use crate::connection::{Connection, Piece};
+use crate::error::{RequestError, check};
 
 /// If a broker is silent for so much longer than it was allowed to wait, its partitions may have other leaders by now.
 const DOUBT_AFTER: Duration = Duration::from_millis(500);

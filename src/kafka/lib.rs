@@ -31,19 +31,17 @@ mod transaction;
 mod versions;
 mod warm;
 
-use std::{borrow::Cow, collections::BTreeMap, time::Duration};
-
-use hotspare_cluster::{Offset, PartitionId};
-
-use crate::config::Config;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 pub use admin::{Admin, Found, FoundTopic, NewTopic};
 pub use cut::cut;
-pub(crate) use error::forbidden;
-pub use error::{CommitError, LogError};
+pub use error::{CommitError, LogError, forbidden};
+use hotspare_types::{Offset, PartitionId};
 pub use log::KafkaLog;
-pub(crate) use oauth::token;
-pub use options::{Clients, KafkaOptions, Kind, clients};
+pub use oauth::token;
+pub use options::{Clients, KafkaOptions, Kind};
 pub use read_back::{Chunk, LogEntry, OwnedRecord};
 pub use setting::Properties;
 
@@ -180,7 +178,7 @@ impl Message<'_> {
     }
 
     /// Bytes that it takes, without the envelope.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value.as_deref())).sum();
         length(self.key) + length(self.value) + headers
@@ -212,7 +210,7 @@ impl std::fmt::Display for Topic {
 }
 
 /// What the topics of a cluster are called.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct TopicNames {
     /// Topic of the readings.
     pub input: String,
@@ -225,17 +223,6 @@ pub struct TopicNames {
 }
 
 impl TopicNames {
-    /// The names that a configuration gives.
-    #[must_use]
-    pub fn from_config(config: &Config) -> Self {
-        Self {
-            input: config.semantics().topic().to_owned(),
-            changelog: config.topics.changelog().to_owned(),
-            output: config.topics.output().to_owned(),
-            dead_letters: config.topics.dead_letters().to_owned(),
-        }
-    }
-
     /// The name of one of them.
     #[must_use]
     pub fn of(&self, topic: Topic) -> &str {

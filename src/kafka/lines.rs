@@ -1,29 +1,23 @@
 //! The connections of a partition's writer.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kafka_protocol::{
-    error::ResponseError,
-    messages::{
-        AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,
-        TransactionalId,
-        add_partitions_to_txn_request::AddPartitionsToTxnTopic,
-        produce_request::{PartitionProduceData, TopicProduceData},
-    },
-    protocol::StrBytes,
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,
+    TransactionalId,
 };
+use kafka_protocol::protocol::StrBytes;
 
-use super::{
-    brokers::{Brokers, Coordinated, Edge, edge_request, edges, topic_name},
-    connection::Connection,
-    error::{RequestError, check},
-    versions::Spoken,
-};
+use crate::brokers::{Brokers, Coordinated, Edge, edge_request, edges, topic_name};
+use crate::connection::Connection;
+use crate::error::{RequestError, check};
+use crate::versions::Spoken;
 
 /// Between two times of asking who has to wait for something else: at first, and at most.
 const RETRY_GAP: Duration = Duration::from_millis(2);

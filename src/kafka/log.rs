@@ -1,25 +1,22 @@
 //! [`Log`] on a real Kafka.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError, Weak, atomic::Ordering},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Offset, PartitionId};
 
-use super::{
-    Chunk, Fenced, KafkaOptions, Kind, Log, LogError, LogIdentity, Reader, Topic, Topics,
-    access::Access,
-    brokers::{Brokers, Coordinated, Edge, found},
-    fetcher::{Fetcher, Progress},
-    lines::Lines,
-    number,
-    read_back::read_back,
-    setting::unheeded,
-    transaction::{OURS, TransactionWriter},
-    warm::{self, Pool, Warm},
-};
+use crate::access::Access;
+use crate::brokers::{Brokers, Coordinated, Edge, found};
+use crate::fetcher::{Fetcher, Progress};
+use crate::lines::Lines;
+use crate::read_back::read_back;
+use crate::setting::unheeded;
+use crate::transaction::{OURS, TransactionWriter};
+use crate::warm::{Pool, Warm};
+use crate::{Chunk, Fenced, KafkaOptions, Kind, Log, LogError, LogIdentity, Reader, Topic, Topics, number, warm};
 
 /// So often what is open is aborted before the promotion is tried anew.
 const SETTLE_TRIES: usize = 5;
@@ -81,7 +78,7 @@ impl Clients {
         let mut said = false;
         while let Some(clients) = clients.upgrade() {
             clients.reading.measure();
-            let progress = std::mem::take(&mut *clients.progress.lock().unwrap_or_else(PoisonError::into_inner));
+            let progress = std::mem::take(&mut *clients.progress.lock());
             if !progress.is_empty() {
                 let Clients { options, reading, .. } = &*clients;
                 let told = reading.commit_offsets(&options.group_id, &options.topics.input, &progress);
@@ -128,7 +125,7 @@ impl KafkaLog {
 
     /// Takes one of the warm handles of a partition, if it is there.
     fn take_warm<T>(&self, partition: PartitionId, take: impl FnOnce(&mut Warm) -> Option<T>) -> Option<T> {
-        let mut pool = self.warm.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.warm.lock();
         pool.get_mut(&partition).and_then(take)
     }
 }
@@ -179,7 +176,7 @@ impl Log for KafkaLog {
                 lines
             }
         };
-        drop(self.prepared.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, lines));
+        drop(self.prepared.lock().insert(partition, lines));
         Ok(())
     }
 
@@ -190,7 +187,7 @@ impl Log for KafkaLog {
     /// would have published them too, twice. So the ends are compared, and what is open is aborted.
     fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
         let options = &self.clients.options;
-        let prepared = self.prepared.lock().unwrap_or_else(PoisonError::into_inner).remove(&partition);
+        let prepared = self.prepared.lock().remove(&partition);
         let lines = prepared.or_else(|| self.take_warm(partition, |warm| warm.lines.take()));
         let lines = lines.unwrap_or_else(|| self.clients.lines(partition));
         let (timeout, within) = (options.transaction_timeout, options.operation_timeout);
@@ -233,7 +230,7 @@ impl Log for KafkaLog {
         let wanted: Vec<_> = partitions.iter().copied().take(clients.options.warm_handles_max).collect();
         // Connecting and closing take their time, and nobody waits for either.
         std::thread::spawn(move || {
-            let _one_at_a_time = warming.lock().unwrap_or_else(PoisonError::into_inner);
+            let _one_at_a_time = warming.lock();
             warm::keep(&clients, &pool, &wanted);
             // This only saves a promotion some requests; the promotion reports any error.
             let _ = clients.refresh_metadata();

@@ -2,9 +2,11 @@
 
 use std::fmt;
 
-use super::oauth::{self, Token};
-use super::setting::{Properties, SettingError, required, text};
 use scram::{Hash, Scram};
+
+use crate::oauth;
+use crate::oauth::Token;
+use crate::setting::{Properties, SettingError, required, text};
 
 mod scram;
 #[cfg(test)]

@@ -2,9 +2,9 @@
 //! (<https://kafka.apache.org/documentation/#messageset>). They are put into the form of today's records.
 
 use bytes::Bytes;
+use hotspare_types::bytes::{Reader, write_signed};
 
-use super::records::{APPENDED, COMPRESSION};
-use crate::changelog::bytes::{Reader, write_signed};
+use crate::records::{APPENDED, COMPRESSION};
 
 /// What the checksum covers begins here.
 pub(super) const CHECKED_AT: usize = 16;
@@ -82,7 +82,7 @@ pub(super) mod tests {
     use std::io::Write as _;
 
     /// One that an old producer wrote.
-    pub(in crate::kafka) fn message(magic: u8, attributes: u8, offset: i64, key: &[u8], value: &[u8]) -> Vec<u8> {
+    pub(crate) fn message(magic: u8, attributes: u8, offset: i64, key: &[u8], value: &[u8]) -> Vec<u8> {
         let mut checked = vec![magic, attributes];
         if magic == 1 {
             checked.extend((1000 + offset).to_be_bytes());
@@ -98,7 +98,7 @@ pub(super) mod tests {
         message
     }
 
-    pub(in crate::kafka) fn gzip(bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         encoder.write_all(bytes).unwrap();
         encoder.finish().unwrap()

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-use super::setting::{Properties, SettingError, contents, flag, required, text};
+use crate::setting::{Properties, SettingError, contents, flag, required, text};
 
 mod server;
 #[cfg(test)]
@@ -21,15 +21,15 @@ const UNKNOWN_LIFE_MS: i64 = 5 * 60 * 1000;
 
 /// What proves to a broker who we are.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Token {
+pub struct Token {
     /// The secret itself.
-    pub(crate) value: String,
+    pub value: String,
     /// Milliseconds since 1970.
-    pub(crate) expires_ms: i64,
+    pub expires_ms: i64,
     /// Whose it is.
-    pub(crate) principal: String,
+    pub principal: String,
     /// More that brokers are told, by name.
-    pub(crate) extensions: Vec<(String, String)>,
+    pub extensions: Vec<(String, String)>,
 }
 
 impl fmt::Debug for Token {
@@ -42,7 +42,7 @@ impl fmt::Debug for Token {
 }
 
 /// A token that is good now. It may ask a server, and blocks.
-pub(crate) fn token(properties: &Properties) -> Result<Token, SettingError> {
+pub fn token(properties: &Properties) -> Result<Token, SettingError> {
     if let Some(path) = text(properties, URL).and_then(|url| url.strip_prefix("file:")) {
         return from_file(properties, path.strip_prefix("//").unwrap_or(path));
     }

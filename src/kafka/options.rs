@@ -1,24 +1,16 @@
 //! What a [`KafkaLog`](super::KafkaLog) is told, and what its clients make of it.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
 
-use crate::config::{Config, KafkaSection};
-
-use super::{
-    LogError, Properties, Topic, TopicNames,
-    access::first,
-    brokers::Brokers,
-    fetcher::{Progress, Source},
-    records::Packer,
-};
+use crate::access::first;
+use crate::brokers::Brokers;
+use crate::fetcher::{Progress, Source};
+use crate::records::Packer;
+use crate::{LogError, Properties, Topic, TopicNames};
 
 /// Most bytes of an answer to a reader, and what a partition may have of it if nobody says otherwise.
 const ANSWER_BYTES_MAX: u64 = 32 << 20;
@@ -67,41 +59,7 @@ pub struct KafkaOptions {
     pub input_partitions: Arc<AtomicU32>,
 }
 
-/// Those that a configuration gives; brokers know the clients by this name if it gives none.
-#[must_use]
-pub fn clients(kafka: &KafkaSection, name: &str) -> Clients {
-    let (kafka, name) = (kafka.clone(), name.to_owned());
-    Arc::new(move |kind| {
-        let properties = match kind {
-            Kind::Consumer => kafka.consumer_properties(),
-            Kind::Producer => kafka.producer_properties(),
-            Kind::Admin => kafka.admin_properties(),
-        };
-        let mut properties = properties.map_err(|error| error.to_string())?;
-        properties.entry("client.id".to_owned()).or_insert_with(|| name.clone());
-        Ok(properties)
-    })
-}
-
 impl KafkaOptions {
-    /// The options that a configuration gives.
-    #[must_use]
-    pub fn from_config(config: &Config) -> Self {
-        Self {
-            clients: clients(&config.kafka, &config.cluster.name),
-            group_id: config.kafka.group_id.clone(),
-            cluster: config.cluster.name.clone(),
-            topics: TopicNames::from_config(config),
-            transaction_timeout: config.active.transaction_timeout.get(),
-            operation_timeout: config.kafka.operation_timeout.get(),
-            warm_handles_max: config.failover.warm_handles_max as usize,
-            statistics_interval: config.kafka.statistics_interval.get(),
-            changelog_bytes_max: config.replication.buffer_bytes_max.get(),
-            input_bytes_max: config.active.input_bytes_max.get(),
-            input_partitions: Arc::default(),
-        }
-    }
-
     pub(super) fn transactional_id(&self, partition: PartitionId) -> String {
         format!("{}-{partition}", self.cluster)
     }
@@ -148,21 +106,24 @@ impl KafkaOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::access::Access;
+    use crate::access::Access;
 
     #[test]
     fn readers_wait_and_queue_as_configured_unless_their_properties_say_otherwise() {
-        let given = |more: &[&str]| {
-            let sets = [
-                "cluster.name=plant",
-                "cluster.expected_slots=a,b,c",
-                "kafka.properties.bootstrap.servers=127.0.0.1:1",
-                "input.topic=iot",
-                "replication.buffer_bytes_max=3MiB",
-                "active.input_bytes_max=8MiB",
-            ];
-            let sets: Vec<String> = sets.iter().chain(more).map(|set| (*set).to_owned()).collect();
-            KafkaOptions::from_config(&crate::config::load(None, std::iter::empty(), &sets).unwrap())
+        let given = |properties: &'static [(&str, &str)]| KafkaOptions {
+            clients: Arc::new(move |_| {
+                Ok(properties.iter().map(|&(name, value)| (name.into(), value.into())).collect())
+            }),
+            group_id: String::new(),
+            cluster: String::new(),
+            topics: TopicNames::default(),
+            transaction_timeout: Duration::ZERO,
+            operation_timeout: Duration::ZERO,
+            warm_handles_max: 0,
+            statistics_interval: Duration::ZERO,
+            changelog_bytes_max: 3 << 20,
+            input_bytes_max: 8 << 20,
+            input_partitions: Arc::default(),
         };
         let of = |options: &KafkaOptions, topic| {
             let brokers = Brokers::new(Access::new(Arc::clone(&options.clients), Kind::Consumer), Duration::ZERO);
@@ -173,28 +134,7 @@ mod tests {
         options.input_partitions.store(4, Ordering::Relaxed);
         assert_eq!(of(&options, Topic::Changelog), (100, (3 << 19, 1 << 20), String::new()));
         assert_eq!(of(&options, Topic::Input), (100, (1 << 20, 1 << 20), String::new()));
-        let options = given(&[
-            "kafka.consumer.fetch.wait.max.ms=9",
-            "kafka.consumer.queued.max.messages.kbytes=10",
-            "kafka.properties.client.rack=b",
-        ]);
+        let options = given(&[("fetch.wait.max.ms", "9"), ("queued.max.messages.kbytes", "10"), ("client.rack", "b")]);
         assert_eq!(of(&options, Topic::Input), (9, (5120, 5120), "b".to_owned()));
-    }
-
-    #[test]
-    fn a_client_id_of_the_users_own_is_kept() {
-        let sets = [
-            "cluster.name=plant",
-            "cluster.expected_slots=a,b,c",
-            "input.topic=iot",
-            "kafka.properties.bootstrap.servers=k",
-        ];
-        let id = |more: Option<&str>| {
-            let sets: Vec<String> = sets.iter().copied().chain(more).map(str::to_owned).collect();
-            let options = KafkaOptions::from_config(&crate::config::load(None, std::iter::empty(), &sets).unwrap());
-            (options.clients)(Kind::Producer).unwrap().remove("client.id").unwrap()
-        };
-        assert_eq!(id(None), "plant");
-        assert_eq!(id(Some("kafka.properties.client.id=quota-7")), "quota-7");
     }
 }

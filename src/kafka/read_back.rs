@@ -1,23 +1,18 @@
 //! Reads a partition as the broker stores it: with aborted and undecided records, and with the transaction markers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use hotspare_cluster::Offset;
-use kafka_protocol::{
-    error::ResponseError,
-    messages::{
-        FetchRequest,
-        fetch_request::{FetchPartition, FetchTopic},
-        fetch_response::PartitionData,
-    },
-};
+use hotspare_types::Offset;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 
-use super::{
-    LogError, Message, Topic,
-    batches::Batches,
-    brokers::{Brokers, Edge, topic_name},
-    error::{RequestError, check},
-};
+use crate::batches::Batches;
+use crate::brokers::{Brokers, Edge, topic_name};
+use crate::error::{RequestError, check};
+use crate::{LogError, Message, Topic};
 
 /// Max bytes of one partition in a response. The broker always returns the first batch of the first partition whole.
 const CHUNK_BYTES: i32 = 1 << 20;

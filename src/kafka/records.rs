@@ -3,11 +3,11 @@
 use std::io::Write as _;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::compression::{Compressor, Gzip, Snappy};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
-use kafka_protocol::compression::{Compressor, Gzip, Snappy};
-
-use super::{Message, lines::Owner};
+use crate::Message;
+use crate::lines::Owner;
 
 pub(super) const MAGIC: i8 = 2;
 /// Attributes: how it is compressed, whether the time is that of the broker, whether it belongs to a transaction or ends one.
@@ -91,29 +91,29 @@ impl Packer {
 
 /// A batch that grows: its header, filled in at the end, and its records. Its room is used again.
 #[derive(Debug)]
-pub(in crate::kafka) struct Batch {
+pub(crate) struct Batch {
     bytes: BytesMut,
     count: i32,
 }
 
 impl Batch {
     /// Without records.
-    pub(in crate::kafka) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { bytes: BytesMut::zeroed(HEADER_BYTES), count: 0 }
     }
 
     /// The number of records.
-    pub(in crate::kafka) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         usize::try_from(self.count).unwrap_or(0)
     }
 
     /// Bytes that it takes as long as it is not compressed.
-    pub(in crate::kafka) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// Adds a record.
-    pub(in crate::kafka) fn push(&mut self, message: &Message<'_>) {
+    pub(crate) fn push(&mut self, message: &Message<'_>) {
         let (key, value) = (message.key, message.value);
         let headers = || message.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
         let offset = i64::from(self.count);
@@ -136,14 +136,14 @@ impl Batch {
     }
 
     /// Without records again.
-    pub(in crate::kafka) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.resize(HEADER_BYTES, 0);
         self.count = 0;
     }
 
     /// The batch as it is sent, with the number of its first record among all of its writer's. It is without records then.
-    pub(in crate::kafka) fn finish(&mut self, owner: Owner, sequence: i32, now_ms: i64, packer: &mut Packer) -> Bytes {
+    pub(crate) fn finish(&mut self, owner: Owner, sequence: i32, now_ms: i64, packer: &mut Packer) -> Bytes {
         let count = self.count;
         // An encoder that failed may have left anything behind; writing to memory does not fail.
         let packed = packer.pack(&self.bytes).ok().flatten();
@@ -210,10 +210,11 @@ fn put_field(bytes: &mut BytesMut, field: Option<&[u8]>) {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::records::RecordBatchDecoder;
-    use proptest::{collection::vec, prelude::*};
+    use proptest::collection::vec;
+    use proptest::prelude::*;
 
     use super::*;
-    use crate::kafka::Topic;
+    use crate::Topic;
 
     fn field() -> impl Strategy<Value = Field> {
         proptest::option::of(vec(any::<u8>(), 0..300))
@@ -226,6 +227,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         /// By an implementation of others; the real broker takes it in the tests of the log room.
         #[test]
         fn a_batch_is_read_as_it_was_written(
@@ -269,7 +271,7 @@ mod tests {
             assert_eq!(smaller, again, "{name}");
             assert!(smaller.len() < plain.len() / 10, "{name}");
             assert_eq!(smaller[CHECKED_AT..CHECKED_AT + 2], (IS_TRANSACTIONAL | number).to_be_bytes());
-            let mut batches = crate::kafka::batches::Batches::new(smaller, 0, Vec::new());
+            let mut batches = crate::batches::Batches::new(smaller, 0, Vec::new());
             let given = batches.hand_on(usize::MAX, &mut |record| {
                 assert_eq!((record.key, record.value), (message.key, message.value), "{name}");
             });

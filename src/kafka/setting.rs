@@ -62,7 +62,7 @@ pub(super) fn unheeded(properties: &Properties) -> Vec<&str> {
 /// Why a property cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("kafka property {property:?}{}: {why}. Repair: {repair}", shown(value.as_ref()))]
-pub(crate) struct SettingError {
+pub struct SettingError {
     property: &'static str,
     /// Never a secret.
     value: Option<String>,

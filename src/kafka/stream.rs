@@ -1,16 +1,17 @@
 //! The bytes to and from a broker, plain or under TLS.
 
-use std::{
-    io::{self, BufReader, Read as _, Write as _},
-    net::{TcpStream, ToSocketAddrs as _},
-    os::fd::{AsFd, BorrowedFd},
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::io::{self, BufReader, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
 
-use super::{access::Settings, cut, error::RequestError};
+use crate::access::Settings;
+use crate::cut;
+use crate::error::RequestError;
 
 /// rustls asks for 4 KiB at a time.
 const BUFFER_BYTES: usize = 256 << 10;

@@ -3,18 +3,19 @@
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use hotspare_cluster::tls::provider;
+use hotspare_system::sync::Mutex;
+use hotspare_system::tls::provider;
+use own::Own;
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
-
-use super::setting::{Properties, SettingError, contents, flag, text};
-use own::Own;
 use verifier::{Verifier, public_key};
+
+use crate::setting::{Properties, SettingError, contents, flag, text};
 
 pub(super) mod authorities;
 mod explain;
@@ -36,7 +37,7 @@ impl TlsSettings {
     /// Settings for a new connection. While nothing changes they are the same, so that TLS sessions are resumed.
     pub(super) fn client(&self, properties: &Properties) -> Result<Arc<ClientConfig>, SettingError> {
         let now = digest(properties);
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         if let Some((then, config)) = &*made
             && *then == now
         {

@@ -1,22 +1,18 @@
 //! Writing transactions: whole batches as they were encoded, with nothing done for each message but that.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, Instant},
-};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fail::fail_point;
-use hotspare_cluster::{Offset, PartitionId};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 
-use super::{
-    CommitError, Committed, Message, Topic, Writer,
-    error::RequestError,
-    lines::{End, Lines, Owner},
-    records::{Batch, Packer},
-};
+use crate::error::RequestError;
+use crate::lines::{End, Lines, Owner};
+use crate::records::{Batch, Packer};
+use crate::{CommitError, Committed, Message, Topic, Writer};
 
 /// What a partition's writer writes to, in the order of the places in its lines.
 pub(super) const OURS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];

@@ -1,16 +1,14 @@
 //! Which requests are spoken, and in which versions.
 
-use kafka_protocol::{
-    messages::{
-        AddPartitionsToTxnRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-        DescribeConfigsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
-        InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
-        ProduceRequest,
-    },
-    protocol::{Request, VersionRange},
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    DescribeConfigsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
+    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+    ProduceRequest,
 };
+use kafka_protocol::protocol::{Request, VersionRange};
 
-use super::error::RequestError;
+use crate::error::RequestError;
 
 /// A request of ours.
 pub(super) trait Spoken: Request {

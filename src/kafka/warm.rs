@@ -1,14 +1,15 @@
 //! Handles that are connected before they are needed.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::PartitionId;
+use hotspare_system::sync::Mutex;
+use hotspare_types::PartitionId;
 
-use super::{LogError, fetcher::Fetcher, lines::Lines, log::Clients};
+use crate::LogError;
+use crate::fetcher::Fetcher;
+use crate::lines::Lines;
+use crate::log::Clients;
 
 /// Handles that are connected at a time.
 const AT_ONCE: usize = 8;
@@ -73,16 +74,16 @@ fn sort(pool: &mut BTreeMap<PartitionId, Warm>, wanted: &[PartitionId], now: Ins
 
 /// Makes what is missing, and lets go what nobody wishes for. Blocks.
 pub(super) fn keep(clients: &Clients, pool: &Pool, wanted: &[PartitionId]) {
-    let sorted = sort(&mut pool.lock().unwrap_or_else(PoisonError::into_inner), wanted, Instant::now());
+    let sorted = sort(&mut pool.lock(), wanted, Instant::now());
     drop(sorted.dropped);
     for_each(&sorted.missing, |partition| {
         let warm = warm_up(clients, partition)?;
-        drop(pool.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, warm));
+        drop(pool.lock().insert(partition, warm));
         Ok(())
     });
     for_each(&sorted.aged, |partition| {
         let anew = warm_up(clients, partition)?;
-        let mut pool = pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = pool.lock();
         // What was taken meanwhile stays taken.
         let aged = pool.get_mut(&partition).filter(|warm| warm.is_whole()).map(|warm| std::mem::replace(warm, anew));
         // Closing takes its time, and a promotion may want the pool.
@@ -119,7 +120,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::kafka::{KafkaOptions, Properties, Topic, TopicNames};
+    use crate::{KafkaOptions, Properties, Topic, TopicNames};
 
     const P0: PartitionId = PartitionId(0);
 

@@ -1,14 +1,15 @@
 //! Certificates of this node: read at the start, and again on SIGHUP or when the files change.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
 
-use hotspare_cluster::{
-    Slot,
-    tls::{NamedFile, PeerFiles, PeerTls, TlsError},
-};
+use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls, TlsError};
+use hotspare_config::Config;
+use hotspare_types::Slot;
 use tokio::signal::unix::Signal;
 
-use crate::{config::Config, http::HttpTls};
+use crate::http::HttpTls;
 
 /// How often the files are looked at. There is no hurry: certificates are renewed long before they expire.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -17,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// A file cannot be used. The text names the key, the file, what is wrong and the repair.
-pub(crate) fn peers(config: &Config) -> Result<Option<Arc<PeerTls>>, TlsError> {
+pub fn peers(config: &Config) -> Result<Option<Arc<PeerTls>>, TlsError> {
     let tls = &config.tls;
     if tls.peer_cert.as_os_str().is_empty() {
         return Ok(None);

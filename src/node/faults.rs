@@ -1,16 +1,14 @@
 //! What a drill has this process do to itself. It needs no right that the process does not have, works for the first process of
 //! a container too, and ends by itself.
 
-use std::{
-    fs, io,
-    sync::atomic::{AtomicI64, Ordering},
-    time::Duration,
-};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+use std::{fs, io};
 
 use hotspare_cluster::Fault;
+use hotspare_config::sections::DrillSection;
+use hotspare_replica::drilled;
 use rustix::process::Signal;
-
-use crate::{config::sections::DrillSection, kafka, partition::drilled};
 
 /// Between the answer and what happens, so that whoever asked has the answer and knows the moment.
 const LEAD: Duration = Duration::from_millis(100);
@@ -53,14 +51,14 @@ fn begin(fault: &Fault, lasts: Duration) -> io::Result<()> {
         Fault::Exit => exit(),
         Fault::Terminate => rustix::process::kill_process(rustix::process::getpid(), Signal::TERM)?,
         Fault::Freeze { .. } => freeze(lasts)?,
-        Fault::CutKafka { .. } => kafka::cut(lasts),
+        Fault::CutKafka { .. } => hotspare_kafka::cut(lasts),
         Fault::ExitInPromotion { at, partition, epoch, .. } => {
             drilled::arm(Some((*at, *partition, *epoch, exit)));
             std::thread::sleep(lasts);
             drilled::arm(None);
         }
         Fault::Heal => {
-            kafka::cut(Duration::ZERO);
+            hotspare_kafka::cut(Duration::ZERO);
             drilled::arm(None);
         }
     }

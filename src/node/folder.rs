@@ -1,13 +1,12 @@
 //! The data folder holds the identity and the state of a node: only the user of the node gets at them.
 
-use std::{
-    fs::{self, Metadata, Permissions},
-    io,
-    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
-    path::Path,
-};
+use std::fs::{self, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::Path;
 
-use rustix::{fs::Mode, process::umask};
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 /// Beginnings of the names that a node gives in its folder, and what a file system puts there.
 const OWN: [&str; 7] = ["checkpoints", "identity", "lock", "lost+found", "raft", "removed-", "state"];

@@ -1,30 +1,23 @@
 //! Whether Kafka answers, how many partitions the input has, and whether the topics are as exactness needs them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::Longest;
+use hotspare_config::Config;
+use hotspare_kafka::{Log, Topic};
+use hotspare_replica::status::OF_LATE;
+use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::thread;
+use hotspare_types::Longest;
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT, TOPIC_SETTING_WRONG};
 use tokio::sync::watch;
 
-use super::NodeError;
-use crate::{
-    config::Config,
-    http::Health,
-    kafka::{Log, Topic},
-    metrics::{
-        Meters,
-        catalogue::{KAFKA_ERRORS, KAFKA_RTT, TOPIC_SETTING_WRONG},
-    },
-    partition::status::OF_LATE,
-    topics::{self, Ready, Severity, TopicProblem},
-};
+use crate::http::Health;
+use crate::topics::{Ready, Severity, TopicProblem};
+use crate::{NodeError, topics};
 
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const OK_WITHIN: Duration = Duration::from_secs(3);
@@ -71,16 +64,16 @@ impl KafkaWatch {
     }
 
     fn answered(&self) -> MutexGuard<'_, Answered> {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.answered.lock()
     }
 
     /// What Kafka lacks for this node.
     pub(super) fn problem(&self) -> Option<String> {
-        self.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.problem.lock().clone()
     }
 
     fn set_problem(&self, problem: Option<String>) {
-        *self.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem;
+        *self.problem.lock() = problem;
     }
 
     fn note_answer(&self) {

@@ -1,41 +1,39 @@
 //! A node: wires replicas, control plane and servers together, and ends them in order.
 
-pub(crate) mod certificates;
+pub mod backup;
+pub mod certificates;
 mod faults;
 pub mod folder;
+pub mod http;
 mod kafka_watch;
 pub mod memory;
 mod options;
 mod peers;
 mod supervisor;
+pub mod topics;
 mod traces;
 
-use std::{
-    future::Future,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{
-    Cluster, Fault, IncidentReport, NodeReport, Piece, PieceAsk, Replicas, StartError, TokenHash,
-    tls::{PeerTls, TlsError},
-};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::watch,
-    task::JoinHandle,
-};
-
-use crate::{
-    checkpoint::Lender,
-    config::{Config, sections::DrillSection},
-    failpoints::{self, Pretended},
-    http::{self, App, Auth, Health},
-    kafka::{KafkaLog, KafkaOptions, Log, LogError},
-    partition::status::Statuses,
-};
+use hotspare_cluster::tls::{PeerTls, TlsError};
+use hotspare_cluster::{Cluster, Fault, NodeReport, Replicas, StartError, TokenHash};
+use hotspare_config::Config;
+use hotspare_config::sections::DrillSection;
+use hotspare_kafka::{KafkaLog, Log, LogError};
+use hotspare_replica::checkpoint::Lender;
+use hotspare_replica::status::Statuses;
+use hotspare_system::failpoints;
+use hotspare_system::failpoints::Pretended;
+use hotspare_types::{IncidentReport, Piece, PieceAsk};
 use kafka_watch::KafkaWatch;
 use supervisor::{Parts, Supervisor};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::http::{App, Auth, Health};
 
 const TICK: Duration = Duration::from_millis(100);
 /// So long a node that ends waits at least for its last commits.
@@ -98,7 +96,7 @@ impl Replicas for Reporter {
             replicas: self.statuses.reports(),
             stopping: self.health.is_stopping(),
             semantics_hash: in_force.first().copied().unwrap_or(self.semantics_hash),
-            rules: crate::semantics::program_rules(),
+            rules: hotspare_windows::settings::program_rules(),
             settings_differ: in_force.iter().any(|hash| *hash != self.semantics_hash),
             config_hash: self.config_hash,
             kafka_problem: self.watch.problem(),
@@ -153,7 +151,7 @@ pub async fn run(config: Config) -> Result<(), NodeError> {
         tracing::warn!("peers without TLS are let in: remove peers.plaintext when all nodes have certificates");
     }
     let listeners = http::bind(&config.http).await?;
-    let log: Arc<dyn Log> = Arc::new(KafkaLog::new(KafkaOptions::from_config(&config))?);
+    let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
     let mut parts = begin(&config, log, &health, &pretended, tls.clone()).await?;
     parts.restore.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));

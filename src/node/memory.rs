@@ -1,12 +1,12 @@
 //! The memory of a node's process, as the kernel and the allocator see it.
 #![allow(unsafe_code)]
 
-use std::{ffi::c_void, io, mem::MaybeUninit, ptr};
+use std::ffi::c_void;
+use std::mem::MaybeUninit;
+use std::{io, ptr};
 
-use rustix::{
-    event::{PollFd, PollFlags, poll},
-    process::{Pid, PidfdFlags, pidfd_open},
-};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 /// It calls nothing but the kernel.
 const STACK_BYTES: usize = 64 * 1024;
@@ -73,7 +73,8 @@ extern "C" fn outlast(first: *mut c_void) -> libc::c_int {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, thread, time::Duration};
+    use std::time::Duration;
+    use std::{fs, thread};
 
     use rustix::process::{Pid, Signal, kill_process};
 

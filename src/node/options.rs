@@ -1,20 +1,20 @@
 //! What the rooms need of the configuration.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use hotspare_cluster::{FORMAT_LEVEL, Options, Settings, Slot, tls::PeerTls};
-
-use crate::{
-    checkpoint,
-    config::Config,
-    failpoints::Pretended,
-    kafka::Log,
-    partition::{active::ActiveRules, restore::Restore, snapshot::CheckpointRules, status::Statuses},
-    store::Backing,
-};
+use hotspare_cluster::tls::PeerTls;
+use hotspare_cluster::{Options, Settings};
+use hotspare_config::Config;
+use hotspare_kafka::Log;
+use hotspare_replica::active::ActiveRules;
+use hotspare_replica::checkpoint;
+use hotspare_replica::restore::Restore;
+use hotspare_replica::snapshot::CheckpointRules;
+use hotspare_replica::status::Statuses;
+use hotspare_system::failpoints::Pretended;
+use hotspare_types::{FORMAT_LEVEL, Slot};
+use hotspare_windows::store::Backing;
 
 /// A changelog record has about so many bytes; the bound in bytes is kept by counting records.
 const CHANGELOG_RECORD_BYTES: u64 = 128;

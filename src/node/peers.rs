@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use hotspare_cluster::{Cluster, PartitionId, Piece, PieceAsk, Slot};
+use hotspare_cluster::Cluster;
+use hotspare_replica::fetch::Peers;
+use hotspare_types::{PartitionId, Piece, PieceAsk, Slot};
 use tokio::runtime::Handle;
-
-use crate::partition::fetch::Peers;
 
 /// Longest wait for a piece; a peer may hold it back for its rate.
 const PIECE_WITHIN: Duration = Duration::from_secs(10);

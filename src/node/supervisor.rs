@@ -2,37 +2,27 @@
 
 mod handing;
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
-
-use hotspare_cluster::{
-    Act, Assignment, Assignments, Cluster, Epoch, EventId, EventKind, NodeId, OperationId, PartitionId,
-    PromotionOutcome, PromotionPhases, PromotionResult, Task, View,
-};
-use hotspare_system::thread;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-
-use crate::{
-    changelog::Origin,
-    kafka::{Log, LogError},
-    metrics::catalogue::FENCED,
-    partition::{
-        active::{ActiveRules, End, Tenure},
-        control::{Begun, Control, Left, TenureNews, all_nodes_know_rules},
-        restore::Restore,
-        standby::{Standbys, Told},
-        status::Statuses,
-    },
-    semantics::InputStart,
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use handing::Leaving;
+use hotspare_cluster::{
+    Act, Assignment, Assignments, Cluster, EventKind, PromotionOutcome, PromotionResult, Task, View,
+};
+use hotspare_kafka::{Log, LogError};
+use hotspare_replica::active::{ActiveRules, End, Tenure};
+use hotspare_replica::control::{Begun, Control, Left, TenureNews, all_nodes_know_rules};
+use hotspare_replica::restore::Restore;
+use hotspare_replica::standby::{Standbys, Told};
+use hotspare_replica::status::Statuses;
+use hotspare_system::thread;
+use hotspare_types::metrics::catalogue::FENCED;
+use hotspare_types::{Epoch, EventId, NodeId, OperationId, PartitionId, PromotionPhases};
+use hotspare_windows::changelog::Origin;
+use hotspare_windows::settings::InputStart;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// A node that was fenced tries again at most so often, for it may have been a successor that fenced it.
 const RENEW_AFTER: Duration = Duration::from_secs(1);

@@ -5,34 +5,28 @@ mod promotion;
 mod recovery;
 mod tasks;
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use fail::fail_point;
-use hotspare_cluster::{Epoch, EventId, Offset, PartitionId, PromotionPhases, PromotionPoint, Role};
-use hotspare_system::{thread, wall_clock_ms};
-
-use super::{
-    control::{Begun, Control, Left, TenureNews},
-    drilled,
-    handover::{Handed, Predecessor},
-    machine::{Panicked, Replica},
-    quiet::Quiet,
-    standby::{Link, Owned},
-    status::{Bar, Statuses},
-};
-use crate::{
-    changelog::Origin,
-    kafka::{Event, Log, LogError, Reader, Writer},
-    metrics::catalogue::KAFKA_ERRORS,
-    reading::InputRecord,
-    semantics::InputStart,
-};
 use committing::Underway;
+use fail::fail_point;
+use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
+use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
+use hotspare_types::{Epoch, EventId, Offset, PartitionId, PromotionPhases, PromotionPoint, Role};
+use hotspare_windows::changelog::Origin;
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::InputStart;
 use promotion::Promoted;
 use recovery::EndWatch;
+
+use crate::control::{Begun, Control, Left, TenureNews};
+use crate::drilled;
+use crate::handover::{Handed, Predecessor};
+use crate::machine::{Panicked, Replica};
+use crate::quiet::Quiet;
+use crate::standby::{Link, Owned};
+use crate::status::{Bar, Statuses};
 
 const POLL: Duration = Duration::from_millis(20);
 /// While clients ask for windows.

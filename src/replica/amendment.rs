@@ -1,14 +1,12 @@
 //! An operator's word about where a changelog stands: a progress record that follows the newest one, written as an active writes. The
 //! state that the entries tell stays as it is.
 
-use hotspare_cluster::{InputPlace, Offset, PartitionId, WallTime};
+use hotspare_kafka::{CommitError, Fenced, Log, LogError, Message, Topic};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::{InputPlace, Offset, PartitionId, WallTime};
+use hotspare_windows::changelog::{Origin, Progress};
 
-use super::newest::{Newest, newest};
-use crate::{
-    changelog::{Origin, Progress},
-    kafka::{CommitError, Fenced, Log, LogError, Message, Topic},
-};
+use crate::newest::{Newest, newest};
 
 /// Why nothing was amended.
 #[derive(Debug, thiserror::Error)]

@@ -6,14 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_kafka::{Chunk, Log, LogEntry, LogError, Message, OwnedRecord, Topic, Writer};
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::{Progress, Receipt};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::machine::Replica;
-use crate::{
-    changelog::{Progress, Receipt},
-    kafka::{Chunk, Log, LogEntry, LogError, Message, OwnedRecord, Topic, Writer},
-};
+use crate::machine::Replica;
 
 /// The scan of a topic that other applications share ends after this many of their records, so that they cannot delay a failover.
 const FOREIGN_RECORDS_MAX: usize = 50_000;

@@ -1,15 +1,12 @@
 //! The last closed windows of a device. Nodes do not keep them: they stand in the output topic.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_kafka::{Event, LogError, Topic, Topics};
+use hotspare_types::{Offset, PartitionId};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-
-use crate::kafka::{Event, LogError, Topic, Topics};
 
 /// So many of the newest outputs of a partition are looked through.
 const LOOK_BACK: i64 = 20_000;

@@ -1,17 +1,13 @@
 //! What a node asks of the thread of an active, and what that tells.
 
-use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Act, InputPlace, Liveness, Offset, OperationId, PromotionPhases, Task, View};
+use hotspare_cluster::{Act, Liveness, Task, View};
 use hotspare_system::mpsc::{Receiver, Sender, channel};
-
-use crate::semantics::{RULES_FORMAT_LEVEL, program_rules};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{InputPlace, Offset, OperationId, PromotionPhases};
+use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
 
 /// Whether the format level permits this program's rules, and every node is live and reports the same rules.
 #[must_use]
@@ -98,22 +94,22 @@ impl Control {
 
     /// Waits until it has.
     pub(super) fn wait_left(&self, within: Duration) -> Option<Left> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner).recv_timeout(within).ok()
+        self.left.lock().recv_timeout(within).ok()
     }
 
     /// An operation asks this of the active.
     pub fn ask(&self, task: Task) {
-        *self.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+        *self.task.lock() = Some(task);
     }
 
     /// What it is asked, once.
     pub(super) fn take_task(&self) -> Option<Task> {
-        self.task.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.task.lock().take()
     }
 
     /// Where the input is to be read on if it is not there any more, if an operation says so.
     pub(super) fn input_place(&self) -> Option<(OperationId, InputPlace)> {
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let task = self.task.lock();
         match task.as_ref()? {
             Task { operation, act: Act::RestartInput { from, .. }, .. } => Some((*operation, *from)),
             _ => None,

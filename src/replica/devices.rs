@@ -1,18 +1,14 @@
 //! Finds devices that are on more than one partition: their windows are split (SEMANTICS 1), mostly because a producer
 //! does not use the device as the key.
 
-use std::{
-    collections::HashMap,
-    hash::{BuildHasher, RandomState},
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
-use hotspare_cluster::PartitionId;
-
-use crate::{
-    store::{DeviceMove, Store},
-    table::{Entry, Table},
-};
+use hotspare_system::sync::Mutex;
+use hotspare_types::PartitionId;
+use hotspare_types::table::{Entry, Table};
+use hotspare_windows::store::{DeviceMove, Store};
 
 /// So many of them are named; the others are only counted.
 const NAMED_MAX: usize = 100;
@@ -86,8 +82,8 @@ impl Default for Book {
 }
 
 impl Devices {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> hotspare_system::sync::MutexGuard<'_, Book> {
+        self.0.lock()
     }
 
     /// Takes in which devices came to and went from a state. Gives those that turned out to be on a further partition.
@@ -217,12 +213,14 @@ impl Book {
 
 #[cfg(test)]
 mod tests {
-    use super::{Devices, Split};
-    use crate::reading::InputRecord;
-    use crate::semantics::Semantics;
-    use crate::store::Store;
-    use hotspare_cluster::{Epoch, Offset, PartitionId};
     use std::sync::Arc;
+
+    use hotspare_types::{Epoch, Offset, PartitionId};
+    use hotspare_windows::formats::InputRecord;
+    use hotspare_windows::settings::Semantics;
+    use hotspare_windows::store::Store;
+
+    use super::{Devices, Split};
 
     fn store(partition: u32) -> Store {
         let text = "[input]\ntopic = \"t\"\n[input.time]\nfrom = \"record\"\n[window]\nretention = \"1h\"\n";

@@ -1,11 +1,9 @@
 //! A promotion in which a drill has the process end.
 
-use std::sync::{
-    Mutex, PoisonError,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use hotspare_cluster::{Epoch, PartitionId, PromotionPoint};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Epoch, PartitionId, PromotionPoint};
 
 /// Where, and what happens there.
 pub type Armed = (PromotionPoint, PartitionId, Epoch, fn());
@@ -16,7 +14,7 @@ static ARMED: Mutex<Option<Armed>> = Mutex::new(None);
 /// Has one point of one promotion do something; none: nothing any more.
 pub fn arm(armed: Option<Armed>) {
     IS_ARMED.store(armed.is_some(), Ordering::Release);
-    *ARMED.lock().unwrap_or_else(PoisonError::into_inner) = armed;
+    *ARMED.lock() = armed;
 }
 
 /// A promotion has come here.
@@ -24,7 +22,7 @@ pub(super) fn pass(point: PromotionPoint, partition: PartitionId, epoch: Epoch) 
     if !IS_ARMED.load(Ordering::Acquire) {
         return;
     }
-    let armed = *ARMED.lock().unwrap_or_else(PoisonError::into_inner);
+    let armed = *ARMED.lock();
     if let Some((_, _, _, act)) = armed.filter(|armed| (armed.0, armed.1, armed.2) == (point, partition, epoch)) {
         act();
     }

@@ -2,17 +2,16 @@
 //! from where it was when a connection breaks, and from another peer when one is gone for good. What it brings is checked
 //! like any checkpoint before anything is made of it.
 
-use std::{
-    fmt,
-    io::{self, Write},
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::fmt;
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{PIECE_BYTES_MAX, PartitionId, Piece, PieceAsk};
+use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::thread;
+use hotspare_types::{PIECE_BYTES_MAX, PartitionId, Piece, PieceAsk};
 
-use crate::{atomic_file::AtomicFile, checkpoint};
+use crate::checkpoint;
 
 /// Below so many changelog records nobody is asked: reading them takes no longer.
 pub const WORTH_RECORDS: i64 = 10_000;
@@ -139,9 +138,10 @@ fn take(
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, sync::Mutex};
+    use std::collections::BTreeMap;
 
-    use hotspare_cluster::Offset;
+    use hotspare_system::sync::Mutex;
+    use hotspare_types::Offset;
 
     use super::*;
     use crate::checkpoint::Lender;
@@ -163,8 +163,8 @@ mod tests {
         }
 
         fn piece(&self, from: &str, ask: PieceAsk) -> Result<Option<Piece>, String> {
-            self.asked.lock().unwrap().push((from.to_owned(), ask.at));
-            let mut answers = self.answers.lock().unwrap();
+            self.asked.lock().push((from.to_owned(), ask.at));
+            let mut answers = self.answers.lock();
             let left = answers.get_mut(from).unwrap();
             *left = left.saturating_sub(1);
             match *left {
@@ -197,7 +197,7 @@ mod tests {
         assert!(run(&peers, into.path(), || true));
         assert_eq!(std::fs::read(into.path().join(OLDER)).unwrap(), content[1..]);
         assert!(!into.path().join(NAME).exists(), "a half one never gets the name");
-        let asked = peers.asked.lock().unwrap();
+        let asked = peers.asked.lock();
         let of_b: Vec<u64> = asked.iter().filter(|(slot, _)| slot == "b").map(|(_, at)| *at).collect();
         assert!(of_b.windows(2).all(|two| two[0] <= two[1]), "nothing is sent twice but for what was lost: {of_b:?}");
         assert!(asked.iter().any(|(slot, at)| slot == "a" && *at > 0), "the newest is asked for first");

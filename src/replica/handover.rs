@@ -4,14 +4,12 @@
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_kafka::Reader;
 use hotspare_system::thread;
+use hotspare_types::{Offset, PartitionId};
 
-use super::{
-    active::{End, Tenure},
-    control::Left,
-};
-use crate::kafka::Reader;
+use crate::active::{End, Tenure};
+use crate::control::Left;
 
 /// A replica that was at the end of the changelog so lately is caught up, though the active goes on writing.
 const LEVEL_WITHIN: Duration = Duration::from_millis(250);

@@ -7,6 +7,7 @@
 pub mod active;
 pub mod amendment;
 mod audit;
+pub mod checkpoint;
 pub mod closed;
 pub mod control;
 pub mod devices;

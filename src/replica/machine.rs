@@ -2,31 +2,23 @@
 
 mod retained;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
-use hotspare_cluster::{
-    Epoch, Offset, PartitionId,
-    invariants::{self, Between, Commit},
-};
+use hotspare_kafka::Committed;
+use hotspare_system::failpoints;
+use hotspare_types::invariants::{Between, Commit};
+use hotspare_types::{Epoch, Offset, PartitionId, invariants};
+use hotspare_windows::changelog::{Origin, Progress, Unreadable};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::{Applied, Backing, Batch, Store};
 
-use super::{
-    devices::{Devices, Split},
-    publisher::Publisher,
-    reseed::MARKER_KEY,
-    transaction::Transaction,
-};
-use crate::{
-    changelog::{Origin, Progress, Unreadable},
-    failpoints,
-    kafka::Committed,
-    reading::InputRecord,
-    semantics::Semantics,
-    store::{Applied, Backing, Batch, Store},
-};
+use crate::devices::{Devices, Split};
+use crate::publisher::Publisher;
+use crate::reseed::MARKER_KEY;
+use crate::transaction::Transaction;
 
 /// One node's copy of a partition's state, with its place in the changelog.
 #[derive(Debug)]
@@ -579,7 +571,7 @@ impl Replica {
 
     /// The state of the open batch, to decide when to commit.
     #[must_use]
-    pub fn pending(&self) -> crate::store::Pending {
+    pub fn pending(&self) -> hotspare_windows::store::Pending {
         self.store.pending()
     }
 }

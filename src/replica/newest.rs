@@ -1,17 +1,12 @@
 //! The newest commit that stands in a changelog, without reading the whole of it.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Epoch, Offset, PartitionId};
-
-use crate::{
-    changelog::{Origin, Progress},
-    kafka::{Event, LogError, Topic, Topics},
-    semantics::Semantics,
-};
+use hotspare_kafka::{Event, LogError, Topic, Topics};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::{Origin, Progress};
+use hotspare_windows::settings::Semantics;
 
 /// Records looked at first, from the end backwards; if there is no progress record among them, eight times as many.
 const LOOK_BACK: i64 = 1_000;

@@ -3,20 +3,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use hotspare_cluster::{IncidentKind, Offset, WallTime};
+use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::{IncidentKind, Offset, WallTime};
+use hotspare_windows::changelog::{Receipt, Receipts};
+use hotspare_windows::settings::OutputFormat;
+use hotspare_windows::window::OutputKey;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{
-    audit::{Auditor, Outcome, hash, is_replaced},
-    transaction::Transaction,
-};
-use crate::{
-    changelog::{Receipt, Receipts},
-    kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer},
-    semantics::OutputFormat,
-    window::OutputKey,
-};
+use crate::audit::{Auditor, Outcome, hash, is_replaced};
+use crate::transaction::Transaction;
 
 /// An active keeps this many bytes of its newest records for each topic, in case the topic loses its tail.
 const JOURNAL_BYTES_MAX: usize = 2 << 20;

@@ -1,22 +1,18 @@
 //! Questions of clients to the thread that owns a replica. It answers between two commits, where the state is that of a commit.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Epoch, Offset, PartitionId, Role};
+use hotspare_kafka::{Event, Log, LogError, Topic};
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::{Epoch, Offset, PartitionId, Role};
+use hotspare_windows::store::{FoundSeries, OtherState, Query};
 use tokio::sync::oneshot;
 
-use super::{machine::Replica, status::Statuses};
-use crate::{
-    kafka::{Event, Log, LogError, Topic},
-    store::{FoundSeries, OtherState, Query},
-};
+use crate::machine::Replica;
+use crate::status::Statuses;
 
 /// Who asked a moment ago will ask again: so long threads that wait for records look sooner.
 const ASKED_LATELY: Duration = Duration::from_secs(5);
@@ -91,7 +87,7 @@ pub enum Unanswered {
 
 impl Queries {
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.book.lock()
     }
 
     /// How long a thread may wait for records before it looks for questions.

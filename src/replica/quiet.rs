@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
@@ -71,8 +71,9 @@ impl Quiet {
 
 #[cfg(test)]
 mod tests {
-    use super::{Offset, Quiet};
     use std::time::{Duration, Instant};
+
+    use super::{Offset, Quiet};
 
     #[test]
     fn log_time_is_told_only_of_a_silent_input_and_by_the_slower_of_two_clocks() {

@@ -3,20 +3,15 @@
 //! The reseed reads the partition, writes every entry that is missing or different, deletes the others, and ends with one progress
 //! record. It can therefore be interrupted at any step, and be repeated from the same state or from another one.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_cluster::{Epoch, Offset, PartitionId};
+use hotspare_kafka::{CommitError, Committed, Event, Fenced, Log, LogError, OwnedRecord, Topic, Writer};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::{Origin, Progress, Receipt, Receipts, VERSION, kind};
+use hotspare_windows::store::Store;
 use xxhash_rust::xxh3::xxh3_128;
-
-use crate::{
-    changelog::{Origin, Progress, Receipt, Receipts, VERSION, kind},
-    kafka::{CommitError, Committed, Event, Fenced, Log, LogError, OwnedRecord, Topic, Writer},
-    store::Store,
-};
 
 /// The key of the record that is live during a reseed of several transactions. It tells standbys to retain their state.
 pub const MARKER_KEY: &[u8] = &[kind::RESEED];

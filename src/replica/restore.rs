@@ -1,30 +1,25 @@
 //! Getting a replica's state back: the newest checkpoint that verifies and fits, else the one before, else one of a peer,
 //! else the changelog from its beginning. The log is asked first, so that a checkpoint of another log is refused.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PartitionId, Role};
+use hotspare_kafka::{Log, LogEntry, LogError, Topic};
+use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS};
+use hotspare_types::{Offset, PartitionId, Role};
+use hotspare_windows::changelog::Progress;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::{Backing, Store};
 
-use super::{
-    fetch::{Peers, WORTH_RECORDS, fetch},
-    machine::Replica,
-    newest::{Newest, followed},
-    snapshot::{CheckpointRules, Checkpoints},
-    status::Statuses,
-};
-use crate::{
-    changelog::Progress,
-    checkpoint::{Directory, Expect, Header, Loaded, Reason, Refused},
-    kafka::{Log, LogEntry, LogError, Topic},
-    metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS},
-    semantics::Semantics,
-    store::{Backing, Store},
-};
+use crate::checkpoint::{Directory, Expect, Header, Loaded, Reason, Refused};
+use crate::fetch::{Peers, WORTH_RECORDS, fetch};
+use crate::machine::Replica;
+use crate::newest::{Newest, followed};
+use crate::snapshot::{CheckpointRules, Checkpoints};
+use crate::status::Statuses;
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
@@ -201,7 +196,7 @@ impl Restore {
     }
 
     fn distrusted(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
-        self.distrusted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.distrusted.lock()
     }
 
     fn load(&self, semantics: &Arc<Semantics>, partition: PartitionId, mut loaded: Loaded) -> Result<Replica, Refused> {
@@ -229,7 +224,7 @@ fn check_commit(header: &Header, newest: Option<&Newest>) -> Result<(), Reason> 
 ///
 /// # Errors
 /// The checkpoint is damaged; the store is of no use then.
-pub(crate) fn fill(store: &mut Store, loaded: &mut Loaded) -> Result<(), Refused> {
+pub fn fill(store: &mut Store, loaded: &mut Loaded) -> Result<(), Refused> {
     store.reserve(loaded.header.entries);
     let mut applied = Ok(());
     loaded.for_each_entry(|key, value| {
@@ -247,16 +242,12 @@ pub(crate) fn fill(store: &mut Store, loaded: &mut Loaded) -> Result<(), Refused
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use hotspare_cluster::{Piece, PieceAsk};
+    use hotspare_kafka::TopicNames;
+    use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig};
+    use hotspare_types::{Piece, PieceAsk};
 
     use super::*;
-    use crate::{
-        checkpoint::Settings,
-        kafka::{
-            TopicNames,
-            model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig},
-        },
-    };
+    use crate::checkpoint::Settings;
 
     /// Nobody, but asked.
     #[derive(Default)]
@@ -316,12 +307,12 @@ mod tests {
     #[test]
     fn a_checkpoint_is_refused_unless_the_changelog_continues_its_commit() {
         let semantics = Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap());
-        let first = Store::new(semantics, PartitionId(0)).batch(crate::Epoch(1), Offset(0)).progress;
+        let first = Store::new(semantics, PartitionId(0)).batch(hotspare_types::Epoch(1), Offset(0)).progress;
         let progress = |commit, digest| Progress { commit, digest, ..first.clone() };
-        let identity = crate::kafka::LogIdentity::default();
+        let identity = hotspare_kafka::LogIdentity::default();
         let header = Header::new("plant", &identity, PartitionId(0), Offset(70), &progress(7, 1));
         let check = |commit, digest, reseeded_at| {
-            let origin = Some(crate::changelog::Origin { reseeded_at, ..Default::default() });
+            let origin = Some(hotspare_windows::changelog::Origin { reseeded_at, ..Default::default() });
             check_commit(&header, Some(&Newest { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }))
         };
         let missing = |newest| Err(Reason::CommitNotInChangelog { commit: 7, newest });

@@ -1,23 +1,19 @@
 //! When a replica's state goes to a checkpoint file, and how: copied at a commit, written by a thread of its own.
 
-use std::{
-    path::PathBuf,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_kafka::LogIdentity;
+use hotspare_system::sync::Mutex;
 use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
+use hotspare_types::{Offset, PartitionId};
 
-use super::{machine::Replica, status::Statuses};
-use crate::{
-    checkpoint::{CheckpointError, Directory, Header, Listed, Settings, Snapshot},
-    kafka::LogIdentity,
-    metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS},
-};
+use crate::checkpoint::{CheckpointError, Directory, Header, Listed, Settings, Snapshot};
+use crate::machine::Replica;
+use crate::status::Statuses;
 
 /// From this format level on, all nodes can read checkpoints that carry an origin.
 const ORIGIN_FORMAT_LEVEL: u32 = 5;
@@ -99,7 +95,7 @@ impl Checkpoints {
 
     /// A checkpoint at this offset was loaded, so the next one is not due at once.
     pub fn loaded(&self, offset: Offset) {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).1 = offset;
+        self.last.lock().1 = offset;
     }
 
     /// The changelog was reseeded or replaced: sets the existing files aside and makes the next checkpoint due at once. An empty
@@ -109,7 +105,7 @@ impl Checkpoints {
             changelog_topic_id.clone_into(&mut self.identity.changelog_topic_id);
         }
         self.directory.set_all_aside();
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = (None, Offset(0));
+        *self.last.lock() = (None, Offset(0));
     }
 
     /// Writes the state of the replica's last commit among the set-aside files. Blocks, and only logs a failure.
@@ -144,7 +140,7 @@ impl Checkpoints {
     }
 
     pub(super) fn is_due(&self, replica: &Replica) -> bool {
-        let (at, offset) = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, offset) = *self.last.lock();
         let news = replica.next().0.saturating_sub(offset.0);
         (news > 0 || self.failed.load(Ordering::Acquire))
             && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || news >= self.rules.changelog_records)
@@ -163,7 +159,7 @@ impl Checkpoints {
         if self.busy.swap(true, Ordering::AcqRel) {
             return;
         }
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = (Some(Instant::now()), replica.next());
+        *self.last.lock() = (Some(Instant::now()), replica.next());
         let mut snapshot = Snapshot::new();
         replica.store().for_each_entry(|key, value| snapshot.entry(key, value));
         let this = self.clone();

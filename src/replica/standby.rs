@@ -2,30 +2,23 @@
 
 mod retention;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, OnceLock},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_cluster::{Offset, PartitionId, Role, invariants};
-use hotspare_system::{
-    mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel},
-    thread::{self, JoinHandle},
-};
-
+use hotspare_kafka::{Event, Log, LogError, Reader, Record, Topic};
+use hotspare_system::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use hotspare_system::thread::{self, JoinHandle};
+use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
+use hotspare_types::{Offset, PartitionId, Role, invariants};
+use hotspare_windows::changelog::{Origin, Progress};
 use tokio::sync::oneshot;
 
-use super::{
-    machine::{Divergence, OtherSemantics, Replica},
-    reseed::MARKER_KEY,
-    snapshot::Checkpoints,
-    status::Statuses,
-};
-use crate::changelog::{Origin, Progress};
-use crate::kafka::{Event, Log, LogError, Reader, Record, Topic};
-use crate::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
+use crate::machine::{Divergence, OtherSemantics, Replica};
+use crate::reseed::MARKER_KEY;
+use crate::snapshot::Checkpoints;
+use crate::status::Statuses;
 
 /// Between commands a standby waits so long for records.
 const POLL: Duration = Duration::from_millis(5);

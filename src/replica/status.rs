@@ -1,24 +1,22 @@
 //! What the replicas of a node are doing, for heartbeats, health and status. Written by their threads, read by all.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::INCIDENTS;
+use hotspare_types::{
     Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Longest, Offset, OpenTransaction, PartitionId, ReplicaReport,
     Role,
 };
+use hotspare_windows::changelog::{Origin, Progress};
 
-use super::devices::Devices;
-use super::machine::{Checks, Replica};
-use super::queries::Queries;
-use super::rate::Rate;
-use crate::{
-    changelog::{Origin, Progress},
-    metrics::{Meters, catalogue::INCIDENTS},
-};
+use crate::devices::Devices;
+use crate::machine::{Checks, Replica};
+use crate::queries::Queries;
+use crate::rate::Rate;
 
 /// What is told as the longest of late counts for so long at least, and for at most twice as long.
 pub const OF_LATE: Duration = Duration::from_secs(10);
@@ -266,7 +264,7 @@ struct Shared {
 
 impl Statuses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, ReplicaStatus>> {
-        self.0.replicas.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.replicas.lock()
     }
 
     /// The devices of the replicas.
@@ -290,12 +288,12 @@ impl Statuses {
     /// The format level of the cluster. Outside a node, the newest level that this program knows.
     #[must_use]
     pub fn format_level(&self) -> u32 {
-        self.0.format_level.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(FORMAT_LEVEL)
+        self.0.format_level.lock().unwrap_or(FORMAT_LEVEL)
     }
 
     /// Sets the format level of the cluster. The control plane calls this before any replica starts.
     pub fn set_format_level(&self, level: u32) {
-        *self.0.format_level.lock().unwrap_or_else(PoisonError::into_inner) = Some(level);
+        *self.0.format_level.lock() = Some(level);
     }
 
     /// Logs and counts an incident, and queues it for the replicated history. Does not wait for Raft.
@@ -307,7 +305,7 @@ impl Statuses {
         }
         self.meters().count(&INCIDENTS, &[kind.name()]);
         let report = IncidentReport { partition, kind, detail };
-        let mut queue = self.0.incidents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.0.incidents.lock();
         if queue.len() < QUEUED_INCIDENTS_MAX && !queue.contains(&report) {
             queue.push(report);
         }
@@ -316,11 +314,11 @@ impl Statuses {
     /// Removes and returns the queued incidents, oldest first.
     #[must_use]
     pub fn take_incidents(&self) -> Vec<IncidentReport> {
-        std::mem::take(&mut *self.0.incidents.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.incidents.lock())
     }
 
     fn checks_before(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Checks>> {
-        self.0.checks_before.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.checks_before.lock()
     }
 
     /// Changes the status of a replica, which is made if it is new.

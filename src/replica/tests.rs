@@ -1,15 +1,13 @@
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset, PartitionId};
+use hotspare_kafka::{Committed, Topic};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::Progress;
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
 
-use super::machine::{Replica, Worth};
-use crate::{
-    changelog::Progress,
-    kafka::{Committed, Topic},
-    reading::InputRecord,
-    semantics::Semantics,
-    store::Store,
-};
+use crate::machine::{Replica, Worth};
 
 const BASE_MS: i64 = 1_704_067_200_000;
 

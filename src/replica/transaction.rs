@@ -1,19 +1,16 @@
 //! The records of one commit.
 
-use std::{
-    cell::OnceCell,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use hotspare_cluster::Offset;
+use hotspare_kafka::{Message, OwnedRecord, Topic, Writer};
+use hotspare_types::Offset;
+use hotspare_windows::changelog::{Headers, Origin, Progress};
+use hotspare_windows::store::{Batch, DeadLetter};
 
-use super::{audit::hash, publisher::receipt_of};
-use crate::{
-    changelog::{Headers, Origin, Progress},
-    kafka::{Message, OwnedRecord, Topic, Writer},
-    store::{Batch, DeadLetter},
-};
+use crate::audit::hash;
+use crate::publisher::receipt_of;
 
 /// What one transaction writes.
 #[derive(Debug)]

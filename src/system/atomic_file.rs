@@ -54,7 +54,7 @@ impl AtomicFile {
     pub fn sync(&mut self) -> io::Result<&Path> {
         self.file.flush()?;
         disk::check(0)?;
-        hotspare_system::disk::sync_all(self.file.get_ref())?;
+        crate::disk::sync_all(self.file.get_ref())?;
         Ok(&self.temp)
     }
 
@@ -106,7 +106,7 @@ pub fn write(target: &Path, bytes: &[u8]) -> io::Result<()> {
 /// # Errors
 /// The folder cannot be opened or the device failed.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
-    hotspare_system::disk::sync_all(&File::open(folder)?)
+    crate::disk::sync_all(&File::open(folder)?)
 }
 
 fn sync_folder_of(file: &Path) -> io::Result<()> {
@@ -137,7 +137,7 @@ pub fn remove_leftovers(folder: &Path) -> io::Result<usize> {
     Ok(removed)
 }
 
-#[cfg(not(test))]
+#[cfg(not(any(test, feature = "testing")))]
 mod disk {
     /// Nothing to simulate outside tests.
     #[inline]
@@ -147,8 +147,8 @@ mod disk {
 }
 
 /// A disk of this thread that is full after a number of bytes, for tests.
-#[cfg(test)]
-pub(crate) mod disk {
+#[cfg(any(test, feature = "testing"))]
+pub mod disk {
     use std::cell::Cell;
     use std::io;
 
@@ -157,7 +157,7 @@ pub(crate) mod disk {
     }
 
     /// Runs `f` with a disk on which so many more bytes fit; at 0 left the next write or sync fails.
-    pub(crate) fn with_room_for<T>(bytes: usize, f: impl FnOnce() -> T) -> T {
+    pub fn with_room_for<T>(bytes: usize, f: impl FnOnce() -> T) -> T {
         LEFT_BYTES.set(Some(bytes));
         let result = f();
         LEFT_BYTES.set(None);

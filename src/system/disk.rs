@@ -1,6 +1,7 @@
 //! What brings files to the disk.
 
-use std::{fs::File, io};
+use std::fs::File;
+use std::io;
 
 /// See [`File::sync_data`].
 ///

@@ -4,19 +4,27 @@
 //!
 //! Clocks and random numbers need no names here: the simulation brings its own `clock_gettime` and `getrandom`.
 
+pub mod atomic_file;
+pub mod failpoints;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod tls;
+
+/// Locks without poisoning: a thread that panics must not take the status and the metrics down with it.
+pub mod sync {
+    pub use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+}
 
 #[cfg(not(feature = "simulation"))]
 pub mod disk;
 
 #[cfg(not(feature = "simulation"))]
 pub use std::{sync::mpsc, thread};
-#[cfg(not(feature = "simulation"))]
-pub use tokio::{net, task::spawn_blocking};
 
 #[cfg(feature = "simulation")]
 pub use simulation::{disk, mpsc, net, spawn_blocking, thread};
+#[cfg(not(feature = "simulation"))]
+pub use tokio::{net, task::spawn_blocking};
 
 /// Milliseconds since 1970 by this machine's clock, which may jump: nothing that has to be exact rests on it.
 #[must_use]

@@ -1,7 +1,7 @@
 //! Reading and writing of bytes. Every method of the reader gives None when the bytes do not go on as they must.
 
 /// Writes a number of variable length.
-pub(crate) fn write_varint(out: &mut Vec<u8>, mut number: u64) {
+pub fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         #[allow(clippy::cast_possible_truncation, reason = "the lowest seven bits")]
         out.push(number as u8 | 0x80);
@@ -12,80 +12,80 @@ pub(crate) fn write_varint(out: &mut Vec<u8>, mut number: u64) {
 }
 
 /// Writes a signed number of variable length: 0, -1, 1, -2, ... as 0, 1, 2, 3, ...
-pub(crate) fn write_signed(out: &mut Vec<u8>, number: i64) {
+pub fn write_signed(out: &mut Vec<u8>, number: i64) {
     write_varint(out, ((number << 1) ^ (number >> 63)).cast_unsigned());
 }
 
 /// Writes bytes with their length before them.
-pub(crate) fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     write_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Reads bytes from their beginning.
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
     #[inline]
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
     #[inline]
-    pub(crate) fn is_at_end(&self) -> bool {
+    pub fn is_at_end(&self) -> bool {
         self.rest.is_empty()
     }
 
     /// What was not read yet.
     #[inline]
-    pub(crate) fn rest(&self) -> &'a [u8] {
+    pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
     #[inline]
-    pub(crate) fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+    pub fn take(&mut self, length: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(length)?;
         self.rest = rest;
         Some(taken)
     }
 
     #[inline]
-    pub(crate) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.take(N)?.try_into().ok()
     }
 
     #[inline]
-    pub(crate) fn byte(&mut self) -> Option<u8> {
+    pub fn byte(&mut self) -> Option<u8> {
         self.array().map(|[byte]| byte)
     }
 
     #[inline]
-    pub(crate) fn u64(&mut self) -> Option<u64> {
+    pub fn u64(&mut self) -> Option<u64> {
         self.array().map(u64::from_be_bytes)
     }
 
     #[inline]
-    pub(crate) fn u128(&mut self) -> Option<u128> {
+    pub fn u128(&mut self) -> Option<u128> {
         self.array().map(u128::from_be_bytes)
     }
 
     #[inline]
-    pub(crate) fn i64(&mut self) -> Option<i64> {
+    pub fn i64(&mut self) -> Option<i64> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// A finite double that is not -0.0.
     #[inline]
-    pub(crate) fn double(&mut self) -> Option<f64> {
+    pub fn double(&mut self) -> Option<f64> {
         let value = f64::from_bits(self.u64()?);
         if value.is_finite() && value.to_bits() != (-0.0f64).to_bits() { Some(value) } else { None }
     }
 
     /// In its shortest form.
     #[inline]
-    pub(crate) fn varint(&mut self) -> Option<u64> {
+    pub fn varint(&mut self) -> Option<u64> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -102,18 +102,18 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    pub(crate) fn signed(&mut self) -> Option<i64> {
+    pub fn signed(&mut self) -> Option<i64> {
         let number = self.varint()?;
         Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
     }
 
     #[inline]
-    pub(crate) fn length(&mut self) -> Option<usize> {
+    pub fn length(&mut self) -> Option<usize> {
         usize::try_from(self.varint()?).ok()
     }
 
     #[inline]
-    pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
+    pub fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.length()?;
         self.take(length)
     }
@@ -121,10 +121,12 @@ impl<'a> Reader<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Reader, write_signed, write_varint};
     use proptest::prelude::*;
 
+    use super::{Reader, write_signed, write_varint};
+
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
         #[test]
         fn numbers_come_back_and_have_one_form(number in any::<u64>(), shift in 0u32..64, bytes in prop::collection::vec(any::<u8>(), 1..12)) {
             let number = number >> shift;

@@ -3,11 +3,9 @@
 //!
 //! [`uphold`] counts and logs a violation and goes on; where debug assertions are on, as in tests, it panics.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::{Epoch, NodeId, Offset, PartitionId};
 

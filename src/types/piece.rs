@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Offset, PartitionId};
+use crate::{Offset, PartitionId};
 
 /// The longest piece, in bytes: between two of them heartbeats get through on the same connection.
 pub const PIECE_BYTES_MAX: u32 = 256 * 1024;

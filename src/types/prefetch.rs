@@ -7,7 +7,7 @@ const LINE_BYTES: usize = 64;
 
 /// Has the processor fetch a value, without waiting for it; what the value refers to is not fetched. Only where the language knows how to.
 #[inline]
-pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+pub fn prefetch<T: ?Sized>(value: &T) {
     #[cfg(target_arch = "x86_64")]
     for at in (0..size_of_val(value)).step_by(LINE_BYTES) {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};

@@ -4,7 +4,7 @@
 use crate::prefetch::prefetch;
 
 /// What can be in a table.
-pub(crate) trait Entry: Copy {
+pub trait Entry: Copy {
     /// What stands where there is none.
     const NONE: Self;
 
@@ -17,7 +17,7 @@ pub(crate) trait Entry: Copy {
 
 /// Each is at the place of its hash, or at the next one that was free.
 #[derive(Debug)]
-pub(crate) struct Table<T> {
+pub struct Table<T> {
     /// Never all taken. The places have the order of the hashes.
     places: Vec<T>,
     len: usize,
@@ -30,21 +30,21 @@ impl<T> Default for Table<T> {
 }
 
 impl<T: Entry> Table<T> {
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.len
     }
 
     /// Bytes of memory that it takes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.places.len() * size_of::<T>()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.places.iter().filter(|entry| !entry.is_none())
     }
 
     /// Makes room for so many more.
-    pub(crate) fn reserve(&mut self, more: usize) {
+    pub fn reserve(&mut self, more: usize) {
         // A quarter stays empty: with less, it takes long to find an end.
         let room_for = |entries: usize| entries * 4 / 3 + 1;
         if room_for(self.len + more) > self.places.len() {
@@ -60,13 +60,13 @@ impl<T: Entry> Table<T> {
     }
 
     /// Adds an entry that is not there.
-    pub(crate) fn insert(&mut self, entry: T) {
+    pub fn insert(&mut self, entry: T) {
         self.find_or_insert(entry, |_| false);
     }
 
     /// The entry of the same hash that `is_it`; if there is none, adds the one that is given.
     #[inline]
-    pub(crate) fn find_or_insert(&mut self, entry: T, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
+    pub fn find_or_insert(&mut self, entry: T, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
         self.reserve(1);
         match self.position(entry.hash(), is_it) {
             Ok(at) => self.places.get_mut(at),
@@ -79,25 +79,25 @@ impl<T: Entry> Table<T> {
     }
 
     #[inline]
-    pub(crate) fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&T> {
+    pub fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&T> {
         self.places.get(self.position(hash, is_it).ok()?)
     }
 
     #[inline]
-    pub(crate) fn find_mut(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
+    pub fn find_mut(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
         let at = self.position(hash, is_it).ok()?;
         self.places.get_mut(at)
     }
 
     /// Has the processor fetch the place of this hash, so that it is there when it is needed.
     #[inline]
-    pub(crate) fn prefetch(&self, hash: u32) {
+    pub fn prefetch(&self, hash: u32) {
         if let Some(place) = self.places.get(self.home(hash)) {
             prefetch(place);
         }
     }
 
-    pub(crate) fn remove(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) {
+    pub fn remove(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) {
         let Ok(mut gap) = self.position(hash, is_it) else { return };
         // Those behind it move up, unless they would come before the place where they are looked for.
         let mut at = self.after(gap);
@@ -167,6 +167,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(256))]
         #[test]
         fn entries_are_found_until_they_are_removed(
             reserved in 0usize..50,

@@ -1,13 +1,41 @@
-//! Files of the project that are written from its types.
+//! Helpers for the tests of all crates.
 
+use std::io::Write;
 use std::path::Path;
 
-/// Fails if a file is not this text; with `HOTSPARE_WRITE_DOCS` it is written.
-pub(crate) fn assert_up_to_date(file: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+use proptest::test_runner::{Config, FileFailurePersistence};
+
+#[must_use]
+pub fn repository_root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in src/types")
+}
+
+/// Fails unless a generated file has this content. If `HOTSPARE_WRITE_DOCS` is set, writes the file first.
+pub fn assert_up_to_date(file: &str, text: &str) {
+    let path = repository_root().join(file);
     if std::env::var_os("HOTSPARE_WRITE_DOCS").is_some() {
         std::fs::write(&path, text).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == text, "{file} is old: HOTSPARE_WRITE_DOCS=1 cargo test --lib up_to_date");
+    assert!(
+        found == text,
+        "{file} is out of date. Repair: HOTSPARE_WRITE_DOCS=1 cargo test --workspace --lib up_to_date"
+    );
+}
+
+/// Says that a test, or a part of it, cannot be done on this machine: past the capture of the test runner, and to the file
+/// `HOTSPARE_TEST_SKIPPED`, whose lines `tests/run` puts into its summary.
+pub fn skip(what: &str, reason: &str) {
+    let line = format!("SKIPPED: {what}: {reason}\n");
+    let _ = std::io::stderr().write_all(line.as_bytes());
+    if let Some(path) = std::env::var_os("HOTSPARE_TEST_SKIPPED") {
+        let file = std::fs::File::options().create(true).append(true).open(path);
+        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the file of skipped tests can be written");
+    }
+}
+
+/// Runs this many cases, and keeps the seeds of failures in `FILE.regressions` beside the test's `FILE.rs`.
+#[must_use]
+pub fn cases(cases: u32) -> Config {
+    Config { cases, ..Config::with_failure_persistence(FileFailurePersistence::WithSource("regressions")) }
 }

@@ -1,18 +1,16 @@
 //! Text that people wrote, as their editors save it: UTF-8 with a byte order mark, UTF-16 with one, lines that end in CRLF.
 
-use std::{
-    fs::{self, File},
-    io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _},
-    path::Path,
-};
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
+use std::path::Path;
 
 /// The bytes of a file; text that is marked as UTF-16 becomes UTF-8, and the mark goes.
-pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     decode(fs::read(path)?)
 }
 
 /// The same bytes, of a file that may be larger than the memory. What cannot be read twice, such as a pipe, is copied first.
-pub(crate) fn open(path: &Path) -> io::Result<BufReader<File>> {
+pub fn open(path: &Path) -> io::Result<BufReader<File>> {
     let mut file = File::open(path)?;
     if !file.metadata()?.is_file() {
         let mut copy = tempfile::tempfile()?;
@@ -37,7 +35,7 @@ pub(crate) fn open(path: &Path) -> io::Result<BufReader<File>> {
 }
 
 /// The text of a file.
-pub(crate) fn read(path: &Path) -> io::Result<String> {
+pub fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(read_bytes(path)?).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let bytes = error.as_bytes();
@@ -69,7 +67,7 @@ fn invalid(message: String) -> io::Error {
 }
 
 /// What to add to an error at this byte of a text, if the line has quotes as word processors write them.
-pub(crate) fn quotes_hint(text: &str, at: usize) -> &'static str {
+pub fn quotes_hint(text: &str, at: usize) -> &'static str {
     let begin = text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |newline| newline + 1);
     let line = text.get(begin..).and_then(|rest| rest.lines().next()).unwrap_or_default();
     if line.contains(['“', '”', '„', '‘', '’', '«', '»']) {

@@ -1,15 +1,17 @@
 //! `hotspare history --report`: recovery times as one HTML file without external parts.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
-use hotspare_cluster::{EventKind, EventResult, HistoryEvent, TOTAL_BOUNDS_S, phases_by_name};
+use hotspare_cluster::{EventKind, EventResult, HistoryEvent, phases_by_name};
+use hotspare_types::metrics::TOTAL_BOUNDS_S;
 
 use crate::outage::{P95_FROM, P99_FROM, percentile};
 
 /// Width of drawings.
-pub(crate) const WIDTH: f64 = 960.0;
+pub const WIDTH: f64 = 960.0;
 /// Left of drawings, for names.
-pub(crate) const LEFT: f64 = 170.0;
+pub const LEFT: f64 = 170.0;
 const ROW: f64 = 18.0;
 /// Changes of which each is drawn; the newest.
 const DRAWN_MAX: usize = 60;
@@ -37,10 +39,10 @@ pub fn page(cluster: &str, shown_at: &str, events: &[HistoryEvent]) -> String {
 }
 
 /// The end of a page.
-pub(crate) const END: &str = "</body></html>\n";
+pub const END: &str = "</body></html>\n";
 
 /// The beginning of a page.
-pub(crate) fn head(title: &str) -> String {
+pub fn head(title: &str) -> String {
     let title = escaped(title);
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>{title}</title>\
@@ -53,7 +55,7 @@ fn is_change(event: &HistoryEvent) -> bool {
 }
 
 /// How long changes took, where the time went, and who was active; `events` in any order.
-pub(crate) fn pictures(html: &mut String, events: &[HistoryEvent]) {
+pub fn pictures(html: &mut String, events: &[HistoryEvent]) {
     let mut events: Vec<&HistoryEvent> = events.iter().collect();
     events.sort_by_key(|event| event.seq);
     let is_timed = |event: &&HistoryEvent| is_change(event) && event.total_ms.is_some();
@@ -64,7 +66,7 @@ pub(crate) fn pictures(html: &mut String, events: &[HistoryEvent]) {
     timeline(html, &events);
 }
 
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
@@ -99,7 +101,7 @@ fn percentiles(html: &mut String, timed: &[&HistoryEvent]) {
     }
 }
 
-pub(crate) fn bar(html: &mut String, (x, y, width): (f64, f64, f64), colour: &str, tip: &str) {
+pub fn bar(html: &mut String, (x, y, width): (f64, f64, f64), colour: &str, tip: &str) {
     let height = ROW - 4.0;
     writeln!(
         html,
@@ -109,16 +111,16 @@ pub(crate) fn bar(html: &mut String, (x, y, width): (f64, f64, f64), colour: &st
     .ok();
 }
 
-pub(crate) fn label(html: &mut String, x: f64, y: f64, text: &str) {
+pub fn label(html: &mut String, x: f64, y: f64, text: &str) {
     writeln!(html, "<text x=\"{x:.1}\" y=\"{:.1}\">{text}</text>", y + ROW - 7.0).ok();
 }
 
-pub(crate) fn open(html: &mut String, title: &str, rows: usize) {
+pub fn open(html: &mut String, title: &str, rows: usize) {
     let height = ROW * f64::from(u32::try_from(rows).unwrap_or(u32::MAX)) + 6.0;
     writeln!(html, "<h2>{title}</h2>\n<svg viewBox=\"0 0 {WIDTH} {height}\" width=\"100%\" role=\"img\">").ok();
 }
 
-pub(crate) fn place(row: usize) -> f64 {
+pub fn place(row: usize) -> f64 {
     ROW * f64::from(u32::try_from(row).unwrap_or(u32::MAX))
 }
 
@@ -203,8 +205,9 @@ fn timeline(html: &mut String, events: &[&HistoryEvent]) {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_node::http::fixture::events;
+
     use super::*;
-    use crate::http::fixture::events;
 
     fn failovers(count: u64) -> Vec<HistoryEvent> {
         let (mut all, one) = (events(), events().remove(1));

@@ -2,15 +2,12 @@
 
 use std::error::Error;
 
-use rdkafka::{
-    ClientContext,
-    client::OAuthToken,
-    config::{ClientConfig, RDKafkaLogLevel},
-    consumer::ConsumerContext,
-    error::KafkaError,
-};
-
-use crate::kafka::{self, Properties};
+use hotspare_kafka::Properties;
+use rdkafka::ClientContext;
+use rdkafka::client::OAuthToken;
+use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
+use rdkafka::consumer::ConsumerContext;
+use rdkafka::error::KafkaError;
 
 /// Hands librdkafka's log lines to `tracing`, below the level of our own, gives it tokens, and holds what a client needs besides.
 #[derive(Debug, Default)]
@@ -52,7 +49,7 @@ impl<T: Send + Sync + 'static> ClientContext for Context<T> {
     }
 
     fn generate_oauth_token(&self, _config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
-        let token = kafka::token(&self.properties)?;
+        let token = hotspare_kafka::token(&self.properties)?;
         Ok(OAuthToken { token: token.value, principal_name: token.principal, lifetime_ms: token.expires_ms })
     }
 }

@@ -1,24 +1,18 @@
 //! An independent eye on the topics: what `verify` judges is read by librdkafka, not by the client whose work it judges.
 
-use std::{
-    collections::BTreeMap,
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
-use hotspare_cluster::{Offset, PartitionId};
-use rdkafka::{
-    ClientConfig, Message, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer as _},
-    error::{KafkaError, RDKafkaErrorCode},
-    message::{BorrowedMessage, Headers as _},
-};
+use hotspare_config::Config;
+use hotspare_kafka::{Event, LogError, Properties, Reader, Record, Topic, TopicNames, Topics, forbidden};
+use hotspare_types::{Offset, PartitionId};
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{BorrowedMessage, Headers as _};
+use rdkafka::{ClientConfig, Message, TopicPartitionList};
 
-use crate::{
-    config::Config,
-    kafka::{Event, LogError, Properties, Reader, Record, Topic, TopicNames, Topics, forbidden},
-    librdkafka::{Context, client_config},
-};
+use crate::librdkafka::{Context, client_config};
 
 type Client = BaseConsumer<Context>;
 
@@ -54,7 +48,7 @@ impl Observer {
             .set("isolation.level", "read_committed")
             // The end of a partition is told after an empty answer only.
             .set("fetch.wait.max.ms", "20");
-        let (cluster, topics) = (config.cluster.name.clone(), TopicNames::from_config(config));
+        let (cluster, topics) = (config.cluster.name.clone(), config.topic_names());
         let queries = connect(&client, &properties, &cluster, "queries")?;
         Ok(Self { client, properties, cluster, topics, timeout: kafka.operation_timeout.get(), queries })
     }

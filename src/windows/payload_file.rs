@@ -3,18 +3,17 @@
 
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
 
-use serde::{
-    Deserializer as _,
-    de::{Error as _, IgnoredAny, SeqAccess, Visitor},
-};
-use serde_json::{Deserializer, Value, value::RawValue};
+use serde::Deserializer as _;
+use serde::de::{Error as _, IgnoredAny, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+use serde_json::{Deserializer, Value};
 
 /// A longer first line is no record with its payload: Kafka takes none of that size.
 const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Calls `each` with every payload until that fails, and gives how the file was read, for people. `is_one_record` says of a file that is
 /// one JSON array of so many elements whether that is one payload.
-pub(crate) fn read<E>(
+pub fn read<E>(
     file: &mut (impl BufRead + Seek),
     is_one_record: impl Fn(usize) -> bool,
     mut each: impl FnMut(&[u8]) -> Result<(), E>,
@@ -70,7 +69,7 @@ pub(crate) fn read<E>(
 }
 
 /// The first line that is not blank, or the beginning of a very long one.
-pub(crate) fn first_line(file: &mut impl BufRead) -> io::Result<Vec<u8>> {
+pub fn first_line(file: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     while line.trim_ascii().is_empty() {
         line.clear();

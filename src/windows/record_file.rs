@@ -4,10 +4,11 @@
 use std::borrow::Cow;
 
 use base64::Engine;
-use hotspare_cluster::{Offset, PartitionId};
-use serde::{Deserialize, de::IgnoredAny};
+use hotspare_types::{Offset, PartitionId};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
-use crate::reading::InputRecord;
+use crate::formats::InputRecord;
 
 /// A line of the file as it is written.
 #[derive(Debug, Deserialize)]
@@ -38,7 +39,7 @@ enum WrittenHeader {
 
 /// What a line says.
 #[derive(Debug)]
-pub(crate) enum Line<'a> {
+pub enum Line<'a> {
     /// The line is blank.
     Blank,
     /// Log time of a partition is this, in milliseconds.
@@ -51,17 +52,17 @@ pub(crate) enum Line<'a> {
 
 /// A record whose bytes are those of the line, or were decoded from it.
 #[derive(Debug)]
-pub(crate) struct OwnRecord<'a> {
-    pub(crate) offset: Offset,
-    pub(crate) timestamp_ms: i64,
-    pub(crate) key: Option<Cow<'a, [u8]>>,
-    pub(crate) value: Option<Cow<'a, [u8]>>,
-    pub(crate) headers: Vec<(String, Option<String>)>,
+pub struct OwnRecord<'a> {
+    pub offset: Offset,
+    pub timestamp_ms: i64,
+    pub key: Option<Cow<'a, [u8]>>,
+    pub value: Option<Cow<'a, [u8]>>,
+    pub headers: Vec<(String, Option<String>)>,
 }
 
 impl<'a> Line<'a> {
     /// Reads a line; an error says what is wrong with it.
-    pub(crate) fn parse(line: &'a [u8]) -> Result<Self, String> {
+    pub fn parse(line: &'a [u8]) -> Result<Self, String> {
         if line.trim_ascii().is_empty() {
             return Ok(Self::Blank);
         }
@@ -86,7 +87,7 @@ impl<'a> Line<'a> {
 }
 
 impl OwnRecord<'_> {
-    pub(crate) fn borrowed(&self) -> InputRecord<'_> {
+    pub fn borrowed(&self) -> InputRecord<'_> {
         let headers = self.headers.iter();
         InputRecord {
             offset: self.offset,
@@ -113,7 +114,7 @@ fn headers_of(written: Vec<WrittenHeader>) -> Vec<(String, Option<String>)> {
 }
 
 /// Whether the first line of a file is a record, and not what a device sends.
-pub(crate) fn has_records(file: &[u8]) -> bool {
+pub fn has_records(file: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Envelope {
         #[serde(rename = "partition")]

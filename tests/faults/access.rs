@@ -2,12 +2,13 @@
 
 use std::process::Command;
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::ports::Port;
+use hotspare_harness::workload::{MESSY, Workload};
+
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::node::Node;
-use crate::harness::ports::Port;
-use crate::harness::workload::{MESSY, Workload};
 
 /// What a command says that looks at the topics with these settings. It must not take them for a broker that is away.
 fn refusal(cluster: &TestCluster<'_>, settings: &[(&str, &str)]) -> String {

@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::brokers::{Brokers, Seat};
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
-use crate::harness::broker::Broker;
-use crate::harness::brokers::{Brokers, Seat};
-use crate::harness::cluster::TestCluster;
-use crate::harness::workload::{MESSY, Workload};
 use crate::{WITHIN, commit, feed};
 
 #[test]

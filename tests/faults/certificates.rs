@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::node::Node;
+use hotspare_harness::workload::{MESSY, Workload};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::{Plan, TestCluster};
-use crate::harness::node::Node;
-use crate::harness::workload::{MESSY, Workload};
 
 /// An authority, and the folder in which `hotspare-0-cert.pem` and so on are.
 struct Certificates {

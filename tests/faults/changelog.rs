@@ -3,14 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-use hotspare::changelog::Progress;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::records::Rec;
+use hotspare_harness::verdict;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_windows::changelog::Progress;
 use serde_json::Value;
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::records::Rec;
-use crate::harness::verdict;
-use crate::harness::workload::{MESSY, Workload};
 use crate::{WITHIN, commit, local, wait_other_active};
 
 fn started() -> TestCluster<'static> {

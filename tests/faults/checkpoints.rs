@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use hotspare::PartitionId;
-use hotspare::checkpoint::{Directory, Loaded, Settings, Snapshot};
-use hotspare::store::Store;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::records::Rec;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_replica::checkpoint::{Directory, Loaded, Settings, Snapshot};
+use hotspare_types::PartitionId;
+use hotspare_windows::store::Store;
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::records::Rec;
-use crate::harness::workload::{MESSY, Workload};
 use crate::{WITHIN, local};
 
 fn folder(cluster: &TestCluster<'_>, node: usize) -> PathBuf {

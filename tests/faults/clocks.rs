@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::harness::broker::Broker;
-use crate::harness::clock::Clock;
-use crate::harness::cluster::TestCluster;
-use crate::harness::skip;
-use crate::harness::workload::{MESSY, Workload};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::clock::Clock;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::skip;
+use hotspare_harness::workload::{MESSY, Workload};
+
 use crate::{WITHIN, commit, feed, wait_other_active};
 
 const DAY_HOURS: i64 = 24;
@@ -53,7 +54,7 @@ fn steps_of_wall_clocks_change_nothing() {
         Ok(clocks) => clocks,
         Err(reason) => return skip("steps of wall clocks", &reason),
     };
-    cluster.nodes.iter_mut().for_each(crate::harness::node::Node::start);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     cluster.wait_ready();
     let active = cluster.wait_active(0, WITHIN);
     let (next, other) = ((active + 1) % 3, (active + 2) % 3);

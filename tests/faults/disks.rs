@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::disk::Disk;
-use crate::harness::node::Node;
-use crate::harness::skip;
-use crate::harness::workload::{MESSY, Workload};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::disk::Disk;
+use hotspare_harness::node::Node;
+use hotspare_harness::skip;
+use hotspare_harness::workload::{MESSY, Workload};
+
 use crate::{WITHIN, commit, local};
 
 /// Three nodes, of which this one stands by on the disk of the test.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::records::{Failures, Rec, send};
 use rdkafka::producer::Producer as _;
 use serde_json::Value;
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::records::{Failures, Rec, send};
 use crate::{WITHIN, local};
 
 const BASE_MS: i64 = 1_704_067_200_000;

@@ -1,37 +1,24 @@
 //! Faults other than a plain kill: what is said, what goes on, and that nothing is lost by them.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-mod harness;
-
-#[path = "faults/access.rs"]
 mod access;
-#[path = "faults/brokers.rs"]
 mod brokers;
-#[path = "faults/certificates.rs"]
 mod certificates;
-#[path = "faults/changelog.rs"]
 mod changelog;
-#[path = "faults/checkpoints.rs"]
 mod checkpoints;
-#[path = "faults/clocks.rs"]
 mod clocks;
-#[path = "faults/disks.rs"]
 mod disks;
-#[path = "faults/kafka_loss.rs"]
 mod kafka_loss;
-#[path = "faults/records.rs"]
 mod records;
-#[path = "faults/replaced.rs"]
 mod replaced;
-#[path = "faults/start.rs"]
 mod start;
 
 use std::time::{Duration, Instant};
 
-use harness::broker::Broker;
-use harness::cluster::TestCluster;
-use harness::workload::{MESSY, Workload};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
@@ -158,8 +145,9 @@ fn nodes_live_through_restarts_and_absence_of_the_broker() {
         std::thread::sleep(Duration::from_millis(200));
     }
     cluster.wait_until("each node counts that Kafka does not answer", WITHIN, |cluster| {
-        let counts =
-            |node: &harness::node::Node| node.metric("hotspare_kafka_errors_total", "client=\"queries\"") > Some(0.0);
+        let counts = |node: &hotspare_harness::node::Node| {
+            node.metric("hotspare_kafka_errors_total", "client=\"queries\"") > Some(0.0)
+        };
         cluster.nodes.iter().all(counts).then_some(())
     });
     broker.start_again();
@@ -168,12 +156,12 @@ fn nodes_live_through_restarts_and_absence_of_the_broker() {
     // A broker that does not answer keeps no node from ending, even in the middle of a commit.
     broker.produce(&topic, &workload.chunk(200));
     broker.pause();
-    cluster.nodes.iter_mut().for_each(harness::node::Node::sigterm);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::sigterm);
     for node in &mut cluster.nodes {
         node.wait_exit_code(0, WITHIN);
     }
     broker.resume();
-    cluster.nodes.iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     cluster.wait_ready();
     cluster.wait_clean();
 }
@@ -201,11 +189,11 @@ fn a_node_that_is_asked_to_end_hands_over_and_exits_0() {
     cluster.nodes[active].start();
     cluster.wait_ready();
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));
-    cluster.nodes.iter_mut().for_each(harness::node::Node::sigterm);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::sigterm);
     for node in &mut cluster.nodes {
         node.wait_exit_code(0, WITHIN);
     }
-    cluster.nodes.iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     cluster.wait_ready();
     cluster.wait_clean();
 }

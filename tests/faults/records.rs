@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use hotspare::reading::{InputRecord, Reason};
-use hotspare::store::Store;
-use hotspare::{Offset, PartitionId};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::records::Rec;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::formats::{InputRecord, Reason};
+use hotspare_windows::store::Store;
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::records::Rec;
-use crate::harness::workload::{MESSY, Workload};
 
 fn header(record: &Rec, wanted: &str) -> Option<String> {
     let found = record.headers.iter().rev().find(|(name, _)| name == wanted)?;
@@ -103,7 +103,7 @@ fn a_record_on_which_our_own_code_panics_goes_to_dead_letters() {
         }
     }
     let batch = clean.batch(newest.epoch, Offset(400));
-    let expected = hotspare::changelog::Progress { commit: newest.commit, ..batch.progress.clone() };
+    let expected = hotspare_windows::changelog::Progress { commit: newest.commit, ..batch.progress.clone() };
     assert_eq!(newest, expected);
     assert_eq!(letters.len(), batch.dead_letters.len());
     let outputs: Vec<_> =

@@ -2,12 +2,11 @@
 
 use std::process::Command;
 
-use hotspare::kafka::{Admin, clients};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::workload::{MESSY, Workload};
 
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::workload::{MESSY, Workload};
 
 fn started() -> TestCluster<'static> {
     TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config("[replication]\nstandbys = 2").start()
@@ -16,7 +15,7 @@ fn started() -> TestCluster<'static> {
 /// Waits until every node names all this.
 fn wait_named(cluster: &mut TestCluster<'_>, health: &str, parts: &[&str]) {
     cluster.wait_until(&format!("each node is {health} and names {parts:?}"), WITHIN, |cluster| {
-        let is_named = |node: &crate::harness::node::Node| {
+        let is_named = |node: &hotspare_harness::node::Node| {
             let Some(status) = node.status() else { return false };
             let problems = status["problems"].to_string();
             status["health"] == health && parts.iter().all(|part| problems.contains(part))
@@ -69,7 +68,7 @@ fn an_output_topic_that_takes_no_record_is_an_outage_by_name_and_no_pass() {
     cluster.broker.produce(&cluster.topic, &workload.chunk(300));
     cluster.wait_clean();
     let config = cluster.loaded_config();
-    let admin = Admin::new(&clients(&config.kafka, &config.cluster.name), config.kafka.operation_timeout.get());
+    let admin = config.kafka_admin();
     // The marks of transactions still fit.
     let output = cluster.output_topic();
     let take = |bytes| admin.set(&output, &[("max.message.bytes", bytes)]).expect("it is set");

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::node::Node;
+use hotspare_harness::ports::Port;
+use hotspare_harness::workload::{MESSY, Workload};
+
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::{Plan, TestCluster};
-use crate::harness::node::Node;
-use crate::harness::ports::Port;
-use crate::harness::workload::{MESSY, Workload};
 
 fn single() -> Plan<'static> {
     TestCluster::of(Broker::shared(), 1, 2).config(MESSY)

@@ -1,17 +1,16 @@
 //! Fuzzing on the stable compiler: kept inputs, spliced and mutated, for `HOTSPARE_FUZZ_SECONDS` a target (2 if it is
 //! not set). The targets are those of `cargo fuzz`; see `fuzz/README.md`.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-#[path = "fuzz/seeds.rs"]
 mod seeds;
-#[path = "fuzz/targets.rs"]
 mod targets;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use mutatis::{check::Check, mutators};
+use mutatis::check::Check;
+use mutatis::mutators;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -20,7 +19,7 @@ use rand_chacha::ChaCha8Rng;
 const MUTATIONS_PER_INPUT: usize = 4;
 
 fn corpus_folder(target: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/libfuzzer/corpus").join(target)
 }
 
 /// The kept inputs of a target and those that the cases of the page give.

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use base64::Engine;
-use hotspare::reading::InputRecord;
-use hotspare::semantics::Semantics;
-use hotspare::store::Store;
-use hotspare::{Epoch, Offset, PartitionId};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
 use serde_json::Value;
 
 fn cases() -> Vec<Value> {
@@ -53,7 +53,7 @@ fn changelog_of(case: &Value) -> Vec<Vec<u8>> {
         Some([&[length], key, value].concat())
     };
     let entries = batch.entries().filter_map(|entry| record(entry.key, entry.value.unwrap_or(b"")));
-    entries.chain(record(hotspare::changelog::Progress::key(), &batch.progress.encode())).collect()
+    entries.chain(record(hotspare_windows::changelog::Progress::key(), &batch.progress.encode())).collect()
 }
 
 pub fn of(target: &str) -> Vec<Vec<u8>> {

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-use hotspare::checkpoint::{Directory, Header, Loaded, Settings};
-use hotspare::config;
-use hotspare::reading::InputRecord;
-use hotspare::semantics::Semantics;
-use hotspare::store::{Applied, Store};
-use hotspare::{Epoch, Offset, PartitionId};
+use hotspare_replica::checkpoint::{Directory, Header, Loaded, Settings};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::{Applied, Store};
 
 const TIMESTAMP_MS: i64 = 1_704_067_200_000;
 const READINGS_MAX: u64 = 50;
@@ -188,7 +187,7 @@ pub fn config_file(bytes: &[u8]) {
     let folder = new_folder();
     let path = folder.path().join("hotspare.toml");
     std::fs::write(&path, text.as_bytes()).expect("written");
-    let load = || config::load(Some(&path), std::iter::empty(), &[]);
+    let load = || hotspare_config::load(Some(&path), std::iter::empty(), &[]);
     match (load(), load()) {
         (Ok(one), Ok(two)) => {
             assert_eq!(one.cluster_wide_hash(), two.cluster_wide_hash());

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use hotspare_system::sync::{Mutex, MutexGuard};
 use rdkafka::producer::BaseProducer;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -231,7 +232,7 @@ impl Broker {
 
     /// A test that failed while it had the lock must not keep others from ending the broker.
     fn running(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }
 
@@ -273,7 +274,7 @@ fn launch(
     properties: &[(String, String)],
     listeners: &[String],
 ) -> (Running, BTreeMap<String, String>) {
-    let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("deploy/kafka/kafka");
+    let script = hotspare_types::testing::repository_root().join("deploy/kafka/kafka");
     let told = data.join("harness.log");
     let told_file = std::fs::File::create(&told).expect("a file for what the script says");
     let mut words = site.prefix.iter().map(std::ffi::OsString::from).chain([script.clone().into_os_string()]);

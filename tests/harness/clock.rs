@@ -1,7 +1,6 @@
 //! A wall clock of a node that a test may set, by libfaketime. Clocks that only count time are left alone.
 
 use std::path::{Path, PathBuf};
-
 use std::process::Command;
 
 use super::node::Node;

@@ -1,10 +1,11 @@
 //! An OpenTelemetry collector that keeps what it is sent.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::routing::post;
+use hotspare_system::sync::Mutex;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -46,14 +47,14 @@ impl Collector {
             let named = attribute.value.as_ref().and_then(|named| named.value.as_ref());
             attribute.key == "hotspare.event_id" && named == Some(&value)
         };
-        let spans = self.spans.lock().expect("unpoisoned");
+        let spans = self.spans.lock();
         spans.iter().filter(|(_, span)| span.attributes.iter().any(names_it)).cloned().collect()
     }
 }
 
 async fn take(State(spans): State<Arc<Mutex<Vec<Sent>>>>, body: Bytes) {
     let request = ExportTraceServiceRequest::decode(body).expect("an OTLP request");
-    let mut spans = spans.lock().expect("unpoisoned");
+    let mut spans = spans.lock();
     for resource in request.resource_spans {
         let attributes = resource.resource.map(|resource| resource.attributes).unwrap_or_default();
         let instance = attributes.into_iter().find(|attribute| attribute.key == "service.instance.id");

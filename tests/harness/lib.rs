@@ -7,8 +7,6 @@
 //!
 //! `HOTSPARE_TEST_KEEP=1` keeps the folders of clusters, with configurations and logs. `HOTSPARE_TEST_NODE` names another
 //! program to run as nodes than the one that was built with the test.
-#![allow(dead_code, reason = "each test binary uses a part of the harness")]
-#![allow(unreachable_pub, reason = "the items are public to the test files that include this module")]
 #![allow(clippy::print_stderr, reason = "the reader of a failed test looks there")]
 
 pub mod broker;
@@ -24,9 +22,10 @@ pub mod records;
 pub mod verdict;
 pub mod workload;
 
-use std::io::Write;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+pub use hotspare_types::testing::skip;
 
 /// How often a condition is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -55,17 +54,6 @@ pub fn wait_until_or_tell<T>(
     }
 }
 
-/// Says that a test, or a part of it, cannot be done on this machine: past the capture of the test runner, and to the file
-/// `HOTSPARE_TEST_SKIPPED`, whose lines `tests/run` puts into its summary.
-pub fn skip(what: &str, reason: &str) {
-    let line = format!("SKIPPED: {what}: {reason}\n");
-    let _ = std::io::stderr().write_all(line.as_bytes());
-    if let Some(path) = std::env::var_os("HOTSPARE_TEST_SKIPPED") {
-        let file = std::fs::File::options().create(true).append(true).open(path);
-        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the file of skipped tests can be written");
-    }
-}
-
 /// A name that no other test of this or of another process has: `prefix-<time and process>-<count>`; letters, digits and
 /// dashes, at most 18 characters more than the prefix.
 pub fn unique_name(prefix: &str) -> String {
@@ -85,4 +73,10 @@ pub fn tail_of(path: &std::path::Path, lines: usize) -> String {
         }
         Err(error) => format!("({} cannot be read: {error})", path.display()),
     }
+}
+
+/// The path of the `hotspare` program that Cargo built with the running test.
+pub fn program() -> String {
+    let test = std::env::current_exe().expect("the path of the test");
+    test.parent().expect("the test is in deps/").with_file_name("hotspare").display().to_string()
 }

@@ -1,9 +1,9 @@
 //! Topics of a test's broker: creating, writing, and reading them whole.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use hotspare_system::sync::Mutex;
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -285,7 +285,7 @@ pub struct Failures(Mutex<Vec<(String, String)>>);
 impl Failures {
     /// Takes out the errors of one topic.
     pub fn of(&self, topic: &str) -> Vec<String> {
-        let mut all = self.0.lock().expect("nothing panics while it holds this");
+        let mut all = self.0.lock();
         all.extract_if(.., |(other, _)| other == topic).map(|(_, error)| error).collect()
     }
 }
@@ -297,10 +297,8 @@ impl ClientContext for Failures {
 impl ProducerContext for Failures {
     type DeliveryOpaque = ();
     fn delivery(&self, result: &DeliveryResult<'_>, _opaque: ()) {
-        if let Err((error, message)) = result
-            && let Ok(mut failures) = self.0.lock()
-        {
-            failures.push((message.topic().to_owned(), error.to_string()));
+        if let Err((error, message)) = result {
+            self.0.lock().push((message.topic().to_owned(), error.to_string()));
         }
     }
 }

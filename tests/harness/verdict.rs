@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use hotspare::changelog::Progress;
-use hotspare::config::{self, Config};
-use hotspare::invariants::{self, Between};
-use hotspare::verify::{self, Options, Report};
 use hotspare_cluster::HistoryEvent;
+use hotspare_config::Config;
+use hotspare_types::invariants;
+use hotspare_types::invariants::Between;
+use hotspare_validation::verify;
+use hotspare_validation::verify::{Options, Report};
+use hotspare_windows::changelog::Progress;
 use serde_json::Value;
 
 use super::cluster::TestCluster;
@@ -19,7 +21,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(150);
 impl TestCluster<'_> {
     /// The configuration of the first node, as the node reads it.
     pub fn loaded_config(&self) -> Config {
-        config::load(Some(&self.nodes[0].config), std::iter::empty(), &[]).unwrap_or_else(|errors| panic!("{errors}"))
+        hotspare_config::load(Some(&self.nodes[0].config), std::iter::empty(), &[])
+            .unwrap_or_else(|errors| panic!("{errors}"))
     }
 
     /// Waits until all input is consumed, and returns the comparison with a clean run.

@@ -4,10 +4,9 @@ use std::fmt::Write as _;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use hotspare::kafka::{CommitError, Event, Log, LogError, Message, Reader, Topic, Writer};
-use hotspare::{Offset, PartitionId};
-
-use crate::harness::records::{Isolation, Rec};
+use hotspare_harness::records::{Isolation, Rec};
+use hotspare_kafka::{CommitError, Event, Log, LogError, Message, Reader, Topic, Writer};
+use hotspare_types::{Offset, PartitionId};
 
 /// Far more than anything here takes, for a machine that is busy with other things.
 pub const WITHIN: Duration = Duration::from_secs(20);

@@ -1,7 +1,7 @@
 //! Scenarios in which clients find out what Kafka has kept.
 
-use hotspare::kafka::{Chunk, CommitError, Log, LogEntry, Topic};
-use hotspare::{Offset, PartitionId};
+use hotspare_kafka::{Chunk, CommitError, Log, LogEntry, Topic};
+use hotspare_types::{Offset, PartitionId};
 
 use super::cluster::{Settings, Trace, message};
 

@@ -1,32 +1,25 @@
 //! The log room: what a writer may, and what a reader sees. Most of it is asked of a real broker and of the model.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-mod harness;
-
-#[path = "log/cluster.rs"]
 mod cluster;
-#[path = "log/losses.rs"]
 mod losses;
-#[path = "log/model.rs"]
 mod model;
-#[path = "log/real.rs"]
 mod real;
-#[path = "log/scenarios.rs"]
 mod scenarios;
-#[path = "log/wire.rs"]
 mod wire;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::{Trace, WITHIN, message};
-use harness::broker::Broker;
-use harness::records::Rec;
-use harness::unique_name;
-use hotspare::kafka::{CommitError, Committed, Event, Log, Message, Topic, Topics, Writer};
-use hotspare::kafka::{KafkaLog, KafkaOptions, Properties};
-use hotspare::{Offset, PartitionId};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::records::Rec;
+use hotspare_harness::unique_name;
+use hotspare_kafka::{
+    CommitError, Committed, Event, KafkaLog, KafkaOptions, Log, Message, Properties, Topic, Topics, Writer,
+};
+use hotspare_types::{Offset, PartitionId};
 use model::Model;
 use rdkafka::mocking::MockCluster;
 use real::{Real, broker};

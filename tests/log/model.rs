@@ -1,16 +1,17 @@
 //! The modelled Kafka as a cluster of the scenarios.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hotspare::kafka::model::{
+use hotspare_harness::records::{Isolation, Rec};
+use hotspare_kafka::model::{
     Code, Isolation as Seen, Kafka, ModelLog, ModelOptions, NewRecord, Producer, Seeded, TopicConfig, World,
 };
-use hotspare::kafka::{Log, TopicNames};
+use hotspare_kafka::{Log, TopicNames};
+use hotspare_system::sync::Mutex;
 
 use super::cluster::{Cluster, Ends, Owner, Settings};
-use crate::harness::records::{Isolation, Rec};
 
 /// Without any trouble; every marker is written when something is asked again.
 pub struct Model {
@@ -26,7 +27,7 @@ impl Model {
     }
 
     fn ask<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, i16> {
-        let mut kafka = self.kafka.lock().expect("nobody panics with it");
+        let mut kafka = self.kafka.lock();
         kafka.advance_to(self.world.now_ms());
         request(&mut kafka).map_err(|code| code as i16)
     }

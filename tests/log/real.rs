@@ -3,15 +3,13 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use hotspare::kafka::Log;
-use hotspare::kafka::TopicNames;
-use hotspare::kafka::{KafkaLog, KafkaOptions, Properties};
+use hotspare_harness::broker::{Broker, LogSize};
+use hotspare_harness::records::{Isolation, Rec};
+use hotspare_harness::{unique_name, wait_until};
+use hotspare_kafka::{KafkaLog, KafkaOptions, Log, Properties, TopicNames};
 
 use super::cluster::{Cluster, Ends, Owner, Settings, WITHIN};
 use super::wire::Wire;
-use crate::harness::broker::{Broker, LogSize};
-use crate::harness::records::{Isolation, Rec};
-use crate::harness::{unique_name, wait_until};
 
 /// The broker of these tests: its background work is done often.
 pub fn broker() -> &'static Broker {

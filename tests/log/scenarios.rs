@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use hotspare::kafka::Topic;
-use hotspare::{Offset, PartitionId};
+use hotspare_harness::records::Rec;
+use hotspare_kafka::Topic;
+use hotspare_types::{Offset, PartitionId};
 
 use super::cluster::{HOUR_MS, OURS, Owner, Pair, Settings, Trace, WITHIN, message};
-use crate::harness::records::Rec;
 
 const COMMIT: bool = true;
 const ABORT: bool = false;
@@ -186,7 +186,7 @@ pub fn timestamps_are_checked(t: &mut Trace<'_>) {
     t.end("a", a, COMMIT);
     for topic in ["own", "brokers"] {
         t.look(topic);
-        let records = t.cluster.read(topic, crate::harness::records::Isolation::Committed);
+        let records = t.cluster.read(topic, hotspare_harness::records::Isolation::Committed);
         for record in records {
             // A test takes minutes at most.
             let hours = (record.timestamp - t.base_ms + HOUR_MS / 2).div_euclid(HOUR_MS);
@@ -476,7 +476,7 @@ pub fn a_transaction_is_seen_whole_in_all_topics_or_not_at_all(t: &mut Trace<'_>
     for topic in ["changelog", "windows", "dead-letters"] {
         t.wait_stable(topic);
         // How much was written before the abort is the client's affair.
-        let committed = t.cluster.read(topic, crate::harness::records::Isolation::Committed);
+        let committed = t.cluster.read(topic, hotspare_harness::records::Isolation::Committed);
         t.line(format!("{topic}: {:?}", committed.iter().map(Rec::text).collect::<Vec<_>>()));
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hotspare::metrics::{Kind, Source, catalogue};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_types::metrics::{Kind, Source, catalogue};
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::node::Node;
-use crate::harness::workload::{MESSY, Workload};
 use crate::scrape::{Series, name, samples};
 
 const WITHIN: Duration = Duration::from_secs(90);

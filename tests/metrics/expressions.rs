@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
-use hotspare::metrics::{Kind, Metric, catalogue};
+use hotspare_types::metrics::{Kind, Metric, catalogue};
 
 const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby RedundancyReduced UnplannedFailover FalseFailover FailoverSlow \
     FailoverFailed FailoverFlapping PredictedFailoverSlow StateDivergence InvariantViolated ReadingsUnaccounted \
@@ -151,7 +151,7 @@ fn the_dashboards_are_those_that_their_builders_give() {
     let run = Command::new(folder().join("grafana/generate")).arg("--check").output().expect("the script runs");
     let text = String::from_utf8_lossy(&run.stderr).into_owned();
     if text.contains("cannot be fetched") {
-        return crate::harness::skip("whether dashboards are as generated", text.trim());
+        return hotspare_harness::skip("whether dashboards are as generated", text.trim());
     }
     assert!(run.status.success(), "{text}");
 }
@@ -159,7 +159,7 @@ fn the_dashboards_are_those_that_their_builders_give() {
 #[test]
 fn promtool_accepts_the_rules_and_their_tests_pass() {
     if Command::new("promtool").arg("--version").output().is_err() {
-        return crate::harness::skip("rules of Prometheus", "promtool is missing");
+        return hotspare_harness::skip("rules of Prometheus", "promtool is missing");
     }
     for arguments in
         [["check", "rules", "hotspare.yml"], ["test", "rules", "hotspare.test.yml"], ["test", "rules", "days.test.yml"]]

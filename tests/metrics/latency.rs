@@ -7,10 +7,10 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::node::Node;
-use crate::harness::records::Rec;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::records::Rec;
 
 const PARTITIONS: i32 = 96;
 const DEVICES: usize = 250_000;

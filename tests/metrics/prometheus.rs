@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::ports::Port;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_harness::{skip, wait_until};
 use serde_json::Value;
 
 use crate::expressions::{check, read, records, rule_expressions};
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::node::Node;
-use crate::harness::ports::Port;
-use crate::harness::workload::{MESSY, Workload};
-use crate::harness::{skip, wait_until};
 
 const WITHIN: Duration = Duration::from_secs(90);
 

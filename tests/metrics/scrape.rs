@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::harness::node::Node;
+use hotspare_harness::node::Node;
 
 /// A series: its name and labels, without the node's name.
 pub type Series = String;

@@ -4,12 +4,11 @@ use std::cell::RefCell;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
-
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::node::Node;
-use crate::harness::workload::{MESSY, Workload};
 
 const WITHIN: Duration = Duration::from_secs(90);
 /// The oldest time that is taken for now, on a machine that is busy with other things.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use hotspare_harness::brokers::Brokers;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::records::{Rec, send};
 use rdkafka::producer::Producer as _;
 
 use super::schedule::{Kind, Step, Victim};
 use super::site::{BREAKS, Disks, FULL, Places};
 use crate::WITHIN;
-use crate::harness::brokers::Brokers;
-use crate::harness::cluster::TestCluster;
-use crate::harness::records::{Rec, send};
 
 /// All that faults are done to.
 pub struct Scene<'b> {

@@ -1,15 +1,14 @@
 //! Readings without end, and a look at how long nothing is committed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::records::Isolation;
+use hotspare_harness::workload::Workload;
+use hotspare_system::sync::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Message, Offset, TopicPartitionList};
-
-use crate::harness::broker::Broker;
-use crate::harness::records::Isolation;
-use crate::harness::workload::Workload;
 
 /// Readings of one chunk, and the time from one to the next.
 const CHUNK: usize = 10;
@@ -50,7 +49,7 @@ impl Load {
     }
 
     fn commits(&self) -> MutexGuard<'_, Vec<Commits>> {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.commits.lock()
     }
 
     /// Ends both threads.
@@ -70,7 +69,7 @@ impl Load {
     /// Writes readings.
     pub fn feed(&self, broker: &Broker, topic: &str, mut workload: Workload) {
         while !self.has_ended() {
-            let open = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
+            let open = self.gate.lock();
             broker.produce(topic, &workload.chunk(CHUNK));
             drop(open);
             self.fed.fetch_add(CHUNK as u64, Ordering::AcqRel);
@@ -130,6 +129,6 @@ impl Load {
                 self.1 = None;
             }
         }
-        Held(self, Some(self.gate.lock().unwrap_or_else(PoisonError::into_inner)))
+        Held(self, Some(self.gate.lock()))
     }
 }

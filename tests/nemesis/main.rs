@@ -4,29 +4,22 @@
 //! `tests/nemesis` runs it longer; the variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`, `_FAULTS`, `_SUMMARY`
 //! (a file for the last line) and `_REQUIRED` (fail instead of being skipped).
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 #![allow(clippy::print_stderr, reason = "its reader looks there")]
 
-mod harness;
-
-#[path = "nemesis_parts/faults.rs"]
 mod faults;
-#[path = "nemesis_parts/load.rs"]
 mod load;
-#[path = "nemesis_parts/schedule.rs"]
 mod schedule;
-#[path = "nemesis_parts/site.rs"]
 mod site;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faults::Scene;
-use harness::brokers::{Brokers, Seat};
-use harness::network::Network;
-use harness::skip;
-use harness::verdict;
-use harness::workload::Workload;
+use hotspare_harness::brokers::{Brokers, Seat};
+use hotspare_harness::network::Network;
+use hotspare_harness::workload::Workload;
+use hotspare_harness::{skip, verdict};
 use load::Load;
 use schedule::{KINDS, Kind, Schedule, Step};
 use site::{NODES, PARTITIONS, Places, start_nodes};
@@ -123,7 +116,7 @@ fn check(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
     for part in &report.partitions {
         let partition = part.partition.0;
         cluster.wait_until(&format!("all replicas of partition {partition} are equal"), WITHIN, |cluster| {
-            let of = |node: &harness::node::Node| {
+            let of = |node: &hotspare_harness::node::Node| {
                 let status = node.status()?;
                 let replica =
                     status["local"].as_array()?.iter().find(|replica| replica["partition"] == partition)?.clone();
@@ -225,5 +218,5 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         run(&mut scene, &load, &mut tally, seconds);
     });
     // Before the disks are unmounted.
-    scene.cluster.nodes.iter_mut().filter(|node| node.pid().is_some()).for_each(harness::node::Node::kill9);
+    scene.cluster.nodes.iter_mut().filter(|node| node.pid().is_some()).for_each(hotspare_harness::node::Node::kill9);
 }

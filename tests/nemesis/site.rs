@@ -1,11 +1,11 @@
 //! Brokers, nodes and the client, each at its own place in a network.
 
-use crate::harness::brokers::Brokers;
-use crate::harness::cluster::TestCluster;
-use crate::harness::disk::Disk;
-use crate::harness::network::{Network, Place};
-use crate::harness::node::Node;
-use crate::harness::workload::MESSY;
+use hotspare_harness::brokers::Brokers;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::disk::Disk;
+use hotspare_harness::network::{Network, Place};
+use hotspare_harness::node::Node;
+use hotspare_harness::workload::MESSY;
 
 /// Partitions of the input.
 pub const PARTITIONS: i32 = 2;

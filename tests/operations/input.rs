@@ -14,7 +14,7 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
     }
     cluster.broker.produce(&cluster.topic, &workload.chunk(300));
     cluster.broker.delete_records(&cluster.topic, 350);
-    cluster.nodes.iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     cluster.wait_until("it is said that input is lost", WITHIN, |cluster| {
         let problems = cluster.nodes[0].status()?["problems"].to_string();
         problems.contains("hotspare restart-input --from start --all").then_some(())

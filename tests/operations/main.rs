@@ -1,25 +1,20 @@
 //! What operators ask for, on real processes: switchover, failover, pause, drain, and who may.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-mod harness;
-#[path = "operations/input.rs"]
 mod input;
-#[path = "operations/rules.rs"]
 mod rules;
-#[path = "operations/settings.rs"]
 mod settings;
-#[path = "operations/verify.rs"]
 mod verify;
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::broker::Broker;
-use harness::cluster::{Plan, TestCluster};
-use harness::records::Rec;
-use harness::workload::{MESSY, Workload};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::records::Rec;
+use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
@@ -220,7 +215,7 @@ fn a_death_at_any_step_of_a_switchover_ends_it_undoes_it_or_is_followed_by_a_fai
                         node.start();
                     }
                 }
-                let answered = cluster.nodes.iter().find_map(harness::node::Node::status)?;
+                let answered = cluster.nodes.iter().find_map(hotspare_harness::node::Node::status)?;
                 let idle = answered["operations"].as_array()?.is_empty();
                 (idle && cluster.active_of(0).is_some()).then_some(())
             });
@@ -281,7 +276,7 @@ fn a_death_at_any_step_of_a_drain_only_delays_it() {
             assert!(deaths >= 1, "{point} was never reached: {said:#?}");
             let node = cluster.wait_until("the status tells of it", WITHIN, |cluster| {
                 revive(cluster);
-                let status = cluster.nodes.iter().find_map(harness::node::Node::status)?;
+                let status = cluster.nodes.iter().find_map(hotspare_harness::node::Node::status)?;
                 let node = status["nodes"].as_array()?.iter().find(|node| node["slot"] == slot.as_str())?.clone();
                 status["operations"].as_array()?.is_empty().then_some(node)
             });

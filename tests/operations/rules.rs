@@ -55,7 +55,7 @@ fn upgrade_zone_data(old: &str) {
     let mut cluster = tokens.plan(Broker::shared(), 3, 1).config(DAYS).without("window", "size").prepare();
     let new = program_with_early_winter(cluster.dir());
     cluster.nodes = cluster.nodes.iter().map(|node| node.run_by(old)).collect();
-    cluster.nodes.iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     cluster.wait_ready();
     feed_hours(&mut cluster, 0..10);
     // Beside old nodes, the new program opens the second day with the old data.
@@ -94,7 +94,7 @@ fn a_release_that_records_no_settings_upgrades_directly_to_new_zone_data() {
     let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     if !folder.is_dir() {
-        return harness::skip(
+        return hotspare_harness::skip(
             "the upgrade of a release to new zone data",
             &format!("there is no folder {}", folder.display()),
         );

@@ -1,20 +1,22 @@
 //! `verify` after each kind of repair. The tests drive one replica step by step on the Kafka model.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare::changelog::{Origin, Progress};
-use hotspare::config::{self, Config};
-use hotspare::kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
-use hotspare::kafka::{Log, Message, Topic, TopicNames};
-use hotspare::partition::machine::Replica;
-use hotspare::partition::reseed::{Limits, MARKER_KEY, reseed_offline};
-use hotspare::reading::InputRecord;
-use hotspare::semantics::Semantics;
-use hotspare::store::Store;
-use hotspare::verify::{self, Options, PartitionReport, VerifyError};
-use hotspare::{Epoch, Offset, PartitionId};
+use hotspare_config::Config;
+use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
+use hotspare_kafka::{Log, Message, Topic, TopicNames};
+use hotspare_replica::machine::Replica;
+use hotspare_replica::reseed::{Limits, MARKER_KEY, reseed_offline};
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_validation::verify;
+use hotspare_validation::verify::{Options, PartitionReport, VerifyError};
+use hotspare_windows::changelog::{Origin, Progress};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
 
 const P0: PartitionId = PartitionId(0);
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -56,7 +58,7 @@ impl Partition {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("hotspare.toml");
         std::fs::write(&file, CONFIG).unwrap();
-        let config = config::load(Some(&file), std::iter::empty(), &[]).unwrap();
+        let config = hotspare_config::load(Some(&file), std::iter::empty(), &[]).unwrap();
         let mut this = Self {
             log: ModelLog::new(Arc::clone(&kafka), world.clone(), options),
             store: Store::new(Arc::clone(config.semantics()), P0),
@@ -76,7 +78,7 @@ impl Partition {
     }
 
     fn kafka(&self) -> MutexGuard<'_, Kafka> {
-        let mut kafka = self.kafka.lock().unwrap();
+        let mut kafka = self.kafka.lock();
         kafka.advance_to(self.world.now_ms());
         kafka
     }

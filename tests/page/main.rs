@@ -1,19 +1,17 @@
 //! The status page in a real browser, on a real cluster.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 #![allow(clippy::print_stdout, reason = "what the browser's part says stands with the test's result")]
-
-mod harness;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use harness::broker::Broker;
-use harness::cluster::TestCluster;
-use harness::node::Node;
-use harness::records::Rec;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::records::Rec;
 
 const WITHIN: Duration = Duration::from_secs(90);
 const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
@@ -31,7 +29,7 @@ fn on_path(program: &str) -> Option<PathBuf> {
 fn node_js(program: &str, what: &str) -> Option<Command> {
     let is_there = on_path(program).is_some() && folder().join("node_modules").is_dir();
     if !is_there {
-        harness::skip(what, "it needs Node.js, and `npm ci` in tests/page");
+        hotspare_harness::skip(what, "it needs Node.js, and `npm ci` in tests/page");
     }
     is_there.then(|| {
         let mut command = Command::new(program);
@@ -63,7 +61,7 @@ impl Drop for Browser {
 fn the_page_shows_and_does_what_operators_need() {
     let Some(mut node) = node_js("node", "the status page") else { return };
     let Some(chromium) = on_path("chromium") else {
-        return harness::skip("the status page", "there is no chromium");
+        return hotspare_harness::skip("the status page", "there is no chromium");
     };
     let dir = tempfile::tempdir().expect("a folder");
     let tokens = dir.path().join("tokens");

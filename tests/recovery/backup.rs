@@ -1,10 +1,10 @@
 //! Export and import, with the commands of `docs/backup.md`.
 
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
 use crate::operator::{BACKUP, Operator, Readings, commands};
 
 const IMPORT: &str = "hotspare state import backup --config new.toml";
@@ -96,7 +96,7 @@ fn an_import_names_what_is_damaged_foreign_or_inexact_and_writes_nothing() {
     let group: BaseConsumer = new.broker.client().set("group.id", &new.name).create().expect("a consumer");
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(&new.topic, 0, Offset::Offset(62)).expect("an offset");
-    crate::harness::wait_until("the offset is committed", crate::WITHIN, || {
+    hotspare_harness::wait_until("the offset is committed", crate::WITHIN, || {
         group.commit(&offsets, CommitMode::Sync).ok()
     });
     import(&format!("--group {}", new.name), 3, "no offset for partition 1");

@@ -1,24 +1,21 @@
 //! What is left when most of it is lost, on real processes: a majority of disks, or all of them; and actives that live and
 //! do not work.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-#[path = "recovery/backup.rs"]
 mod backup;
-mod harness;
-#[path = "recovery/operator.rs"]
 mod operator;
-#[path = "recovery/runbooks.rs"]
 mod runbooks;
 
 use std::process::Command;
 use std::time::Duration;
 
-use harness::broker::Broker;
-use harness::cluster::{Plan, TestCluster};
-use harness::records::{Isolation, Rec};
-use harness::workload::{MESSY, Workload};
-use hotspare::verify::{self, Options};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::records::{Isolation, Rec};
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_validation::verify;
+use hotspare_validation::verify::Options;
 use serde_json::Value;
 
 /// Far more than anything here takes, for a machine that is busy with other things.
@@ -75,9 +72,9 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
         cluster.nodes[node].kill9();
         lose(&cluster, node);
     }
-    cluster.nodes.iter_mut().for_each(harness::node::Node::start);
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     let named = fed_until(&mut cluster, &mut workload, "each node says whose the changelog is", |cluster| {
-        let said = |node: &harness::node::Node| Some(node.status()?["problems"].to_string());
+        let said = |node: &hotspare_harness::node::Node| Some(node.status()?["problems"].to_string());
         let all: Vec<_> = cluster.nodes.iter().map(said).collect::<Option<_>>()?;
         all.iter().all(|text| text.contains("belongs to another cluster of this name")).then(|| all[0].clone())
     });
@@ -163,7 +160,7 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     let nodes = fed_until(&mut cluster, &mut workload, "the empty disks join and vote", |cluster| {
         let status = cluster.nodes[0].status()?;
         let three = status["voters"].as_array().map(Vec::len) == Some(3);
-        (three && cluster.nodes.iter().all(harness::node::Node::is_ready)).then_some(status["nodes"].clone())
+        (three && cluster.nodes.iter().all(hotspare_harness::node::Node::is_ready)).then_some(status["nodes"].clone())
     });
     let ids: Vec<u64> = nodes.as_array().into_iter().flatten().filter_map(|node| node["node_id"].as_u64()).collect();
     assert!(ids.iter().filter(|id| **id > 1_000_000).count() == 2, "new ids are far above the lost ones: {ids:?}");
@@ -320,7 +317,7 @@ fn nodes_that_are_restarted_with_other_settings_go_on_with_those_of_the_changelo
         cluster.nodes[node].wait_exit(WITHIN);
         cluster.nodes[node].start();
         fed_until(&mut cluster, &mut workload, "all are ready and active", |cluster| {
-            (cluster.nodes.iter().all(harness::node::Node::is_ready)).then_some(())?;
+            (cluster.nodes.iter().all(hotspare_harness::node::Node::is_ready)).then_some(())?;
             all_active(cluster)
         });
     }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use hotspare::PartitionId;
-use hotspare::kafka::{KafkaLog, KafkaOptions};
-use hotspare::partition::newest::newest;
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::records::Rec;
+use hotspare_kafka::KafkaLog;
+use hotspare_replica::newest::newest;
+use hotspare_types::PartitionId;
 use serde_json::{Value, json};
 
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::{Plan, TestCluster};
-use crate::harness::records::Rec;
 
 pub const RUNBOOKS: &str = include_str!("../../deploy/RUNBOOKS.md");
 pub const BACKUP: &str = include_str!("../../docs/backup.md");
@@ -111,7 +111,7 @@ impl Readings {
     /// Sends readings and waits until the cluster has counted all readings so far.
     pub fn feed(&mut self, cluster: &mut TestCluster<'_>, count: i64) {
         self.send(cluster, count);
-        let log = KafkaLog::new(KafkaOptions::from_config(&cluster.loaded_config())).expect("a client");
+        let log = KafkaLog::new(cluster.loaded_config().kafka_options()).expect("a client");
         cluster.wait_until("all readings are counted", WITHIN, |_| {
             let counted = |partition| Some(newest(&log, PartitionId(partition)).ok()??.progress.counters.counted);
             (counted(0)? + counted(1)? >= self.sent.unsigned_abs()).then_some(())

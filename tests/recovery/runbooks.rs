@@ -1,11 +1,11 @@
 //! Accidents, repaired with the commands of `deploy/RUNBOOKS.md`.
 
-use hotspare::checkpoint::{Directory, Loaded};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_replica::checkpoint::{Directory, Loaded};
 
 use crate::WITHIN;
-use crate::harness::broker::Broker;
-use crate::harness::cluster::TestCluster;
-use crate::harness::node::Node;
 use crate::operator::{Operator, RUNBOOKS, Readings, commands};
 
 const RESEED: &str = "The changelog is lost and no active is left";

@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
-use hotspare::Offset;
-use hotspare::kafka::model::Kafka;
-use hotspare::partition::active::End;
-use hotspare::partition::reseed::MARKER_KEY;
-use hotspare_cluster::IncidentKind;
+use hotspare_kafka::model::Kafka;
+use hotspare_replica::active::End;
+use hotspare_replica::reseed::MARKER_KEY;
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::{IncidentKind, Offset};
 
 use super::{Node, P0, Running, WITHIN, broker, calm_run, committed, feed, finish, stopped_after, wait_known};
 
@@ -62,7 +62,7 @@ impl Pair {
     }
 
     fn kafka(&self) -> MutexGuard<'_, Kafka> {
-        self.kafka.lock().expect("nobody panics with it")
+        self.kafka.lock()
     }
 
     fn end_of(&self, topic: &str) -> i64 {
@@ -87,7 +87,7 @@ impl Pair {
 
     fn kill_active_when(&self, condition: impl Fn(&Kafka) -> bool + Send + Sync + 'static) {
         let kafka = Arc::clone(&self.kafka);
-        let condition = move || condition(&kafka.lock().expect("nobody panics with it"));
+        let condition = move || condition(&kafka.lock());
         assert!(self.active.world.dies_when.set(Box::new(condition)).is_ok());
     }
 
@@ -120,7 +120,7 @@ impl Pair {
         assert_eq!(digests[0], digests[1]);
         assert!(matches!(finish(running), End::Stopped));
         assert_eq!(published(), *EXPECTED, "after the repair");
-        assert_eq!(*standby.troubles.lock().expect("nobody panics with it"), [""; 0]);
+        assert_eq!(*standby.troubles.lock(), [""; 0]);
     }
 }
 
@@ -194,7 +194,7 @@ fn the_open_transaction_of_a_dead_active_stays_invisible_without_its_abort_marke
         pair.wait_for_death();
         let kafka = Arc::clone(&pair.kafka);
         pair.assert_recovers();
-        assert_eq!(kafka.lock().expect("nobody panics with it").markers_lost(), topics.len() as u64);
+        assert_eq!(kafka.lock().markers_lost(), topics.len() as u64);
     });
 }
 
@@ -274,7 +274,7 @@ fn a_changelog_that_is_trimmed_to_its_last_progress_record_is_reseeded() {
 #[test]
 fn a_node_without_state_does_not_start_empty_on_a_deleted_changelog() {
     let (kafka, _) = stopped_after(BATCH);
-    kafka.lock().expect("nobody panics with it").recreate_topic("changelog").expect("the topic exists");
+    kafka.lock().recreate_topic("changelog").expect("the topic exists");
     let node = Node::start(&kafka, 1, 0);
     let end = node.promote(2).1.join().expect("no panic");
     assert!(matches!(&end, End::Barred(bar) if bar.why.contains("hotspare state reseed")), "{end:?}");
@@ -294,7 +294,7 @@ fn reseed_until(end: Option<i64>) -> Option<Range<i64>> {
     }
     let kafka = Arc::clone(&pair.kafka);
     pair.assert_recovers();
-    let kafka = kafka.lock().expect("nobody panics with it");
+    let kafka = kafka.lock();
     let entries = kafka.entries("changelog", 0).ok()?.into_iter();
     let mut markers = entries.filter(|entry| entry.data().is_some_and(|data| data.key.as_deref() == Some(MARKER_KEY)));
     Some(markers.next()?.offset..markers.next_back()?.offset)

@@ -1,30 +1,30 @@
 //! The threads of partitions on the Kafka in memory: nodes are cut off and replaced while requests and answers get lost, and what their
 //! offsets and names belong to is replaced.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-#[path = "model_parts/losses.rs"]
 mod losses;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use hotspare::changelog::{Origin, Progress};
-use hotspare::checkpoint::Settings;
-use hotspare::kafka::model::{Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
-use hotspare::kafka::{Log, TopicNames};
-use hotspare::partition::active::{ActiveRules, End, Tenure};
-use hotspare::partition::amendment::amend;
-use hotspare::partition::control::Control;
-use hotspare::partition::restore::Restore;
-use hotspare::partition::snapshot::CheckpointRules;
-use hotspare::partition::standby::Standbys;
-use hotspare::partition::status::{ReplicaStatus, Statuses};
-use hotspare::semantics::{InputStart, Semantics};
-use hotspare::store::Backing;
-use hotspare::{Epoch, Offset, PartitionId};
+use hotspare_kafka::model::{Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
+use hotspare_kafka::{Log, TopicNames};
+use hotspare_replica::active::{ActiveRules, End, Tenure};
+use hotspare_replica::amendment::amend;
+use hotspare_replica::checkpoint::Settings;
+use hotspare_replica::control::Control;
+use hotspare_replica::restore::Restore;
+use hotspare_replica::snapshot::CheckpointRules;
+use hotspare_replica::standby::Standbys;
+use hotspare_replica::status::{ReplicaStatus, Statuses};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::{Origin, Progress};
+use hotspare_windows::settings::{InputStart, Semantics};
+use hotspare_windows::store::Backing;
 
 const P0: PartitionId = PartitionId(0);
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -110,7 +110,7 @@ impl Node {
         };
         let (statuses, troubles) = (Statuses::default(), Arc::<Mutex<Vec<String>>>::default());
         let told = Arc::clone(&troubles);
-        let tell = move |trouble| told.lock().expect("nobody panics with it").push(format!("{trouble:?}"));
+        let tell = move |trouble| told.lock().push(format!("{trouble:?}"));
         let standbys = Standbys::start(Arc::clone(&log), statuses.clone(), tell).expect("a thread");
         let restore = Restore {
             log: Arc::clone(&log),
@@ -220,12 +220,12 @@ fn feed(kafka: &Mutex<Kafka>, numbers: std::ops::Range<i64>) {
         NewRecord { timestamp_ms: ts, value: Some(value.into()), ..NewRecord::default() }
     };
     let records: Vec<_> = numbers.map(record).collect();
-    kafka.lock().expect("nobody panics with it").append("readings", 0, &records).expect("they are in order");
+    kafka.lock().append("readings", 0, &records).expect("they are in order");
 }
 
 /// Values that a `read_committed` reader gets.
 fn committed(kafka: &Mutex<Kafka>, topic: &str) -> Vec<String> {
-    let mut kafka = kafka.lock().expect("nobody panics with it");
+    let mut kafka = kafka.lock();
     kafka.write_markers();
     let (found, _) = kafka.fetch(topic, 0, 0, Isolation::Committed, usize::MAX).expect("it is there");
     let text = |record: &NewRecord| String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned();
@@ -282,13 +282,13 @@ fn failovers_on_a_broker_that_loses_requests_change_no_output() {
     assert!(matches!(finish(running), End::Stopped));
     assert!(fenced > 0, "nobody tried to write after it was deposed");
     let (changelog, end) = {
-        let kafka = kafka.lock().expect("nobody panics with it");
+        let kafka = kafka.lock();
         let entries = kafka.entries("changelog", 0).expect("it is there").len();
         (entries, kafka.bounds("changelog", 0).expect("it is there").end)
     };
     assert!(i64::try_from(changelog).is_ok_and(|entries| entries < end), "nothing was compacted");
     for node in &mut nodes {
-        assert_eq!(*node.troubles.lock().expect("nobody panics with it"), Vec::<String>::new());
+        assert_eq!(*node.troubles.lock(), Vec::<String>::new());
         node.standbys.stop();
     }
     assert_eq!(committed(&kafka, "windows"), windows);
@@ -308,7 +308,7 @@ fn stopped_after(records: i64) -> (Arc<Mutex<Kafka>>, Node) {
 
 fn create_input_anew(kafka: &Mutex<Kafka>, records: i64) {
     {
-        let mut kafka = kafka.lock().expect("nobody panics with it");
+        let mut kafka = kafka.lock();
         kafka.delete_topic("readings").expect("it is there");
         kafka.create_topic("readings", 1, TopicConfig::default()).expect("it is gone");
     }
@@ -391,7 +391,7 @@ fn a_transactional_id_that_kafka_forgot_in_a_quiet_week_is_taken_anew_by_the_sam
     node.wait_consumed(1, 50, &running);
     for round in 1..4 {
         {
-            let mut kafka = kafka.lock().expect("nobody panics with it");
+            let mut kafka = kafka.lock();
             kafka.write_markers();
             kafka.expire_transactional_ids();
         }
@@ -412,7 +412,7 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
         value: Some(forged.encode().into()),
         ..NewRecord::default()
     };
-    kafka.lock().expect("nobody panics with it").append("changelog", 0, &[record]).expect("it is taken");
+    kafka.lock().append("changelog", 0, &[record]).expect("it is taken");
     wait_known(&node, "the forged record", |status| {
         status.progress.as_ref().is_some_and(|it| it.commit == forged.commit)
     });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base64::Engine;
-use hotspare::reading::Reason;
+use hotspare_windows::formats::Reason;
 
 use crate::explain::outcome;
 use crate::{explained, tried};

@@ -4,10 +4,10 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
-use hotspare::reading::InputRecord;
-use hotspare::semantics::Semantics;
-use hotspare::store::Store;
-use hotspare::{Epoch, Offset, PartitionId};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -1,6 +1,7 @@
 //! A file that is larger than the memory.
 
-use std::{io::Write as _, process::Command};
+use std::io::Write as _;
+use std::process::Command;
 
 /// The file has half as much again.
 const MEMORY_KIB: u32 = 96 * 1024;

@@ -1,24 +1,15 @@
 //! What a reading, a window and an output mean: the cases of the page, real data, and the reference in Python.
 
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
-#[path = "semantics/cases.rs"]
 mod cases;
-#[path = "semantics/data.rs"]
 mod data;
-#[path = "semantics/explain.rs"]
 mod explain;
-#[path = "semantics/formats.rs"]
 mod formats;
-#[path = "semantics/golden.rs"]
 mod golden;
-#[path = "semantics/large.rs"]
 mod large;
-#[path = "semantics/messy.rs"]
 mod messy;
-#[path = "semantics/propose.rs"]
 mod propose;
-#[path = "semantics/reference.rs"]
 mod reference;
 
 use std::path::{Path, PathBuf};
@@ -30,18 +21,18 @@ fn beside(name: &str) -> PathBuf {
 
 /// What `hotspare try` prints for a configuration and a file of records.
 fn tried(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare::cli::try_::run)
+    with_files(config, records, hotspare_cli::try_::run)
 }
 
 /// What `hotspare try --explain` prints.
 fn explained(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare::cli::try_::explain)
+    with_files(config, records, hotspare_cli::try_::explain)
 }
 
 fn with_files(
     config: &str,
     records: &str,
-    run: impl Fn(&Path, &Path, &mut Vec<u8>) -> Result<Option<String>, hotspare::cli::try_::TryError>,
+    run: impl Fn(&Path, &Path, &mut Vec<u8>) -> Result<Option<String>, hotspare_cli::try_::TryError>,
 ) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));

@@ -1,7 +1,7 @@
 //! `hotspare config init`: what it proposes for samples whose meaning is known.
 
-use hotspare::propose::{ProposeError, propose};
-use hotspare::semantics::Semantics;
+use hotspare_windows::infer::{ProposeError, propose};
+use hotspare_windows::settings::Semantics;
 
 use crate::{beside, cases};
 

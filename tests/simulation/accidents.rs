@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use hotspare::kafka::{Topic, TopicNames, model::Kafka};
+use hotspare_kafka::model::Kafka;
+use hotspare_kafka::{Topic, TopicNames};
 use hotspare_system::simulation::faults::Dice;
 
 use crate::world::{STORM_BEGIN, STORM_END};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use hotspare::changelog::Progress;
-use hotspare::config::Config;
-use hotspare::kafka::Log;
-use hotspare::kafka::model::{Isolation, Kafka};
-use hotspare::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, INCIDENTS};
-use hotspare::verify;
-use hotspare::{Epoch, NodeId, PartitionId};
-use hotspare_cluster::{Cluster, EventResult, IncidentKind, Role};
+use hotspare_cluster::{Cluster, EventResult};
+use hotspare_config::Config;
+use hotspare_kafka::Log;
+use hotspare_kafka::model::{Isolation, Kafka};
+use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, INCIDENTS};
+use hotspare_types::{Epoch, IncidentKind, NodeId, PartitionId, Role};
+use hotspare_validation::verify;
+use hotspare_windows::changelog::Progress;
 
 use crate::accidents::Scenario;
 use crate::world::{COPIES, Nodes, Seen, Shape, VOTERS};
@@ -34,7 +34,7 @@ pub struct Checks {
 }
 
 fn running(nodes: &Nodes) -> Vec<Seen> {
-    nodes.iter().filter_map(|node| node.lock().expect("nobody panics with it").clone()).collect()
+    nodes.iter().filter_map(|node| node.lock().clone()).collect()
 }
 
 impl Checks {

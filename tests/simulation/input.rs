@@ -3,16 +3,14 @@
 use std::path::Path;
 
 use base64::Engine as _;
-use hotspare::config::{self, Config};
-use hotspare::kafka::model::NewRecord;
+use hotspare_config::Config;
+use hotspare_kafka::model::NewRecord;
 use hotspare_system::simulation::faults::Dice;
 
-use crate::{
-    kafka::BEGIN_MS,
-    messy::Messy,
-    operators::TOKEN,
-    world::{Shape, VOTERS},
-};
+use crate::kafka::BEGIN_MS;
+use crate::messy::Messy;
+use crate::operators::TOKEN;
+use crate::world::{Shape, VOTERS};
 
 /// Of the hosts, in the order of their names.
 pub const ADDRESSES: [&str; 12] = [
@@ -154,5 +152,6 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str) -> Con
         "failover.antiflap_max=\"2s\"".to_owned(),
         "raft.snapshot_entries=50".to_owned(),
     ];
-    config::load(Some(&file), std::iter::empty(), &sets).unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
+    hotspare_config::load(Some(&file), std::iter::empty(), &sets)
+        .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
 }

@@ -1,19 +1,17 @@
 //! The way between simulated nodes and the modelled Kafka, with its weather.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare::config::Config;
-use hotspare::kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
-use hotspare::kafka::{Chunk, Fenced, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
-use hotspare::{Offset, PartitionId};
-use hotspare_system::{
-    simulation::{HostId, faults::Dice},
-    thread,
-};
+use hotspare_config::Config;
+use hotspare_kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
+use hotspare_kafka::{Chunk, Fenced, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
+use hotspare_system::simulation::HostId;
+use hotspare_system::simulation::faults::Dice;
+use hotspare_system::sync::Mutex;
+use hotspare_system::thread;
+use hotspare_types::{Offset, PartitionId};
 
 /// 2026-01-01, where the simulated clocks begin.
 pub const BEGIN_MS: i64 = 1_767_225_600_000;
@@ -47,13 +45,13 @@ impl World for Way {
 
     fn wait(&self, at_most: Duration) {
         let most_ms = u64::try_from(at_most.as_millis()).expect("a short wait").max(1);
-        let wait_ms = 1 + self.weather.lock().expect("nobody panics with it").dice.below(most_ms);
+        let wait_ms = 1 + self.weather.lock().dice.below(most_ms);
         thread::sleep(Duration::from_millis(wait_ms));
     }
 
     fn travel(&self) {
         let wait_ms = {
-            let dice = &mut self.weather.lock().expect("nobody panics with it").dice;
+            let dice = &mut self.weather.lock().dice;
             if dice.chance(300) { 1 + dice.below(3) } else { 0 }
         };
         if wait_ms > 0 {
@@ -62,7 +60,7 @@ impl World for Way {
     }
 
     fn choose(&self, choice: Choice, options: usize) -> usize {
-        let weather = &mut *self.weather.lock().expect("nobody panics with it");
+        let weather = &mut *self.weather.lock();
         let permille = match choice {
             Choice::Request if weather.cut_off.contains(&self.host) => return 1,
             Choice::Request if self.follows && weather.stalled.contains(&self.host) => return 1,
@@ -99,7 +97,7 @@ impl World for Outside {
 fn options(owner: &str, config: &Config) -> ModelOptions {
     ModelOptions {
         cluster: owner.to_owned(),
-        topics: TopicNames::from_config(config),
+        topics: config.topic_names(),
         transaction_timeout: TRANSACTION_TIMEOUT,
         operation_timeout: OPERATION_TIMEOUT,
     }
@@ -168,7 +166,7 @@ impl Log for NodeLog {
 
 /// The topics as they are.
 pub fn log_outside(kafka: &Arc<Mutex<Kafka>>, config: &Config) -> ModelLog {
-    let now_ms = kafka.lock().expect("nobody panics with it").now_ms();
+    let now_ms = kafka.lock().now_ms();
     ModelLog::new(Arc::clone(kafka), Arc::new(Outside(now_ms)), options("plant", config))
 }
 
@@ -176,7 +174,7 @@ pub fn log_outside(kafka: &Arc<Mutex<Kafka>>, config: &Config) -> ModelLog {
 pub fn broker(config: &Config, partitions: u32) -> Kafka {
     let mut kafka = Kafka::default();
     kafka.advance_to(BEGIN_MS);
-    let names = TopicNames::from_config(config);
+    let names = config.topic_names();
     for topic in [&names.input, &names.changelog, &names.output, &names.dead_letters] {
         let settings = TopicConfig {
             compact: *topic == names.changelog,

@@ -1,12 +1,14 @@
 //! Mistakes that others made, put between a node and its topics: the simulation has to find each of them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
-use hotspare::kafka::{
+use hotspare_kafka::{
     Chunk, CommitError, Committed, Event, Fenced, Log, LogEntry, LogError, LogIdentity, Message, Reader, Topic, Topics,
     Writer,
 };
-use hotspare::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
 
 /// First byte of the key of a changelog entry that tells the life of a series.
 const SERIES: u8 = 2;
@@ -182,7 +184,7 @@ impl Writer for Sloppy {
                 self.writer.transact(&kept)
             }
             Mistake::EntriesLeftOut => {
-                let is_progress = |key: &[u8]| key == hotspare::changelog::Progress::key();
+                let is_progress = |key: &[u8]| key == hotspare_windows::changelog::Progress::key();
                 let kept = self.without(messages, |this, key| {
                     let count = this.written.entry(key.to_vec()).or_default();
                     *count += 1;

@@ -1,17 +1,14 @@
 //! What operators do while things go wrong: acts on the cluster, planned stops of nodes, and the deaths that meet them in the
 //! middle of it.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use hotspare::PartitionId;
-use hotspare_cluster::{Act, ActRequest, Slot, TokenHash, View, Which};
-use hotspare_system::simulation::{self, HostId, faults::Dice};
+use hotspare_cluster::{Act, ActRequest, TokenHash, View, Which};
+use hotspare_system::simulation::faults::Dice;
+use hotspare_system::simulation::{self, HostId};
+use hotspare_types::{PartitionId, Slot};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 

@@ -1,12 +1,12 @@
 //! Whole nodes on simulated hosts and a modelled Kafka, from a seed: storms of faults, then everything is checked. See
 //! `docs/SIMULATION.md`.
-#![allow(missing_docs, unreachable_pub, reason = "a test")]
+#![allow(unreachable_pub, reason = "a test")]
 
 mod accidents;
 mod checks;
 mod input;
 mod kafka;
-#[path = "../semantics/messy.rs"]
+#[path = "../semantics/messy/mod.rs"]
 mod messy;
 mod mistakes;
 mod operators;

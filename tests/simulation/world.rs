@@ -1,32 +1,29 @@
 //! One seed: the nodes, their Kafka, a storm, and the calm after it.
 
-use std::{
-    path::PathBuf,
-    process::Command,
-    sync::{Arc, Mutex},
-    time::{Duration, Instant},
-};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare::config::Config;
-use hotspare::kafka::{Log, TopicNames, model::Kafka};
-use hotspare::partition::status::Statuses;
-use hotspare::semantics::Semantics;
-use hotspare_cluster::{Act, Cluster, Role};
-use hotspare_system::simulation::{
-    Crash, HostId, Simulation,
-    faults::{Dice, Fault, Storm},
-    seeds::Course,
-};
+use hotspare_cluster::{Act, Cluster};
+use hotspare_config::Config;
+use hotspare_kafka::model::Kafka;
+use hotspare_kafka::{Log, TopicNames};
+use hotspare_replica::status::Statuses;
+use hotspare_system::simulation::faults::{Dice, Fault, Storm};
+use hotspare_system::simulation::seeds::Course;
+use hotspare_system::simulation::{Crash, HostId, Simulation};
+use hotspare_system::sync::Mutex;
+use hotspare_types::Role;
+use hotspare_windows::settings::Semantics;
 use tokio::sync::oneshot;
 
-use crate::{
-    accidents::{Accident, Scenario},
-    checks::Checks,
-    input::{self, Input},
-    kafka::{self, OpenTransaction, Weather},
-    mistakes::{Mistake, Mistaken},
-    operators::{self, Deed},
-};
+use crate::accidents::{Accident, Scenario};
+use crate::checks::Checks;
+use crate::input::{self, Input};
+use crate::kafka::{self, OpenTransaction, Weather};
+use crate::mistakes::{Mistake, Mistaken};
+use crate::operators::{self, Deed};
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 /// So many of the first nodes are voters.
@@ -190,8 +187,7 @@ impl World {
     fn inject(&mut self, accident: Accident) {
         self.simulation.note(&format!("{accident:?}"));
         tracing::info!(?accident);
-        accident
-            .apply(&mut self.kafka.lock().expect("nobody panics with it"), &TopicNames::from_config(&self.configs[0]));
+        accident.apply(&mut self.kafka.lock(), &self.configs[0].topic_names());
         self.checks.reread_changelog();
     }
 
@@ -256,7 +252,7 @@ impl World {
                 self.tidy();
             }
             if now > earliest_end && is_time(now, LOOK_EVERY) {
-                let kafka = self.kafka.lock().expect("nobody panics with it");
+                let kafka = self.kafka.lock();
                 if self.checks.is_level(&self.nodes, &kafka, &self.configs[0]) {
                     break;
                 }
@@ -287,7 +283,7 @@ impl World {
         self.simulation.step();
         let now = self.simulation.now();
         if is_time(now, LOOK_EVERY) {
-            let kafka = self.kafka.lock().expect("nobody panics with it");
+            let kafka = self.kafka.lock();
             self.checks.look(&self.nodes, &kafka, &self.configs[0]);
         }
         for host in self.shape.hosts() {
@@ -305,7 +301,7 @@ impl World {
         if !died && !self.simulation.has_ended(host) {
             return;
         }
-        let ends = self.ends.lock().expect("nobody panics with it").split_off(0);
+        let ends = self.ends.lock().split_off(0);
         if !died && (!was_told || ends.iter().any(|end| end != "Ok(())")) {
             self.checks.failures.push(format!("{} has ended: {}", NAMES[host.0], ends.join(", ")));
         }
@@ -315,7 +311,7 @@ impl World {
     }
 
     fn seen(&self, host: HostId) -> Option<Seen> {
-        self.nodes[host.0].lock().expect("nobody panics with it").clone()
+        self.nodes[host.0].lock().clone()
     }
 
     fn perform(&mut self, deed: Deed) {
@@ -372,7 +368,7 @@ impl World {
             return;
         }
         self.fed_at = now + FEED_EVERY;
-        let mut kafka = self.kafka.lock().expect("nobody panics with it");
+        let mut kafka = self.kafka.lock();
         let now_ms = u64::try_from(now.as_millis()).expect("a short simulation");
         kafka.advance_to(kafka::BEGIN_MS + i64::try_from(now_ms).expect("a short simulation"));
         let topic = &self.configs[0].input.topic;
@@ -391,7 +387,7 @@ impl World {
 
     /// A connector writes a record in a transaction, which it ends later.
     fn hold_input(&mut self, is_open: bool) {
-        let mut kafka = self.kafka.lock().expect("nobody panics with it");
+        let mut kafka = self.kafka.lock();
         if let Some(connector) = self.connector.take() {
             // Kafka may have ended it.
             let _late = connector.end(&mut kafka, self.sent.is_multiple_of(3));
@@ -411,7 +407,7 @@ impl World {
 
     fn start(&mut self, host: HostId) {
         let mut config = Arc::clone(&self.configs[host.0]);
-        let is_again = self.nodes[host.0].lock().expect("nobody panics with it").is_some();
+        let is_again = self.nodes[host.0].lock().is_some();
         if is_again && self.seed % 5 == 4 {
             // Somebody has changed its file meanwhile.
             let other = format!("[input]\ntopic = \"{}\"\n[window]\nsize = \"7s\"\n", config.input.topic);
@@ -430,10 +426,10 @@ impl World {
         self.simulation.start(host, async move {
             let started = |cluster: &Cluster, statuses: &Statuses| {
                 let node = Seen { cluster: cluster.clone(), statuses: statuses.clone() };
-                *seen.lock().expect("nobody panics with it") = Some(node);
+                *seen.lock() = Some(node);
             };
-            let result = hotspare::node::run_simulated(&config, log, started, stop).await;
-            ends.lock().expect("nobody panics with it").push(format!("{result:?}"));
+            let result = hotspare_node::run_simulated(&config, log, started, stop).await;
+            ends.lock().push(format!("{result:?}"));
         });
     }
 
@@ -452,10 +448,10 @@ impl World {
         self.simulation.note(&format!("{fault:?}"));
         tracing::info!(?fault);
         let weather = Arc::clone(&self.weather);
-        let mut weather = weather.lock().expect("nobody panics with it");
+        let mut weather = weather.lock();
         match fault {
             Fault::Crash(host, how) => {
-                let seen = self.nodes[host.0].lock().expect("nobody panics with it").take();
+                let seen = self.nodes[host.0].lock().take();
                 seen.iter().for_each(|seen| self.checks.counters(seen));
                 self.simulation.crash(host, how);
                 // Threads that are forgotten keep what they have open; a kernel gives the locks of the dead away.
@@ -476,12 +472,12 @@ impl World {
             Fault::SlowDisk(host, delay) => self.simulation.set_disk_delay(host, delay),
             Fault::KafkaTrouble(permille) => weather.trouble_permille = permille,
             Fault::KafkaSilent(is_silent) => {
-                self.kafka.lock().expect("nobody panics with it").set_available(!is_silent);
+                self.kafka.lock().set_available(!is_silent);
             }
             Fault::InputHeld(is_open) => self.hold_input(is_open),
             // Ids expire after a week without an active, and not between a loss and its repair.
             Fault::IdsExpired if self.scenario.is_some() => {}
-            Fault::IdsExpired => self.kafka.lock().expect("nobody panics with it").expire_transactional_ids(),
+            Fault::IdsExpired => self.kafka.lock().expire_transactional_ids(),
             Fault::KafkaStall(host, true) => drop(weather.stalled.insert(host)),
             Fault::KafkaStall(host, false) => drop(weather.stalled.remove(&host)),
             Fault::KafkaCut(host, true) => drop(weather.cut_off.insert(host)),

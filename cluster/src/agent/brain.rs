@@ -5,23 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hotspare_types::{NodeId, Slot};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::detector::{Cause, Finding, Moment, Seen};
-use crate::ids::{NodeId, Slot};
-use crate::raft::{Group, RaftStatus, Watched};
-use crate::state::Command;
-use crate::transport::{Heartbeat, Limits, Notice, Request, Response, accepts_connections, dial_forever};
-use crate::view::Liveness;
-
-use super::election;
-use super::forming;
 use super::leading::Leading;
 use super::meters::{Elections, count_blocked};
 use super::node::{Duty, Input, Node, Peer};
 use super::serve::Server;
-use super::upgrade;
+use super::{election, forming, upgrade};
+use crate::detector::{Cause, Finding, Moment, Seen};
+use crate::raft::{Group, RaftStatus, Watched};
+use crate::state::Command;
+use crate::transport::{Heartbeat, Limits, Notice, Request, Response, accepts_connections, dial_forever};
+use crate::view::Liveness;
 
 /// Between ticks; the detector's resolution.
 const TICK: Duration = Duration::from_millis(10);

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::history::EventResult;
-use crate::ids::{NodeId, Slot};
-use crate::raft::ProposeError;
-use crate::state::{Batch, Command};
-use crate::transport::{Request, Response};
+use hotspare_types::{NodeId, Slot};
 
 use super::node::{Duty, Node};
 use super::serve::commit_outcome;
+use crate::history::EventResult;
+use crate::raft::ProposeError;
+use crate::state::{Batch, Command};
+use crate::transport::{Request, Response};
 
 /// Between attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::ids::{NodeId, Slot};
-use crate::transport::{Request, Response};
-use crate::view::Liveness;
+use hotspare_types::{NodeId, Slot};
 
 use super::node::Node;
+use crate::transport::{Request, Response};
+use crate::view::Liveness;
 
 /// Starts the proof election, if it is allowed and this node is the right one to stand.
 pub(crate) fn by_proof(node: &Arc<Node>, dead: Slot, incarnation: u64) {

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::identity::Identity;
-use crate::ids::{NodeId, Slot};
-use crate::raft::{self, Group, Member};
-use crate::state::NewNode;
-use crate::transport::{Request, Response};
+use hotspare_types::{NodeId, Slot};
 
 use super::node::{Input, Node};
 use super::serve::Server;
+use crate::identity::Identity;
+use crate::raft::{self, Group, Member};
+use crate::state::NewNode;
+use crate::transport::{Request, Response};
 
 /// For each peer to make its id durable.
 const FORM_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::duties;
+use super::node::{Duty, Node};
 use crate::features::INCIDENTS_SINCE;
 use crate::incident::{Incident, Incidents};
 use crate::state::{Command, State};
-
-use super::duties;
-use super::node::{Duty, Node};
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 

@@ -4,19 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_types::{Epoch, EventId, NodeId, PartitionId, Role, Slot, invariants};
+
+use super::node::{Input, Node, Peer, Start};
 use crate::detector::Moment;
 use crate::features;
 use crate::history::EventKind;
-use crate::ids::{Epoch, EventId, NodeId, PartitionId, Slot};
-use crate::invariants;
 use crate::planner::{Facts, NodeFacts, Plan, plan};
 use crate::raft::{Group, RaftStatus};
-use crate::report::Role;
 use crate::state::{Batch, Command, NewNode, State};
 use crate::transport::Notice;
 use crate::view::Liveness;
-
-use super::node::{Input, Node, Peer, Start};
 
 mod acting;
 mod membership;

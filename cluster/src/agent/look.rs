@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::NodeId;
+
+use super::node::Node;
 use crate::detector::Moment;
 use crate::features;
 use crate::history::EventKind;
-use crate::ids::NodeId;
 use crate::options::Settings;
 use crate::planner::flap;
 use crate::raft::RaftStatus;
 use crate::state::{Stage, State};
 use crate::transport::Heartbeat;
 use crate::view::{Liveness, NodeView, PartitionView, View, WithheldView};
-
-use super::node::Node;
 
 fn ms(moment: Moment) -> u64 {
     u64::try_from(moment.as_millis()).unwrap_or(u64::MAX)
@@ -162,7 +162,7 @@ fn middle(mut all: Vec<i64>) -> i64 {
 
 fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
     let wall = Node::wall();
-    let view = |(partition, entry): (&crate::ids::PartitionId, &crate::state::Partition)| {
+    let view = |(partition, entry): (&hotspare_types::PartitionId, &crate::state::Partition)| {
         let flap = flap(state, *partition, entry, wall, settings, true);
         let switchover = entry.order.as_ref().filter(|o| o.kind == EventKind::Switchover);
         PartitionView {

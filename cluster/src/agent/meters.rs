@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::histogram::SHORT_BOUNDS_S;
-use crate::ids::{NodeId, Slot};
-use crate::raft::RaftStatus;
-use crate::view::{Liveness, Meters};
+use hotspare_types::metrics::SHORT_BOUNDS_S;
+use hotspare_types::{NodeId, Slot};
 
 use super::node::Node;
+use crate::raft::RaftStatus;
+use crate::view::{Liveness, Meters};
 
 /// What was last seen of leaders and elections.
 #[derive(Debug, Default)]

@@ -5,17 +5,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_types::{Epoch, EventId, NodeId, OperationId, PartitionId, Piece, PieceAsk, Slot};
 use tokio::sync::{mpsc, watch};
 
 use crate::assignment::Assignments;
 use crate::drill::Fault;
 use crate::history::HistoryEvent;
 use crate::identity::{self, Identity, IdentityError};
-use crate::ids::{Epoch, EventId, NodeId, PartitionId, Slot};
 use crate::incident::Incident;
-use crate::operation::{ActError, ActRequest, Acted, Operation, OperationId, Task, TokenHash};
+use crate::operation::{ActError, ActRequest, Acted, Operation, Task, TokenHash};
 use crate::options::Options;
-use crate::piece::{Piece, PieceAsk};
 use crate::raft;
 use crate::report::{HandoverWord, PromotionOutcome, PromotionResult, Replicas};
 use crate::state::Command;

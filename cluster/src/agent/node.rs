@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use hotspare_system::sync::{Mutex, MutexGuard, RwLock};
+use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use crate::detector::{Detector, Moment, PeerView, Seen};
-use crate::history::{Phases, WallTime};
+use crate::history::Phases;
 use crate::identity::{self, Identity, Lock};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
 use crate::incident::Incidents;
 use crate::operation::{ActError, ActRequest, Acted};
 use crate::options::Options;
@@ -130,7 +131,7 @@ pub(crate) struct Node {
 pub(crate) type IdentityChange<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl Node {
@@ -198,12 +199,12 @@ impl Node {
     }
 
     pub(crate) fn identity(&self) -> Identity {
-        self.identity.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.identity.read().clone()
     }
 
     pub(crate) fn set_identity(&self, identity: Identity) {
         self.replicated.board.set_me(identity.node_id);
-        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = identity;
+        *self.identity.write() = identity;
     }
 
     /// Makes a change of the identity durable, and only then known here. Who calls it holds [`Node::identity_change`] since before
@@ -217,20 +218,20 @@ impl Node {
     }
 
     pub(crate) fn me(&self) -> NodeId {
-        self.identity.read().unwrap_or_else(PoisonError::into_inner).node_id
+        self.identity.read().node_id
     }
 
     pub(crate) fn group(&self) -> Option<Group> {
-        self.group.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.group.read().clone()
     }
 
     pub(crate) fn set_group(&self, group: Group) {
-        *self.group.write().unwrap_or_else(PoisonError::into_inner) = Some(group);
+        *self.group.write() = Some(group);
     }
 
     /// The group, which the caller ends.
     pub(crate) fn take_group(&self) -> Option<Group> {
-        self.group.write().unwrap_or_else(PoisonError::into_inner).take()
+        self.group.write().take()
     }
 
     pub(crate) fn is_removed(&self) -> bool {
@@ -367,7 +368,7 @@ impl Node {
         if let Some(group) = self.group() {
             group.shutdown().await;
         }
-        *self.group.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.group.write() = None;
         drop(held(&self.lock).take());
     }
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::drill::Fault;
-use crate::ids::Slot;
-use crate::operation::{ActError, ActRequest, Acted, OperationId, PassedOn, TokenHash};
-use crate::transport::{Request, Response};
+use hotspare_types::{OperationId, Slot};
 
 use super::duties::slot_at;
 use super::node::Node;
 use super::serve;
+use crate::drill::Fault;
+use crate::operation::{ActError, ActRequest, Acted, PassedOn, TokenHash};
+use crate::transport::{Request, Response};
 
 /// For the leader to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::raft;
-
 use super::forming;
 use super::node::{Input, Node};
+use crate::raft;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 

@@ -3,11 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::node::{Input, Node};
 use crate::identity::{self, Identity};
 use crate::state::State;
 use crate::transport::{Hello, Refusal};
-
-use super::node::{Input, Node};
 
 /// Why a node does not join anew.
 #[derive(Debug, thiserror::Error)]

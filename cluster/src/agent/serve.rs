@@ -4,22 +4,20 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
+use hotspare_types::{NodeId, OperationId, PieceAsk, Slot};
 use tokio::sync::oneshot;
 
+use super::forming;
+use super::node::{Input, Node};
 use crate::detector::{Seen, ms_between};
 use crate::drill::Fault;
 use crate::features;
 use crate::history::Phases;
-use crate::ids::{NodeId, Slot};
-use crate::operation::{ActError, ActRequest, Acted, OperationId, PassedOn, TokenHash};
-use crate::piece::PieceAsk;
+use crate::operation::{ActError, ActRequest, Acted, PassedOn, TokenHash};
 use crate::raft::{Carrier, CarryError, ProposeError};
 use crate::report::PromotionOutcome;
 use crate::state::{Batch, Command, NewNode, Timing};
 use crate::transport::{Handler, Heartbeat, Hello, Known, Notice, Refusal, Request, Response};
-
-use super::forming;
-use super::node::{Input, Node};
 
 /// How long a proof is waited for when asked: the asker may have seen the death first.
 const PROOF_WAIT: Duration = Duration::from_millis(20);

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::identity::Identity;
-
 use super::node::Node;
+use crate::identity::Identity;
 
 /// Writes the level that the replicated state has beside the identity, if it is higher than what stands there.
 pub(super) async fn keep_level(node: Arc<Node>) {

@@ -3,14 +3,13 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::features::major_and_minor;
-use crate::history::{CandidateReason, EventKind, PassedOver, Reason};
-use crate::ids::{Epoch, NodeId, PartitionId};
-use crate::judge::{self, Host};
-use crate::report::Role;
-use crate::state::{Partition, Stage, State};
+use hotspare_types::{Epoch, NodeId, PartitionId, Role};
 
 use super::{Facts, Loads, Need, placement};
+use crate::features::major_and_minor;
+use crate::history::{CandidateReason, EventKind, PassedOver, Reason};
+use crate::judge::{self, Host};
+use crate::state::{Partition, Stage, State};
 
 /// A node that Kafka has not answered for so long cannot be promoted.
 const KAFKA_AGE_MAX: Duration = Duration::from_secs(3);

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use hotspare_types::{NodeId, Slot};
+
+use super::preflight::{Resolved, allowed, refused};
+use super::{Facts, NodeFacts};
 use crate::features;
-use crate::ids::{NodeId, Slot};
 use crate::operation::{Act, ActError};
 use crate::raft::{Member, RaftStatus};
 use crate::report::NodeReport;
 use crate::state::State;
 use crate::view::Liveness;
-
-use super::preflight::{Resolved, allowed, refused};
-use super::{Facts, NodeFacts};
 
 /// A step of the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! What operators' acts ask of the planner.
 
-use crate::drill::Verdict;
-use crate::history::Reason;
-use crate::ids::{NodeId, PartitionId, Slot};
-use crate::operation::{Act, ActRequest};
-use crate::state::{Command, State};
+use hotspare_types::{NodeId, PartitionId, Slot};
 
 use super::{Facts, Need, Plan, Wish, Withheld};
+use crate::drill::Verdict;
+use crate::history::Reason;
+use crate::operation::{Act, ActRequest};
+use crate::state::{Command, State};
 
 /// A step that cannot be ordered for so long is given up, in milliseconds.
 const STEP_WAIT_MS: i64 = 60_000;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::{Epoch, NodeId, PartitionId};
+
+use super::{Facts, Loads, Plan, millis};
 use crate::history::{EventKind, Phases, Reason};
-use crate::ids::{Epoch, NodeId, PartitionId};
 use crate::judge;
 use crate::options::Settings;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
-
-use super::{Facts, Loads, Plan, millis};
 
 /// Nodes that may be given another replica.
 fn hosts(facts: &Facts<'_>, state: &State) -> Vec<NodeId> {

@@ -1,18 +1,17 @@
 //! Whether an operator's act would be allowed, and with whom: every candidate with its reason and its numbers.
 
-use crate::drill::DRILL_MS_MAX;
-use crate::features;
-use crate::history::{EventKind, EventResult, NodeRef, Reason};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
-use crate::judge::WARM_LAG_MS_MAX;
-use crate::operation::{Act, ActError, Candidate, PAUSE_MS_MAX, PartitionPreflight, Preflight, StepState, Which};
-use crate::report::ReplicaReport;
-use crate::state::{PARTITIONS_MAX, Partition, State};
-use crate::view::Liveness;
+use hotspare_types::{Epoch, NodeId, PartitionId, ReplicaReport, Slot};
 
 use super::candidates::{Choice, choose};
 use super::operate::node_of;
 use super::{Facts, Loads, Need, Wish, members};
+use crate::drill::DRILL_MS_MAX;
+use crate::features;
+use crate::history::{EventKind, EventResult, NodeRef, Reason};
+use crate::judge::WARM_LAG_MS_MAX;
+use crate::operation::{Act, ActError, Candidate, PAUSE_MS_MAX, PartitionPreflight, Preflight, StepState, Which};
+use crate::state::{PARTITIONS_MAX, Partition, State};
+use crate::view::Liveness;
 
 /// An act that is allowed.
 #[derive(Clone, Debug)]

@@ -4,14 +4,13 @@
 
 use std::time::Duration;
 
-use crate::detector::{Moment, ms_between};
-use crate::history::{EventKind, Evidence, KAFKA_SILENT, Reason, STILL_COMMITS};
-use crate::ids::{NodeId, PartitionId};
-use crate::options::Settings;
-use crate::report::Role;
-use crate::state::{Partition, Stage, State};
+use hotspare_types::{NodeId, PartitionId, Role};
 
 use super::{Facts, Need};
+use crate::detector::{Moment, ms_between};
+use crate::history::{EventKind, Evidence, KAFKA_SILENT, Reason, STILL_COMMITS};
+use crate::options::Settings;
+use crate::state::{Partition, Stage, State};
 
 /// Where no other partition shows that commits go through, input waits so many times longer before the active is replaced.
 const ALONE_FACTOR: u32 = 5;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::history::{EventKind, EventResult, HistoryEvent, NodeRef, Reason, WallTime, is_automatic};
-use crate::ids::{Epoch, Offset, PartitionId};
-use crate::options::Settings;
-use crate::state::{Command, Partition, State, WithheldCommand};
+use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 
 use super::candidates::Choice;
 use super::{Facts, Need, Plan, Withheld, millis, timing};
+use crate::history::{EventKind, EventResult, HistoryEvent, NodeRef, Reason, is_automatic};
+use crate::options::Settings;
+use crate::state::{Command, Partition, State, WithheldCommand};
 
 /// Why a change is not done now.
 pub(super) fn why(

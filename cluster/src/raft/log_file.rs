@@ -9,18 +9,18 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_system::mpsc::{Receiver, SyncSender, sync_channel};
+use hotspare_system::sync::Mutex;
 use hotspare_system::{disk as system_disk, thread};
+use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
 use serde::{Deserialize, Serialize};
-
-use crate::disk::{self, Framed};
-use crate::histogram::{Histogram, SHORT_BOUNDS_S};
 
 use super::StorageGuard;
 use super::types::{EntryForm, LogIdForm, VoteForm};
+use crate::disk::{self, Framed};
 
 /// First byte of each frame.
 const FORMAT: u8 = 1;
@@ -73,13 +73,13 @@ impl Fsyncs {
 
     /// All.
     pub(crate) fn times(&self) -> Histogram {
-        self.times.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.times.lock().clone()
     }
 
     fn took(&self, time: Duration) -> u64 {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.us_max.fetch_max(us, Ordering::Relaxed);
-        self.times.lock().unwrap_or_else(PoisonError::into_inner).observe(SHORT_BOUNDS_S, time.as_secs_f64());
+        self.times.lock().observe(SHORT_BOUNDS_S, time.as_secs_f64());
         us
     }
 }

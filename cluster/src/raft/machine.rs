@@ -1,25 +1,24 @@
 //! The state machine of openraft: the replicated state in memory, snapshots of it in one file.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, Weak};
+use std::{fs, io};
 
 use futures_util::{Stream, StreamExt};
+use hotspare_system::sync::{RwLock, RwLockReadGuard};
+use hotspare_types::{FORMAT_LEVEL, PartitionId};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::assignment::Board;
-use crate::disk::{self, Framed};
-use crate::features::{FORMAT_LEVEL, HAD_STATE_SINCE};
-use crate::ids::PartitionId;
-use crate::state::{Batch, Event, State};
-
 use super::StorageGuard;
 use super::types::{Applied, LogId, SnapshotMeta, SnapshotMetaForm, StoredMembership, Types};
+use crate::assignment::Board;
+use crate::disk::{self, Framed};
+use crate::features::HAD_STATE_SINCE;
+use crate::state::{Batch, Event, State};
 
 /// First byte of a snapshot.
 const FORMAT: u8 = 1;
@@ -53,7 +52,7 @@ impl Replicated {
 
     /// The state; to be held shortly.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn apply(&self, index: u64, batch: Batch) -> Applied {
@@ -63,7 +62,7 @@ impl Replicated {
         }
         let mut assigned: Vec<PartitionId> = Vec::new();
         let news = {
-            let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.write();
             for command in batch.commands {
                 for event in state.apply(index, command, self.history_events_max) {
                     match event {
@@ -90,7 +89,7 @@ impl Replicated {
     pub(crate) fn replace(&self, new: State, next_index: u64) {
         self.next_index.store(next_index, Ordering::Release);
         let news: Vec<_> = new.partitions.iter().map(|(p, entry)| (*p, entry.assignment())).collect();
-        *self.state.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.state.write() = new;
         self.board.merge(news);
         self.changed.notify_one();
     }
@@ -176,7 +175,7 @@ fn decode(payload: &[u8]) -> io::Result<SnapshotForm> {
 
 /// The state and the place of a snapshot file, if there is one.
 pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMeta)>> {
-    let board = Board::new(crate::ids::NodeId(0), 0);
+    let board = Board::new(hotspare_types::NodeId(0), 0);
     let machine = Machine {
         replicated: Arc::new(Replicated::new(board, 0)),
         path: path.to_owned(),

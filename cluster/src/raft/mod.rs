@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use hotspare_system::sync::Mutex;
+use hotspare_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 use openraft::{ChangeMembers, Instant, Raft, ServerState, SnapshotPolicy};
 
-use crate::ids::NodeId;
 use crate::options::Settings;
 use crate::state::Batch;
 
@@ -26,14 +27,13 @@ pub(crate) mod offline;
 mod tests;
 mod types;
 
-pub(crate) use machine::Replicated;
-pub(crate) use network::{Carrier, CarryError};
-pub(crate) use types::{Applied, Member};
-
 use log::Log;
 use log_file::Fsyncs;
 use machine::Machine;
+pub(crate) use machine::Replicated;
 use network::{Answer, Ask, Network, SNAPSHOT_BYTES_MAX};
+pub(crate) use network::{Carrier, CarryError};
+pub(crate) use types::{Applied, Member};
 use types::{LogId, Types, Vote, VoteForm, log_id_form};
 
 /// Free space that Raft needs to resume, beside a second copy of its log.
@@ -306,7 +306,7 @@ impl Group {
             return Err(format!("a snapshot of {total} bytes is too long"));
         }
         let whole = {
-            let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pieces = self.pieces.lock();
             if at == 0 {
                 pieces.clear();
             }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_types::{NodeId, Slot};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -13,8 +14,6 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Deserialize, Serialize};
-
-use crate::ids::{NodeId, Slot};
 
 use super::types::{Entry, EntryForm, LogId, LogIdForm, Member, Types, Vote, VoteForm, log_id_form};
 

@@ -1,21 +1,19 @@
 //! Reading and making the Raft files of a node that does not run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
+use hotspare_types::NodeId;
 use openraft::type_config::alias::LeaderIdOf;
 use openraft::{EntryPayload, Membership};
-
-use crate::ids::NodeId;
-use crate::state::State;
 
 use super::log::Log;
 use super::log_file::{self, Record};
 use super::machine;
 use super::types::{LogId, LogIdForm, Member, SnapshotMeta, StoredMembership, Types, Vote, VoteForm, log_id_form};
+use crate::state::State;
 
 /// Entries are numbered on so far behind the last known one, for others may have stood on the disks that are lost; ids of
 /// nodes are such numbers, and none is ever given twice.

@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use hotspare_types::{NodeId, OperationId};
 use openraft::entry::RaftEntry;
 use openraft::type_config::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
-use crate::ids::NodeId;
-use crate::operation::OperationId;
 use crate::state::Batch;
 
 /// A member of the Raft group: its name and where peers reach it.

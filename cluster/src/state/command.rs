@@ -2,15 +2,14 @@
 
 use std::fmt;
 
+use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::history::{EventKind, Evidence, HistoryEvent, PassedOver, Phases, Reason, WallTime};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
-use crate::incident::Incident;
-use crate::operation::{ActRequest, OperationId};
-use crate::report::PromotionOutcome;
-
 use super::Node;
+use crate::history::{EventKind, Evidence, HistoryEvent, PassedOver, Phases, Reason};
+use crate::incident::Incident;
+use crate::operation::ActRequest;
+use crate::report::PromotionOutcome;
 
 /// Commands that are committed together, in one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

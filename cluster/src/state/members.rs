@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{NodeRef, WallTime};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
-use crate::operation::{Act, OperationId, OperationState};
+use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 
 use super::{Event, NewNode, State};
+use crate::history::NodeRef;
+use crate::operation::{Act, OperationState};
 
 impl State {
     /// The node that holds a slot: the newest, where one takes over from another.

@@ -1,18 +1,15 @@
 //! Operators' acts in the replicated state: taken, done step by step, ended.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use std::collections::BTreeMap;
-
+use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::{Event, OrderCommand, PARTITIONS_MAX, Partition, State};
 use crate::drill::Verdict;
 use crate::features;
-use crate::history::{EventResult, HistoryEvent, WallTime};
-use crate::ids::{Epoch, NodeId, PartitionId, Slot};
-use crate::operation::{Act, ActRequest, Drain, Operation, OperationId, OperationState, Pause, Step, StepState, Task};
-
-use super::{Event, OrderCommand, PARTITIONS_MAX, Partition, State};
+use crate::history::{EventResult, HistoryEvent};
+use crate::operation::{Act, ActRequest, Drain, Operation, OperationState, Pause, Step, StepState, Task};
 
 /// Operations that are kept; of those that have ended the oldest go first.
 const KEPT_MAX: usize = 1_000;

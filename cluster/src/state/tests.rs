@@ -1,5 +1,6 @@
+use hotspare_types::PromotionPhases;
+
 use super::*;
-use crate::report::PromotionPhases;
 use crate::totals::LastChange;
 
 fn new_node(id: u64, slot: &str) -> NewNode {

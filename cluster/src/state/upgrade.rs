@@ -1,8 +1,7 @@
 //! Completes a snapshot that an older program wrote.
 
-use crate::history::{EventKind, EventResult};
-
 use super::{Stage, State};
+use crate::history::{EventKind, EventResult};
 
 impl State {
     /// Derives `Partition::had_state` from the history, for a snapshot of a program before format level 5.

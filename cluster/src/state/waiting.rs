@@ -1,9 +1,9 @@
 //! What an operation that goes on waits for, in words.
 
-use crate::ids::PartitionId;
-use crate::operation::{Act, Operation, Step, StepState};
+use hotspare_types::PartitionId;
 
 use super::{Partition, Stage, State};
+use crate::operation::{Act, Operation, Step, StepState};
 
 fn listed(partitions: &[PartitionId]) -> String {
     let numbers: Vec<String> = partitions.iter().map(ToString::to_string).collect();

@@ -2,10 +2,10 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
+use hotspare_system::tls::provider;
 use rustls::RootCertStore;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{Error as PemError, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
@@ -17,15 +17,6 @@ mod tests;
 
 pub use peer::{PeerFiles, PeerTls};
 pub(crate) use peer::{tls_refusal, wrong_slot};
-
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-
-/// The cryptography of all connections.
-#[must_use]
-pub fn provider() -> Arc<CryptoProvider> {
-    PROVIDER.clone()
-}
 
 /// A file, with the key of the configuration that names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +96,7 @@ pub fn certified_key(
 ) -> Result<Arc<CertifiedKey>, TlsError> {
     let chain = certificates(cert_file, cert)?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| not_pem(key_file, "private key", &error))?;
-    match CertifiedKey::from_der(chain, key, &PROVIDER) {
+    match CertifiedKey::from_der(chain, key, &provider()) {
         Ok(certified) => Ok(Arc::new(certified)),
         Err(rustls::Error::InconsistentKeys(_)) => Err(key_file.wrong(
             format!("it is not the key of the certificate in {} \"{}\"", cert_file.key, cert_file.path.display()),
@@ -135,7 +126,7 @@ pub(crate) fn check_chain(
     usage: KeyUsage,
 ) -> Result<(), webpki::Error> {
     let [own, others @ ..] = chain else { return Err(webpki::Error::UnknownIssuer) };
-    let algorithms = PROVIDER.signature_verification_algorithms.all;
+    let algorithms = provider().signature_verification_algorithms.all;
     let parsed = EndEntityCert::try_from(own)?;
     parsed.verify_for_usage(algorithms, &authorities.roots, others, UnixTime::now(), usage, None, None).map(|_| ())
 }

@@ -1,9 +1,11 @@
 //! Mutual TLS between peers: who shows a certificate of the authority may come in, under the name that it says.
 
-use std::fmt;
-use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::{fmt, io};
 
+use hotspare_system::sync::Mutex;
+use hotspare_system::tls::provider;
+use hotspare_types::Slot;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
@@ -17,10 +19,8 @@ use rustls::{
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use webpki::KeyUsage;
 
-use crate::ids::Slot;
+use super::{NamedFile, TlsError, authorities, certified_key, check_chain, digest, dns_names};
 use crate::transport::Refusal;
-
-use super::{NamedFile, TlsError, authorities, certified_key, check_chain, digest, dns_names, provider};
 
 /// The files of mutual TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,12 +88,12 @@ impl PeerTls {
             return Ok(false);
         }
         let current = contents.checked(&self.files, &self.slot)?;
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = current;
+        *self.current.lock() = current;
         Ok(true)
     }
 
     fn current(&self) -> Current {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {

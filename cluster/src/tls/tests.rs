@@ -1,9 +1,9 @@
 use std::path::Path;
 
+use hotspare_types::Slot;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 
 use super::*;
-use crate::ids::Slot;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 

@@ -4,18 +4,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_types::Slot;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::detector::Seen;
-use crate::ids::Slot;
-
-use crate::tls::{PeerTls, tls_refusal, wrong_slot};
-
 use super::frame::{self, Frame, Kind, SpeaksTls};
 use super::hello::{Hello, Refusal, Welcome};
 use super::{Handler, Limits, Link, Links, OUT_MAX, net};
+use crate::detector::Seen;
+use crate::tls::{PeerTls, tls_refusal, wrong_slot};
 
 /// For connecting and handshake together, where no reset came before.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,9 +1,9 @@
 //! The handshake: who both sides are, and why one is refused.
 
+use hotspare_types::{NodeId, Slot};
 use serde::{Deserialize, Serialize};
 
 use crate::features;
-use crate::ids::{NodeId, Slot};
 
 /// So that nothing else is taken for a peer.
 pub(crate) const MAGIC: &str = "hotspare-peer";

@@ -1,14 +1,13 @@
 //! What peers say to each other. Variants and fields are only ever added.
 
+use hotspare_types::{NodeId, OperationId, PartitionId, Piece, PieceAsk, Slot};
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
-use crate::ids::{NodeId, PartitionId, Slot};
 use crate::incident::Incident;
-use crate::operation::{ActError, Acted, OperationId, PassedOn, TokenHash};
-use crate::piece::{Piece, PieceAsk};
+use crate::operation::{ActError, Acted, PassedOn, TokenHash};
 use crate::report::{HandoverWord, NodeReport, PromotionOutcome};
 use crate::state::{Batch, NewNode};
 

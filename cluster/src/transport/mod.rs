@@ -6,15 +6,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
+use hotspare_types::{NodeId, Slot};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::detector::Seen;
-use crate::histogram::{Histogram, SHORT_BOUNDS_S};
-use crate::ids::{NodeId, Slot};
 use crate::raft::CarryError;
 use crate::tls::PeerTls;
 
@@ -27,12 +28,11 @@ mod server;
 mod who;
 
 pub(crate) use dialer::{accepts_connections, dial_forever};
+use frame::{Frame, Kind};
 pub(crate) use hello::{Hello, Known, MAGIC, PROTOCOLS, Refusal, check};
 pub(crate) use message::{Heartbeat, Notice, Request, Response};
 pub(crate) use server::serve_forever;
 pub(crate) use who::{Found, who_is};
-
-use frame::{Frame, Kind};
 
 /// Frames waiting to be written to one peer.
 const OUT_MAX: usize = 4096;
@@ -96,7 +96,7 @@ impl Link {
     }
 
     fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<Frame>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn answered(&self, frame: Frame) {
@@ -137,12 +137,12 @@ pub(crate) struct Links {
 
 impl Links {
     fn links(&self) -> MutexGuard<'_, BTreeMap<Slot, Arc<Link>>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock()
     }
 
     /// Times from a request to its answer, by the peer's slot.
     pub(crate) fn round_trips(&self) -> BTreeMap<String, Histogram> {
-        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.round_trips.lock().clone()
     }
 
     async fn ask(
@@ -153,7 +153,7 @@ impl Links {
     ) -> Result<Frame, CarryError> {
         let begin = Instant::now();
         let answer = link.ask(build, within).await?;
-        let mut round_trips = self.round_trips.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut round_trips = self.round_trips.lock();
         round_trips.entry(link.slot.0.clone()).or_default().observe(SHORT_BOUNDS_S, begin.elapsed().as_secs_f64());
         Ok(answer)
     }

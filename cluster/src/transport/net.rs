@@ -8,9 +8,8 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, join};
 use tokio::time::timeout;
 
-use crate::tls::{PeerTls, dns_names};
-
 use super::frame;
+use crate::tls::{PeerTls, dns_names};
 
 /// Bytes that are read and thrown away so that the last words sent arrive: with unread ones the system would drop both.
 const LAST_WORDS_BYTES: u64 = 64 * 1024;

@@ -8,13 +8,12 @@ use tokio::io::BufReader;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
-use crate::tls::wrong_slot;
-
 use super::dialer::{refusal_of, write_all};
 use super::frame::{self, Frame, Kind, SpeaksTls};
 use super::hello::{Hello, Refusal, Welcome};
 use super::message::{Notice, Request};
 use super::{Handler, Limits, OUT_MAX, net};
+use crate::tls::wrong_slot;
 
 /// For the handshake of a connection.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);

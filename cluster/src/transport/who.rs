@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
+use hotspare_types::{FORMAT_LEVEL, NodeId, Slot};
 use tokio::io::BufReader;
 use tokio::time::timeout;
-
-use crate::features::FORMAT_LEVEL;
-use crate::identity::Identity;
-use crate::ids::{NodeId, Slot};
-use crate::tls::PeerTls;
 
 use super::frame::{self, Frame, Kind};
 use super::hello::{ASKS, Hello, MAGIC, PROTOCOLS, Welcome};
 use super::net;
+use crate::identity::Identity;
+use crate::tls::PeerTls;
 
 /// Longest answer.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;

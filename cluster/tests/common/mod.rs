@@ -1,5 +1,5 @@
 //! A data plane that only pretends, and nodes around it: in this process, or in one of their own.
-#![allow(dead_code, missing_docs, unreachable_pub)] // each test uses a part of it
+#![allow(dead_code, unreachable_pub)] // each test uses a part of it
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -10,9 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hotspare_cluster::{
-    Cluster, Epoch, HistoryEvent, IncidentReport, NodeId, NodeReport, Offset, Options, PartitionId, PromotionOutcome,
-    PromotionPhases, PromotionResult, ReplicaReport, Replicas, Role, Settings, Slot, StartError, TokenHash, View,
+    Cluster, HistoryEvent, NodeReport, Options, PromotionOutcome, PromotionResult, Replicas, Settings, StartError,
+    TokenHash, View,
 };
+use hotspare_types::{Epoch, IncidentReport, NodeId, Offset, PartitionId, PromotionPhases, ReplicaReport, Role, Slot};
 use serde::{Deserialize, Serialize};
 
 /// Longest wait for anything.
@@ -71,7 +72,7 @@ impl Place {
             nofailover: false,
             preferred: false,
             version: "test".into(),
-            format_level: hotspare_cluster::FORMAT_LEVEL,
+            format_level: hotspare_types::FORMAT_LEVEL,
         }
     }
 

@@ -6,17 +6,13 @@ pub(crate) mod show;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    io::{self, IsTerminal, Write},
-    thread,
-    time::Duration,
-};
+use std::io::{self, IsTerminal, Write};
+use std::thread;
+use std::time::Duration;
 
-use hotspare_cluster::PartitionId;
-
-use super::client::{Client, ClientArgs, ClientError, EXIT_DONE, EXIT_USAGE, Format};
-use crate::http::document::{HealthState, StatusDoc};
-
+use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, EXIT_USAGE, Format};
+use hotspare_api::document::{HealthState, StatusDoc};
+use hotspare_types::PartitionId;
 pub use render::{headline, render};
 
 /// Exit code of `--check`: degraded.

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
-use hotspare_cluster::{Liveness, NodeId, Role, WallTime};
+use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, StandbyDoc, StatusDoc};
+use hotspare_cluster::Liveness;
+use hotspare_types::{NodeId, Role, WallTime};
 
 use super::show::{Align, UNKNOWN, age, count, or_unknown, table};
-use crate::http::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, StandbyDoc, StatusDoc};
 
 /// Characters of the cluster's id that are shown.
 const ID_CHARS: usize = 4;

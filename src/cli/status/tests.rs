@@ -1,21 +1,14 @@
-use std::{
-    io::{Read, Write},
-    net::TcpListener,
-};
+use std::io::{Read, Write};
+use std::net::TcpListener;
 
+use hotspare_api::client::{ClientArgs, EXIT_UNREACHABLE, EXIT_USAGE, Format};
+use hotspare_api::document::StatusDoc;
 use hotspare_cluster::Liveness;
+use hotspare_node::http::fixture::{healthy_view, snapshot, view};
+use hotspare_node::http::{Snapshot, status};
+use hotspare_types::units::Timespan;
 
 use super::{EXIT_DEGRADED, EXIT_DONE, EXIT_OUTAGE, StatusArgs, render, run};
-use crate::{
-    cli::client::{ClientArgs, EXIT_UNREACHABLE, EXIT_USAGE, Format},
-    config::Timespan,
-    http::{
-        Snapshot,
-        document::StatusDoc,
-        fixture::{healthy_view, snapshot, view},
-        status,
-    },
-};
 
 fn document(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
     let mut snapshot = snapshot(view());

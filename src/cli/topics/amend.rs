@@ -3,18 +3,14 @@
 
 use std::io::{self, Write};
 
-use hotspare_cluster::{InputPlace, PartitionId};
+use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, Log, LogError, Topic, Topics as _};
+use hotspare_replica::amendment::{AmendError, InputRestart, MIRROR_WARNING, amend};
+use hotspare_replica::newest::{Newest, newest};
+use hotspare_types::{InputPlace, PartitionId};
+use hotspare_windows::changelog::Origin;
 
 use super::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
-use crate::{
-    changelog::Origin,
-    config::Config,
-    kafka::{KafkaLog, KafkaOptions, Log, LogError, Topic, Topics as _},
-    partition::{
-        amendment::{AmendError, InputRestart, MIRROR_WARNING, amend},
-        newest::{Newest, newest},
-    },
-};
 
 /// A cluster that has committed so lately, in milliseconds, is not gone.
 const LIVES_MS: i64 = 10_000;
@@ -153,7 +149,7 @@ fn run(
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
     change: impl Fn(&KafkaLog, &Change) -> Result<Option<Newest>, AmendError>,
 ) -> io::Result<u8> {
-    let looked = KafkaLog::new(KafkaOptions::from_config(config)).and_then(|log| {
+    let looked = KafkaLog::new(config.kafka_options()).and_then(|log| {
         let count = log.partitions(Topic::Changelog)?.unwrap_or(0);
         let is_wanted = |partition: &u32| args.partition.is_empty() || args.partition.contains(partition);
         let all = (0..count).filter(is_wanted).map(|partition| found(&log, PartitionId(partition)));

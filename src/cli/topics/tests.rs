@@ -1,5 +1,4 @@
 use super::*;
-use crate::config;
 
 fn config(servers: &str, sets: &[&str]) -> Config {
     let minimal = [
@@ -8,7 +7,7 @@ fn config(servers: &str, sets: &[&str]) -> Config {
         "kafka.operation_timeout=10s".to_owned(),
     ];
     let sets: Vec<String> = minimal.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect();
-    config::load(None, std::iter::empty(), &sets).unwrap()
+    hotspare_config::load(None, std::iter::empty(), &sets).unwrap()
 }
 
 /// Exit code, what was printed as a result, what as an error.
@@ -28,11 +27,13 @@ async fn a_broker_that_does_not_answer_gives_exit_code_5_and_its_address() {
 }
 
 mod with_a_broker {
-    use super::*;
+    use std::time::Duration;
+
     use rdkafka::ClientConfig;
     use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
     use rdkafka::client::DefaultClientContext;
-    use std::time::Duration;
+
+    use super::*;
 
     /// Addresses of a broker for tests; without it these tests do nothing.
     fn servers() -> Option<String> {

@@ -2,12 +2,12 @@
 
 mod network;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::kafka::{Property, REFUSED};
-use super::sections::Sections;
-use super::units::Timespan;
-use crate::librdkafka;
+use hotspare_types::units::Timespan;
+
+use crate::kafka::{Property, REFUSED};
+use crate::sections::Sections;
 
 /// Longest transaction that brokers permit by default (`transaction.max.timeout.ms`).
 const TRANSACTION_TIMEOUT_MAX: Timespan = Timespan::from_secs(15 * 60);
@@ -148,8 +148,10 @@ fn kafka(sections: &Sections, broken: &mut Broken) {
             if let Some((_, reason)) = REFUSED.iter().find(|(refused, _)| *refused == name) {
                 broken.add(&key, format!("this property is not yours to set: {reason}"));
             } else if let Property::Text(text) = property
-                && let Err(error) =
-                    librdkafka::client_config(&BTreeMap::from([(name.to_owned(), text.clone())])).create_native_config()
+                && !["sasl.oauthbearer.", "enable.sasl.oauthbearer.", "https."]
+                    .iter()
+                    .any(|ours| name.starts_with(ours))
+                && let Err(error) = rdkafka::ClientConfig::new().set(name, text).create_native_config()
             {
                 broken.add(&key, client_error(&error));
             }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::Broken;
-use crate::config::sections::{Access, Sections};
+use crate::sections::{Access, Sections};
 
 pub(super) fn addresses(sections: &Sections, broken: &mut Broken) {
     for (key, text) in [

@@ -1,4 +1,4 @@
-use crate::config::tests::{MINIMAL, errors_of, load_with};
+use crate::tests::{MINIMAL, errors_of, load_with};
 
 #[track_caller]
 fn refused(lines: &str, error: &str) {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use hotspare_types::units::{ByteSize, Timespan};
 use serde::{Deserialize, Serialize};
 
 use super::section;
-use crate::config::units::{ByteSize, Timespan};
 
 section! {
     /// `[cluster]`: the cluster as a whole. Equal on all nodes.

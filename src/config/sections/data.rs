@@ -1,7 +1,8 @@
 //! Sections of the data plane: topics, active, replication, checkpoint.
 
+use hotspare_types::units::{ByteSize, Timespan};
+
 use super::section;
-use crate::config::units::{ByteSize, Timespan};
 
 section! {
     /// `[topics]`: the three topics that hotspare writes. Equal on all nodes.

@@ -6,17 +6,16 @@ mod cluster;
 mod data;
 mod service;
 
-use serde::{Deserialize, Serialize};
-
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
 pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSection, TopicsSection};
+use hotspare_windows::settings::{InputSection, OutputSection, WindowsSection};
+use serde::{Deserialize, Serialize};
 pub use service::{
     Access, AuthSection, Certificate, DrillSection, HttpSection, LogFormat, LogSection, MetricsSection, TlsSection,
     TracesSection, WriteAccess,
 };
 
-use super::kafka::KafkaSection;
-use crate::semantics::{InputSection, OutputSection, WindowsSection};
+use crate::kafka::KafkaSection;
 
 /// Declares a section: the struct and its defaults.
 macro_rules! section {

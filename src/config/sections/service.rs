@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use hotspare_types::units::{ByteSize, Timespan};
 use serde::{Deserialize, Serialize};
 
 use super::section;
-use crate::config::units::{ByteSize, Timespan};
 
 section! {
     /// `[http]`: the HTTP server of a node.

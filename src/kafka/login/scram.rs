@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hotspare_system::sync::Mutex;
 
 use super::LoginError;
 
@@ -77,7 +77,7 @@ impl Hash {
 impl Origin {
     fn keys(self) -> Keys {
         // Who comes while they are made waits for them, rather than making them as well.
-        let mut known = KEYS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = KEYS.lock();
         if let Some(keys) = known.get(&self) {
             return keys.clone();
         }

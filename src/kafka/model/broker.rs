@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::{
-    Code,
-    coordinator::{Coordinator, Marker, Place},
-    partition::{Entry, Isolation, NewRecord, Partition, Producer, TopicConfig},
-};
+use super::Code;
+use super::coordinator::{Coordinator, Marker, Place};
+use super::partition::{Entry, Isolation, NewRecord, Partition, Producer, TopicConfig};
 
 #[derive(Debug, Clone)]
 struct Topic {

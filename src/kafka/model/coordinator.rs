@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Code, partition::Producer};
+use super::Code;
+use super::partition::Producer;
 
 /// A partition by the name of its topic. Transactions know topics by name, so they outlive the re-creation of one.
 pub(super) type Place = (String, u32);

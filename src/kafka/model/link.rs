@@ -1,12 +1,12 @@
 //! The way of a request to the modelled broker.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hotspare_system::sync::Mutex;
 
 use super::{Choice, Code, Kafka, World};
-use crate::kafka::LogError;
+use crate::LogError;
 
 /// Between attempts of a request that was not answered or may be asked again.
 const RETRY_GAP: Duration = Duration::from_millis(5);
@@ -50,7 +50,7 @@ impl Link {
     }
 
     fn answer<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
-        let mut kafka = self.kafka.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kafka = self.kafka.lock();
         kafka.advance_to(self.world.now_ms());
         if !kafka.is_available() {
             return Err(Failure::NoAnswer);

@@ -1,19 +1,16 @@
 //! [`Log`] on the model.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::Arc;
+use std::time::Duration;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Offset, PartitionId};
 
-use super::{
-    Bounds, Code, Content, Entry, Kafka, World,
-    link::Link,
-    reader::{self, ModelReader},
-    writer::ModelWriter,
-};
-use crate::kafka::{
+use super::link::Link;
+use super::reader::{self, ModelReader};
+use super::writer::ModelWriter;
+use super::{Bounds, Code, Content, Entry, Kafka, World};
+use crate::{
     Chunk, Fenced, Log, LogEntry, LogError, LogIdentity, OwnedRecord, Reader, Topic, TopicNames, Topics, Writer as _,
 };
 

@@ -41,17 +41,14 @@ mod tests;
 mod world;
 mod writer;
 
-pub use self::{
-    broker::{Bounds, Kafka},
-    log::{ModelLog, ModelOptions},
-    partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig},
-    world::{Choice, Seeded, World},
-};
+pub use self::broker::{Bounds, Kafka};
+pub use self::log::{ModelLog, ModelOptions};
+pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};
+pub use self::world::{Choice, Seeded, World};
 
 /// Kafka's error codes, as far as the model gives them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{self:?}")]
-#[expect(missing_docs, reason = "Kafka's names, which its protocol page explains")]
 pub enum Code {
     OffsetOutOfRange = 1,
     UnknownTopicOrPartition = 3,

@@ -1,15 +1,15 @@
 //! [`Reader`] on the model.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
-use super::{
-    Bounds, Choice, Code, Entry, Isolation, Kafka,
-    link::{Failure, Link},
-};
-use crate::kafka::{Event, Headers, LogError, Producer, Reader, Record, leader_epochs::LeaderEpochs};
+use super::link::{Failure, Link};
+use super::{Bounds, Choice, Code, Entry, Isolation, Kafka};
+use crate::leader_epochs::LeaderEpochs;
+use crate::{Event, Headers, LogError, Producer, Reader, Record};
 
 /// Reads one partition.
 #[derive(Debug, Default)]

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
 
-use super::{
-    Bounds, Code, ModelOptions, NewRecord, Producer,
-    link::{Failure, Link},
-};
-use crate::kafka::{CommitError, Committed, LogError, Message, Topic, Writer, transaction::OURS};
+use super::link::{Failure, Link};
+use super::{Bounds, Code, ModelOptions, NewRecord, Producer};
+use crate::transaction::OURS;
+use crate::{CommitError, Committed, LogError, Message, Topic, Writer};
 
 /// How often a fence aborts what earlier writers left open.
 const ABORTS_MAX: usize = 5;

@@ -1,11 +1,12 @@
 //! Tokens from a server of OAuth 2, for the client's own credentials (RFC 6749, section 4.4).
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hotspare_cluster::tls::provider;
+use hotspare_system::sync::Mutex;
+use hotspare_system::tls::provider;
 use serde_json::Value;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
@@ -30,7 +31,7 @@ pub(super) struct Known {
 pub(super) fn token(properties: &Properties) -> Result<Token, SettingError> {
     let mut relevant = properties.clone();
     relevant.retain(|name, _| name.starts_with("sasl.oauthbearer.") || name.starts_with("https."));
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = KNOWN.lock();
     let before = known.iter().position(|known| known.properties == relevant).map(|at| known.swap_remove(at));
     let (outcome, good_until) = match before {
         Some(before) if Instant::now() < before.good_until => (before.outcome, before.good_until),

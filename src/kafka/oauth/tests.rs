@@ -66,7 +66,7 @@ fn a_server_is_asked_once_for_the_life_of_a_token() {
 
 /// As if most of the life of what is known from a server were over.
 fn age(url: &str) {
-    for known in server::KNOWN.lock().unwrap().iter_mut().filter(|known| known.properties[URL] == url) {
+    for known in server::KNOWN.lock().iter_mut().filter(|known| known.properties[URL] == url) {
         known.good_until = Instant::now();
     }
 }

@@ -1,17 +1,15 @@
 //! Builds the state of a partition from its changelog, and proves it by the digest.
 
-use super::{BackupError, scan::scan, settings_of};
-use crate::{
-    Offset, PartitionId,
-    changelog::{ChangelogError, Origin, Progress},
-    config::Config,
-    kafka::{LogError, Topic, Topics},
-    partition::{
-        newest::{Newest, newest},
-        reseed::MARKER_KEY,
-    },
-    store::{Applied, Store},
-};
+use hotspare_config::Config;
+use hotspare_kafka::{LogError, Topic, Topics};
+use hotspare_replica::newest::{Newest, newest};
+use hotspare_replica::reseed::MARKER_KEY;
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::{ChangelogError, Origin, Progress};
+use hotspare_windows::store::{Applied, Store};
+
+use super::scan::scan;
+use super::{BackupError, settings_of};
 
 /// Compaction can remove an entry in favour of a record that was written while we read. So after a digest mismatch, reading continues to
 /// the new end, at most this many times.

@@ -2,20 +2,16 @@
 
 use std::path::Path;
 
+use hotspare_config::Config;
+use hotspare_kafka::{Log, Topic};
+use hotspare_replica::checkpoint::{Directory, Header, Settings};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::PartitionId;
 
-use super::{
-    BackupError,
-    changelog::{ProvenState, read_state},
-    fingerprint::Fingerprint,
-    manifest::{Manifest, PartitionFile, commit_hash},
-};
-use crate::{
-    PartitionId,
-    checkpoint::{Directory, Header, Settings},
-    config::Config,
-    kafka::{Log, Topic},
-};
+use super::BackupError;
+use super::changelog::{ProvenState, read_state};
+use super::fingerprint::Fingerprint;
+use super::manifest::{Manifest, PartitionFile, commit_hash};
 
 /// Writes the newest commit of each partition into a new or empty folder.
 ///

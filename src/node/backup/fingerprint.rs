@@ -2,14 +2,12 @@
 
 use std::collections::VecDeque;
 
+use hotspare_kafka::{LogError, Record, Topic, Topics};
+use hotspare_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::scan::scan;
-use crate::{
-    Offset, PartitionId,
-    kafka::{LogError, Record, Topic, Topics},
-};
 
 /// Max records in a fingerprint.
 const RECORDS: usize = 32;

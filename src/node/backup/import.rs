@@ -1,24 +1,21 @@
 //! Plans the import of a backup into the empty changelog of a new cluster.
 
-use std::{path::Path, sync::Arc};
+use std::path::Path;
+use std::sync::Arc;
 
-use super::{
-    BackupError,
-    changelog::newest_commit,
-    manifest::Manifest,
-    plan::{Plan, Step},
-    resume::{ResumeAt, ResumePoint, SourcePosition},
-    settings_of,
-};
-use crate::{
-    Epoch, PartitionId,
-    changelog::{Origin, Progress, Receipt, Receipts},
-    checkpoint::Loaded,
-    config::Config,
-    kafka::{Found, Log},
-    semantics::Semantics,
-    topics,
-};
+use hotspare_config::Config;
+use hotspare_kafka::{Found, Log};
+use hotspare_replica::checkpoint::Loaded;
+use hotspare_types::{Epoch, PartitionId};
+use hotspare_windows::changelog::{Origin, Progress, Receipt, Receipts};
+use hotspare_windows::settings::Semantics;
+
+use super::changelog::newest_commit;
+use super::manifest::Manifest;
+use super::plan::{Plan, Step};
+use super::resume::{ResumeAt, ResumePoint, SourcePosition};
+use super::{BackupError, settings_of};
+use crate::topics;
 
 /// Checks the whole backup against the configured cluster, and finds where each partition resumes its input.
 ///

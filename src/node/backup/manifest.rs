@@ -1,18 +1,16 @@
 //! The manifest of a backup. It is written last, so a folder without a manifest is an unfinished export.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::fs;
+use std::path::{Path, PathBuf};
 
+use hotspare_replica::checkpoint::{Header, Loaded};
+use hotspare_system::atomic_file;
+use hotspare_types::PartitionId;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{BackupError, fingerprint::Fingerprint};
-use crate::{
-    PartitionId, atomic_file,
-    checkpoint::{Header, Loaded},
-};
+use super::BackupError;
+use super::fingerprint::Fingerprint;
 
 const FILE: &str = "manifest.json";
 const FORMAT: u64 = 1;

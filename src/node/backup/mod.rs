@@ -13,25 +13,25 @@ mod recover;
 mod resume;
 mod scan;
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 pub use export::export;
+use hotspare_config::Config;
+use hotspare_kafka::LogError;
+use hotspare_replica::checkpoint::{CheckpointError, Refused};
+use hotspare_replica::reseed::ReseedError;
+use hotspare_types::PartitionId;
+use hotspare_windows::changelog::Origin;
+use hotspare_windows::settings::Semantics;
 pub use import::plan_import;
 pub use manifest::Manifest;
 pub use plan::Plan;
 pub use recover::{plan_discard, plan_reseed};
 pub use resume::ResumeAt;
 
-use crate::{
-    PartitionId,
-    changelog::Origin,
-    checkpoint::{CheckpointError, Refused},
-    config::Config,
-    kafka::LogError,
-    partition::reseed::ReseedError,
-    semantics::Semantics,
-    topics::TopicsError,
-};
+use crate::topics::TopicsError;
 
 /// Why an operation on the state failed.
 #[derive(Debug, thiserror::Error)]

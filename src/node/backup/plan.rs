@@ -2,21 +2,20 @@
 
 use std::sync::Arc;
 
-use super::{BackupError, changelog::newest_commit};
-use crate::{
-    PartitionId,
-    changelog::{Entry, Origin, Progress, VERSION},
-    checkpoint::Loaded,
-    config::Config,
-    kafka::{Log, Message, Topic},
-    partition::{
-        reseed::{Limits, MARKER_KEY, reseed_offline},
-        restore::fill,
-    },
-    semantics::Semantics,
-    store::Store,
-    topics::{self, Severity},
-};
+use hotspare_config::Config;
+use hotspare_kafka::{Log, Message, Topic};
+use hotspare_replica::checkpoint::Loaded;
+use hotspare_replica::reseed::{Limits, MARKER_KEY, reseed_offline};
+use hotspare_replica::restore::fill;
+use hotspare_types::PartitionId;
+use hotspare_windows::changelog::{Entry, Origin, Progress, VERSION};
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
+
+use super::BackupError;
+use super::changelog::newest_commit;
+use crate::topics;
+use crate::topics::Severity;
 
 /// An operation that has been checked but not executed.
 #[derive(Debug, Default)]

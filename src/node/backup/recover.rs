@@ -1,31 +1,24 @@
 //! Plans the two ways out when a changelog is lost and no node has the state in memory: reseed from a checkpoint, or discard the state.
 
-use std::{
-    cmp::Reverse,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use hotspare_cluster::{InputPlace, WallTime};
+use hotspare_config::Config;
+use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_replica::checkpoint::{Directory, Loaded, Reason};
+use hotspare_replica::newest::followed;
+use hotspare_replica::reseed::receipts_since;
+use hotspare_types::{Epoch, InputPlace, Offset, PartitionId, WallTime};
+use hotspare_windows::changelog::{Origin, Progress, Receipts};
+use hotspare_windows::store::Store;
 
-use super::{
-    BackupError,
-    changelog::{newest_commit, read_state},
-    plan::{Plan, Step},
-    settings_of,
-};
-use crate::{
-    Epoch, Offset, PartitionId,
-    changelog::{Origin, Progress, Receipts},
-    checkpoint::{Directory, Loaded, Reason},
-    config::Config,
-    kafka::{Log, LogError, Topic},
-    partition::{newest::followed, reseed::receipts_since},
-    store::Store,
-};
+use super::changelog::{newest_commit, read_state};
+use super::plan::{Plan, Step};
+use super::{BackupError, settings_of};
 
 /// A checkpoint without receipts has only the time of its node's clock. Outputs from this long before also count as published.
-const CLOCK_MARGIN_MS: i64 = crate::checkpoint::FUTURE_TOLERANCE_MS;
+const CLOCK_MARGIN_MS: i64 = hotspare_replica::checkpoint::FUTURE_TOLERANCE_MS;
 
 /// Plans a reseed from the best checkpoints in `source` (a file or a folder), or in the node's data folder. Partitions whose changelog is
 /// complete and not older than the checkpoint are left alone. An empty `only` selects all partitions.

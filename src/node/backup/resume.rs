@@ -1,12 +1,13 @@
 //! Where an imported partition resumes its input, and whether the results stay exact.
 
-use std::{cmp::Ordering, collections::BTreeMap};
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
-use super::{BackupError, fingerprint::Fingerprint};
-use crate::{
-    Offset, PartitionId,
-    kafka::{Log, LogError, Topic},
-};
+use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_types::{Offset, PartitionId};
+
+use super::BackupError;
+use super::fingerprint::Fingerprint;
 
 /// The operator's choice. A partition for which nothing is chosen resumes after its last consumed record.
 #[derive(Clone, Debug, Default)]

@@ -1,14 +1,10 @@
 //! Reads a range of a partition.
 
-use std::{
-    ops::Range,
-    time::{Duration, Instant},
-};
+use std::ops::Range;
+use std::time::{Duration, Instant};
 
-use crate::{
-    Offset, PartitionId,
-    kafka::{Event, LogError, Record, Topic, Topics},
-};
+use hotspare_kafka::{Event, LogError, Record, Topic, Topics};
+use hotspare_types::{Offset, PartitionId};
 
 const POLL: Duration = Duration::from_millis(100);
 /// Max wait for the next record.

@@ -1,32 +1,27 @@
 //! What operators ask for over HTTP. Nothing is decided here: the Raft leader takes or refuses it.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use axum::{
-    Json,
-    body::Bytes,
-    extract::{ConnectInfo, Path, State},
-    http::{HeaderMap, StatusCode, Uri, header},
-    response::{IntoResponse, Response},
-};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{ConnectInfo, Path, State};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
 use hotspare_cluster::{
-    Act, ActError, ActRequest, Acted, Fault, InputPlace, JoinError, Operation, OperationId, PartitionId, Preflight,
-    Slot, Verdict, Which, can_stop,
+    Act, ActError, ActRequest, Acted, Fault, JoinError, Operation, Preflight, Verdict, Which, can_stop,
 };
+use hotspare_types::units::Timespan;
+use hotspare_types::{InputPlace, OperationId, PartitionId, Slot};
+use hotspare_windows::settings::Semantics;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Shared,
-    auth::{Role, token_hash},
-    connection::Caller,
-    problem::Problem,
-    query::Parameters,
-};
-use crate::{config::Timespan, semantics::Semantics};
+use super::Shared;
+use super::auth::{Role, token_hash};
+use super::connection::Caller;
+use super::problem::Problem;
+use super::query::Parameters;
 
 /// Longest wait for a change of an operation.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -1,19 +1,20 @@
 //! Who asks, by the token of the request, and whether that is enough.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode, header};
-use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
+use hotspare_system::sync::Mutex;
+use hotspare_types::text_file;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp};
 use sha2::{Digest, Sha256};
 
-use super::{TokenHash, problem::Problem};
-use crate::text_file;
+use super::TokenHash;
+use super::problem::Problem;
 
 /// Shortest token.
 const TOKEN_CHARS_MIN: usize = 32;
@@ -149,7 +150,7 @@ impl Auth {
 
     /// Whether the log said nothing yet today of the end of this token.
     fn is_to_warn(&self, name: &str) -> bool {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = self.warned.lock();
         let is_old = warned.get(name).is_none_or(|at| at.elapsed() >= WARN_EVERY);
         if is_old {
             warned.insert(name.to_owned(), Instant::now());
@@ -161,7 +162,7 @@ impl Auth {
     fn tokens(&self) -> Result<Vec<Token>, Problem> {
         // For who runs the node. Others learn nothing of the file, and nobody a word of it, for that may be a token.
         let wrong = |why: String| {
-            let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut told = self.told.lock();
             if *told != why {
                 tracing::warn!(file = %self.tokens_file.display(), why, "auth.tokens_file cannot be used");
                 *told = why;
@@ -195,20 +196,20 @@ impl Auth {
             })
             .collect();
         if found.is_ok() {
-            self.told.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            self.told.lock().clear();
         }
         found
     }
 
     fn is_blocked(&self, from: IpAddr) -> bool {
-        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = self.failures.lock();
         failures
             .get(&from)
             .is_some_and(|(since, count)| since.elapsed() < Duration::from_secs(1) && *count >= self.failures_per_s_max)
     }
 
     fn failed(&self, from: IpAddr) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         if failures.len() >= ADDRESSES_MAX {
             failures.retain(|_, (since, _)| since.elapsed() < Duration::from_secs(1));
         }

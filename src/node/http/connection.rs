@@ -1,28 +1,24 @@
 //! Connections with bounds: how many, how long a request may take to come in, how large its head may be.
 
-use std::{
-    io,
-    net::{IpAddr, SocketAddr},
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
-use axum::{extract::connect_info::Connected, http::StatusCode, serve::IncomingStream};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpListener,
-    sync::futures::OwnedNotified,
-    time::{Instant, Sleep},
-};
+use axum::extract::connect_info::Connected;
+use axum::http::StatusCode;
+use axum::serve::IncomingStream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpListener;
+use tokio::sync::futures::OwnedNotified;
+use tokio::time::{Instant, Sleep};
 
-use super::{
-    Rules,
-    idle::{Activity, Connections},
-    problem::Problem,
-    tls::{HttpTls, Stream},
-};
+use super::Rules;
+use super::idle::{Activity, Connections};
+use super::problem::Problem;
+use super::tls::{HttpTls, Stream};
 
 /// A connection without a request is closed after so long, and one that takes nothing of an answer.
 const IDLE_TIME: Duration = Duration::from_secs(75);

@@ -1,27 +1,28 @@
 //! `GET /v1/events`: what changes, as server-sent events. One look at the cluster serves all readers.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Write as _,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use axum::{
-    body::Body,
-    extract::State,
-    http::{HeaderMap, Uri, header},
-    response::{IntoResponse, Response},
-};
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri, header};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use hotspare_cluster::{Epoch, EventResult, HistoryEvent, Operation, OperationId, PartitionId, Phases, phases_by_name};
+use hotspare_api::document::StatusDoc;
+use hotspare_cluster::{EventResult, HistoryEvent, Operation, Phases, phases_by_name};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Epoch, OperationId, PartitionId};
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 
-use super::{
-    Shared, document::StatusDoc, history::HistoryEntry, problem::Problem, query::Parameters, routes::document,
-};
+use super::Shared;
+use super::history::HistoryEntry;
+use super::problem::Problem;
+use super::query::Parameters;
+use super::routes::document;
 
 /// How often the cluster is looked at while somebody reads.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -55,7 +56,7 @@ pub(super) async fn tell(shared: &Shared) {
             continue;
         }
         let status = document(shared);
-        let mut teller = events.teller.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut teller = events.teller.lock();
         let told = teller.tell(&status, || Replicated::at(shared), Instant::now());
         for event in told {
             // The last reader may have gone.
@@ -77,7 +78,7 @@ pub(super) async fn events(
     });
     let last = last.transpose()?;
     let (first, rest) = {
-        let mut teller = shared.events.teller.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut teller = shared.events.teller.lock();
         let status = document(&shared);
         if shared.events.readers.receiver_count() == 0 {
             *teller = Teller::default();

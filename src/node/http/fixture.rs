@@ -1,41 +1,37 @@
 //! One cluster for the tests: three nodes, two partitions; `hotspare-1` restores its replica of partition 1.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hotspare_cluster::{
-    Act, ActError, ActRequest, Acted, Epoch, EventKind, EventResult, Fault, HistoryEvent, Incident, IncidentKind,
-    JoinError, LastChange, Liveness, Longest, NodeId, NodeRef, NodeReport, NodeView, Offset, Operation, OperationId,
-    PHASE_BOUNDS_S, PartitionId, PartitionView, Phases, Preflight, Reason, ReplicaReport, Role, Slot, TOTAL_BOUNDS_S,
-    TokenHash, Totals, View, WallTime, Which,
+    Act, ActError, ActRequest, Acted, EventKind, EventResult, Fault, HistoryEvent, Incident, JoinError, LastChange,
+    Liveness, NodeRef, NodeReport, NodeView, Operation, PartitionView, Phases, Preflight, Reason, TokenHash, Totals,
+    View, Which,
 };
-
+use hotspare_replica::devices::Split;
+use hotspare_replica::machine::Checks;
+use hotspare_replica::queries::{Answer, Dated, Unanswered};
+use hotspare_replica::rate::Rate;
+use hotspare_replica::status::{OF_LATE, ReplicaStatus};
+use hotspare_system::sync::Mutex;
+use hotspare_types::metrics::{Meters, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
+use hotspare_types::{
+    Epoch, IncidentKind, Longest, NodeId, Offset, OperationId, PartitionId, ReplicaReport, Role, Slot, WallTime,
+};
+use hotspare_windows::changelog::{Counters, Progress};
+use hotspare_windows::formats;
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::{OtherState, Query, Store};
 use serde_json::value::RawValue;
 
-use super::{
-    Acting, Health, Injecting, Joining, Querying, Reading, ReadyLimits, Rules, Snapshot, Source, rules::Shown,
-    status::FailoverTiming,
-};
-use crate::{
-    changelog::{Counters, Progress},
-    metrics::Meters,
-    partition::{
-        devices::Split,
-        machine::Checks,
-        queries::{Answer, Dated, Unanswered},
-        rate::Rate,
-        status::{OF_LATE, ReplicaStatus},
-    },
-    reading::{self, InputRecord},
-    semantics::Semantics,
-    store::{OtherState, Query, Store},
-};
+use super::rules::Shown;
+use super::status::FailoverTiming;
+use super::{Acting, Health, Injecting, Joining, Querying, Reading, ReadyLimits, Rules, Snapshot, Source};
 
 /// 2026-03-01T14:00:00Z.
-pub(crate) const NOW: WallTime = WallTime(1_772_373_600_000);
+pub const NOW: WallTime = WallTime(1_772_373_600_000);
 
 fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
     ReplicaReport {
@@ -137,7 +133,7 @@ fn totals() -> Totals {
 }
 
 /// The cluster as `hotspare-2` sees it.
-pub(crate) fn view() -> View {
+pub fn view() -> View {
     View {
         cluster: "plant-a".to_owned(),
         cluster_id: "7f3c9d10".to_owned(),
@@ -173,14 +169,14 @@ pub(crate) fn view() -> View {
 }
 
 /// The same cluster with every standby warm.
-pub(crate) fn healthy_view() -> View {
+pub fn healthy_view() -> View {
     let mut view = view();
     view.nodes[1] = node(4, "hotspare-1", 34, vec![report(1, Role::Standby, 912_400, 912_400)]);
     view
 }
 
 /// One incident of each kind, on partition 1.
-pub(crate) fn incidents() -> Vec<Incident> {
+pub fn incidents() -> Vec<Incident> {
     let (node, detail) = (|| Slot("hotspare-0".to_owned()), || "window 14:00 of \"pump\" is gone".to_owned());
     IncidentKind::ALL
         .map(|kind| Incident { at: NOW, node: node(), partition: PartitionId(1), kind, detail: detail() })
@@ -188,7 +184,7 @@ pub(crate) fn incidents() -> Vec<Incident> {
 }
 
 fn counters() -> Counters {
-    use reading::{Outcome, Reason};
+    use formats::{Outcome, Reason};
     let mut counters = Counters { records: 5, windows_final: 2, dead_letters: 3, lost: 9, ..Counters::default() };
     for outcome in [
         Outcome::Counted,
@@ -252,7 +248,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
 }
 
 /// The replicas of `hotspare-2`.
-pub(crate) fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
+pub fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
     BTreeMap::from([
         (PartitionId(0), replica(Role::Standby, 498, 500, now)),
         (PartitionId(1), replica(Role::Active, 912_400, 912_400, now)),
@@ -260,7 +256,7 @@ pub(crate) fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
 }
 
 /// Three events, newest last: first active, false failover, switchover that is not at its end.
-pub(crate) fn events() -> Vec<HistoryEvent> {
+pub fn events() -> Vec<HistoryEvent> {
     let member = |slot: &str, id| NodeRef { slot: Slot(slot.to_owned()), node_id: NodeId(id) };
     let initial = HistoryEvent {
         seq: 1,
@@ -319,7 +315,7 @@ pub(crate) fn events() -> Vec<HistoryEvent> {
 }
 
 /// What a status of it is made of.
-pub(crate) fn snapshot(view: View) -> Snapshot {
+pub fn snapshot(view: View) -> Snapshot {
     let now = Instant::now();
     Snapshot {
         view,
@@ -355,7 +351,7 @@ fn store() -> Store {
 }
 
 /// Rules of a server as they are by default.
-pub(crate) fn rules() -> Rules {
+pub fn rules() -> Rules {
     Rules {
         cluster: "plant-a".to_owned(),
         slot: "hotspare-2".to_owned(),
@@ -396,19 +392,19 @@ pub(crate) fn rules() -> Rules {
 }
 
 /// A source whose parts a test can change.
-pub(crate) struct Fake {
+pub struct Fake {
     /// The state of partition 1.
-    pub(crate) store: Mutex<Store>,
+    pub store: Mutex<Store>,
     /// What it says of the cluster.
-    pub(crate) view: Mutex<View>,
+    pub view: Mutex<View>,
     /// Facts about the process.
-    pub(crate) health: Health,
+    pub health: Health,
     /// What was counted.
-    pub(crate) meters: Meters,
+    pub meters: Meters,
     /// Operations that it knows.
-    pub(crate) operations: Mutex<Vec<Operation>>,
+    pub operations: Mutex<Vec<Operation>>,
     /// What it was asked for.
-    pub(crate) asked: Mutex<Vec<ActRequest>>,
+    pub asked: Mutex<Vec<ActRequest>>,
 }
 
 impl Default for Fake {
@@ -420,7 +416,7 @@ impl Default for Fake {
 
 impl Source for Fake {
     fn view(&self) -> View {
-        self.view.lock().unwrap().clone()
+        self.view.lock().clone()
     }
 
     fn history(&self) -> Vec<HistoryEvent> {
@@ -448,7 +444,7 @@ impl Source for Fake {
     }
 
     fn operations(&self) -> Vec<Operation> {
-        self.operations.lock().unwrap().clone()
+        self.operations.lock().clone()
     }
 
     /// Refuses partition 1, has no leader for partition 2, and takes everything else.
@@ -461,7 +457,7 @@ impl Source for Fake {
             (_, _, true) => Ok(Acted::WouldDo(preflight)),
             _ => Ok(Acted::Begun(OperationId(812))),
         };
-        self.asked.lock().unwrap().push(request);
+        self.asked.lock().push(request);
         Box::pin(async { answer })
     }
 
@@ -476,12 +472,10 @@ impl Source for Fake {
         let age = Duration::from_millis(12);
         let answer = match partition.0 {
             1 if max_age < age => Err(Unanswered::Stale(Some(age))),
-            1 => {
-                self.store.lock().unwrap().find_open(&query).map_err(|OtherState| Unanswered::OtherState).map(|found| {
-                    let answer = Answer { found, epoch: Epoch(43), commit: 1, next_input: Offset(3) };
-                    Dated { answer, role: Role::Active, lag_records: 0, age }
-                })
-            }
+            1 => self.store.lock().find_open(&query).map_err(|OtherState| Unanswered::OtherState).map(|found| {
+                let answer = Answer { found, epoch: Epoch(43), commit: 1, next_input: Offset(3) };
+                Dated { answer, role: Role::Active, lag_records: 0, age }
+            }),
             _ => Err(Unanswered::NotHere),
         };
         Box::pin(async { answer })

@@ -1,26 +1,24 @@
 //! What stands before every request: bounds, host names, and headers of every answer.
 
-use std::{future::poll_fn, pin::Pin, sync::Arc, time::Instant};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Instant;
 
-use axum::{
-    body::{Body, HttpBody as _, to_bytes},
-    extract::{ConnectInfo, MatchedPath, Request, State},
-    http::{HeaderValue, StatusCode, header},
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
+use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::extract::{ConnectInfo, MatchedPath, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use hotspare_types::metrics::catalogue::{HTTP_REQUEST_SECONDS, HTTP_REQUESTS};
 use tokio::time::timeout_at;
 
-use super::{
-    Shared,
-    auth::Role,
-    connection::Caller,
-    idle::Asked,
-    page,
-    places::{Class, Placed},
-    problem::Problem,
-};
-use crate::metrics::catalogue::{HTTP_REQUEST_SECONDS, HTTP_REQUESTS};
+use super::auth::Role;
+use super::connection::Caller;
+use super::idle::Asked;
+use super::places::{Class, Placed};
+use super::problem::Problem;
+use super::{Shared, page};
 
 /// So much of a body that is too large is read and forgotten, for many clients read no answer before they have sent all.
 const FORGOTTEN_BYTES_MAX: u64 = 1024 * 1024;

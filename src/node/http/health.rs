@@ -1,15 +1,14 @@
 //! Facts about this process that decide whether it is alive, started and ready, and the rules for that.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Liveness, NodeId, PartitionId, View};
+use hotspare_cluster::{Liveness, View};
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::{NodeId, PartitionId};
 
 use super::readiness::{Readiness, ReadyLimits, lags};
-use crate::partition::status::ReplicaStatus;
 
 /// The async runtime is taken for stuck after so long without a tick.
 const TICK_AGE_MAX: Duration = Duration::from_secs(10);
@@ -59,7 +58,7 @@ impl Default for Health {
 
 impl Health {
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The async runtime turned. To be called about once a second by a task.
@@ -418,7 +417,7 @@ mod tests {
                 node.report.as_mut().unwrap().kafka_ok = false;
             }
             // Something was on its way.
-            replicas.get_mut(&PartitionId(0)).unwrap().lso = hotspare_cluster::Offset(900);
+            replicas.get_mut(&PartitionId(0)).unwrap().lso = hotspare_types::Offset(900);
             health.observe(&view, &replicas, &limits, later);
             health.observe(&view, &replicas, &limits, later + Duration::from_secs(60));
             let failed = failing(Probe::Ready, &Facts { leader_seen: true, ..health.facts(&view, later) });

@@ -2,11 +2,16 @@
 
 use std::sync::Arc;
 
-use axum::{Json, extract::State, http::Uri};
-use hotspare_cluster::{EventKind, HistoryEvent, Incident, PartitionId};
+use axum::Json;
+use axum::extract::State;
+use axum::http::Uri;
+use hotspare_cluster::{EventKind, HistoryEvent, Incident};
+use hotspare_types::PartitionId;
 use serde::Serialize;
 
-use super::{Shared, problem::Problem, query::Parameters};
+use super::Shared;
+use super::problem::Problem;
+use super::query::Parameters;
 
 /// Events in one answer, where nothing is said.
 const EVENTS: usize = 100;

@@ -1,13 +1,11 @@
 //! Which connection gives way to a new one when there are too many: the one that has been idle for longest.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use hotspare_system::sync::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// The open connections of a listener.
@@ -35,7 +33,7 @@ pub(super) struct Activity {
 
 impl Connections {
     fn open(&self) -> MutexGuard<'_, Open> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Takes in a connection. Of more than `max`, those that are idle for longest give way.

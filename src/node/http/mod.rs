@@ -4,7 +4,6 @@
 mod actions;
 mod auth;
 mod connection;
-pub mod document;
 mod events;
 mod guard;
 mod health;
@@ -23,49 +22,43 @@ mod status;
 mod tls;
 pub mod windows;
 
-#[cfg(test)]
-pub(crate) mod fixture;
+#[cfg(any(test, feature = "testing"))]
+pub mod fixture;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    io,
-    path::PathBuf,
-    pin::Pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
-
-use hotspare_cluster::{
-    ActError, ActRequest, Acted, Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationId,
-    PartitionId, Slot, TokenHash, View,
-};
-use serde_json::value::RawValue;
-use tokio::{net::TcpListener, sync::watch};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::io;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 pub use actions::{ActBody, InjectBody, Injected, Joins};
 pub(crate) use auth::Auth;
 pub use health::{Check, Facts, Health, Probe, checks};
+use hotspare_cluster::{
+    ActError, ActRequest, Acted, Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, TokenHash, View,
+};
+use hotspare_config::Config;
+use hotspare_config::sections::HttpSection;
+use hotspare_kafka::Log;
+use hotspare_replica::closed::closed;
+use hotspare_replica::devices::Split;
+use hotspare_replica::queries;
+use hotspare_replica::queries::{Dated, Unanswered};
+use hotspare_replica::status::{ReplicaStatus, Statuses};
+use hotspare_types::metrics::Meters;
+use hotspare_types::{OperationId, PartitionId, Slot};
+use hotspare_windows::store::Query;
 pub use readiness::ReadyLimits;
 pub use rules::Rules;
-pub(crate) use status::prediction;
-pub use status::{FailoverTiming, Snapshot, status};
+use serde_json::value::RawValue;
+pub use status::{FailoverTiming, Snapshot, prediction, status};
 pub use tls::HttpTls;
-
-use crate::{
-    config::{Config, sections::HttpSection},
-    kafka::Log,
-    metrics::Meters,
-    partition::{
-        closed::closed,
-        devices::Split,
-        queries::{self, Dated, Unanswered},
-        status::{ReplicaStatus, Statuses},
-    },
-    store::Query,
-};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 /// How often health looks at cluster and replicas when nobody asks.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);

@@ -1,19 +1,17 @@
 //! How many requests of each class are answered at the same time, so that no class keeps another out.
 
-use std::{
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use axum::{
-    body::{Body, Bytes, HttpBody},
-    http::Method,
-};
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::Method;
 use http_body::{Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{Rules, idle::Asked, problem::Problem};
+use super::Rules;
+use super::idle::Asked;
+use super::problem::Problem;
 
 /// What a request is about. Each class has places of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,21 +1,21 @@
 //! `/livez`, `/readyz`, `/startupz`, `/active`, `/standby`: questions of load balancers and of who restarts processes.
 
-use std::{fmt::Write as _, sync::Arc, time::Instant};
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Instant;
 
-use axum::{
-    extract::State,
-    http::{StatusCode, Uri},
-    response::{IntoResponse, Response},
-};
-use hotspare_cluster::{PartitionId, Role, View};
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use hotspare_cluster::View;
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_types::units::Timespan;
+use hotspare_types::{PartitionId, Role};
 
-use super::{
-    Shared,
-    health::{Check, Probe, checks},
-    problem::Problem,
-    query::Parameters,
-};
-use crate::{config::Timespan, partition::status::ReplicaStatus};
+use super::Shared;
+use super::health::{Check, Probe, checks};
+use super::problem::Problem;
+use super::query::Parameters;
 
 pub(super) async fn livez(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, Problem> {
     answer(&shared, &uri, Probe::Live)

@@ -1,9 +1,7 @@
 //! Errors as `application/problem+json` (RFC 9457). Clients test `type`, one of a fixed list.
 
-use axum::{
-    http::{HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
-};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use hotspare_cluster::{PartitionPreflight, Preflight};
 use serde::Serialize;
 

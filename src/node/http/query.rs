@@ -2,7 +2,8 @@
 
 use std::str::FromStr;
 
-use axum::{extract::Query, http::Uri};
+use axum::extract::Query;
+use axum::http::Uri;
 
 use super::problem::Problem;
 

@@ -1,14 +1,12 @@
 //! Whether the replicas of a node are near enough to their actives for the node to be ready, with hysteresis.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{PartitionId, Role, View};
-
-use crate::partition::status::ReplicaStatus;
+use hotspare_cluster::View;
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_types::{PartitionId, Role};
 
 /// A node loses readiness only above so many times the limits.
 const LOSE_FACTOR: u32 = 4;

@@ -2,27 +2,19 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Json, Router,
-    extract::{DefaultBodyLimit, Path, State},
-    http::{StatusCode, Uri, header},
-    middleware,
-    response::{IntoResponse, Response},
-    routing::{get, post},
-};
-use hotspare_cluster::{PartitionId, WallTime};
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::http::{StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router, middleware};
+use hotspare_api::document::{NodeDoc, PartitionDoc, StatusDoc};
+use hotspare_types::{PartitionId, WallTime};
 use serde::Serialize;
 
-use super::{
-    Shared, actions,
-    document::{NodeDoc, PartitionDoc, StatusDoc},
-    events,
-    guard::guard,
-    history, metrics, page, probes,
-    problem::Problem,
-    status::{Snapshot, status},
-    windows,
-};
+use super::guard::guard;
+use super::problem::Problem;
+use super::status::{Snapshot, status};
+use super::{Shared, actions, events, history, metrics, page, probes, windows};
 
 /// What operators may ask for.
 const ACTS: [&str; 14] = [

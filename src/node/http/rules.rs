@@ -1,9 +1,13 @@
 //! What the configuration says about the server, as plain numbers.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use super::{readiness::ReadyLimits, status::FailoverTiming};
-use crate::config::{Config, sections::Access};
+use hotspare_config::Config;
+use hotspare_config::sections::Access;
+
+use super::readiness::ReadyLimits;
+use super::status::FailoverTiming;
 
 /// Bounds and settings of the server.
 #[derive(Clone, Debug)]

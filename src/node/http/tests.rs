@@ -1,15 +1,15 @@
-use std::{
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::time::Duration;
 
+use hotspare_config::sections::HttpSection;
+use hotspare_system::sync::Mutex;
 use serde_json::Value;
-use tokio::{net::TcpListener, sync::oneshot};
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 
 use super::{HttpTls, Rules, bind, fixture, run_source};
-use crate::config::sections::HttpSection;
 
 mod actions;
 mod errors;
@@ -204,7 +204,7 @@ fn history_is_newest_first_and_filtered() {
 #[test]
 fn the_first_page_of_the_history_has_the_incidents() {
     let server = Server::start(fixture::rules());
-    server.source.view.lock().unwrap().recent_incidents = fixture::incidents();
+    server.source.view.lock().recent_incidents = fixture::incidents();
     for (query, expected) in [
         ("", [3, 6]),
         ("?kind=incident&limit=2", [0, 2]),
@@ -249,7 +249,7 @@ fn readiness_names_what_is_wrong_and_can_leave_it_out() {
 fn losing_quorum_changes_the_status_and_not_readiness() {
     let server = Server::start(fixture::rules());
     assert_eq!(server.get("/readyz").status, 200);
-    server.source.view.lock().unwrap().leader = None;
+    server.source.view.lock().leader = None;
     assert_eq!(server.get("/readyz").status, 200);
     assert_eq!(server.get("/v1/status").json()["leader"], Value::Null);
 }
@@ -258,12 +258,12 @@ fn losing_quorum_changes_the_status_and_not_readiness() {
 fn a_deposed_active_does_not_say_that_it_is_active() {
     let server = Server::start(fixture::rules());
     {
-        let mut view = server.source.view.lock().unwrap();
+        let mut view = server.source.view.lock();
         view.partitions[1].epoch.0 = 43;
         view.partitions[1].active = Some(view.node_id);
     }
     assert_eq!(server.get("/active?partition=1").status, 200, "promoted again after a fence");
-    server.source.view.lock().unwrap().partitions[1].active = None;
+    server.source.view.lock().partitions[1].active = None;
     assert_eq!(server.get("/active?partition=1").status, 503);
 }
 

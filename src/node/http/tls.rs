@@ -1,19 +1,20 @@
 //! HTTPS: the server's certificate, read again when the files change, and the handshake of a connection.
 
-use std::{
-    fmt, io,
-    pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
-    task::{Context, Poll, ready},
-};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::{fmt, io};
 
-use hotspare_cluster::tls::{NamedFile, TlsError, certified_key, digest, provider};
-use rustls::{ServerConfig, sign::SingleCertAndKey, version::TLS13};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-};
-use tokio_rustls::{Accept, TlsAcceptor, server::TlsStream};
+use hotspare_cluster::tls::{NamedFile, TlsError, certified_key, digest};
+use hotspare_system::sync::Mutex;
+use hotspare_system::tls::provider;
+use rustls::ServerConfig;
+use rustls::sign::SingleCertAndKey;
+use rustls::version::TLS13;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
+use tokio_rustls::{Accept, TlsAcceptor};
 
 /// The certificate under which HTTP is served.
 pub struct HttpTls {
@@ -49,12 +50,12 @@ impl HttpTls {
             return Ok(false);
         }
         let current = checked((&self.cert, &cert), (&self.key, &key))?;
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = current;
+        *self.current.lock() = current;
         Ok(true)
     }
 
     fn current(&self) -> (u64, TlsAcceptor) {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 }
 

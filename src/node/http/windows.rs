@@ -1,23 +1,24 @@
 //! `GET /v1/windows`: the open windows of a device or of all, from whichever replicas this node holds.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use axum::{
-    Json,
-    extract::State,
-    http::{StatusCode, Uri},
-};
+use axum::Json;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
 use futures_util::{StreamExt as _, stream};
-use hotspare_cluster::{Epoch, Liveness, NodeId, Offset, PartitionId, PartitionView, Role, Slot, View};
+use hotspare_cluster::{Liveness, PartitionView, View};
+use hotspare_replica::queries::{Dated, Unanswered};
+use hotspare_types::units::Timespan;
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot};
+use hotspare_windows::store::{Cursor, Query};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{Shared, problem::Problem, query::Parameters};
-use crate::{
-    config::Timespan,
-    partition::queries::{Dated, Unanswered},
-    store::{Cursor, Query},
-};
+use super::Shared;
+use super::problem::Problem;
+use super::query::Parameters;
 
 /// How old an answer may be where nothing is said.
 const MAX_AGE: Duration = Duration::from_secs(1);

@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
-use hotspare_cluster::{Assignment, Epoch, EventKind, HandoverStep, HandoverWord, Liveness, NodeId, PartitionId};
+use hotspare_cluster::{Assignment, EventKind, HandoverStep, HandoverWord, Liveness};
+use hotspare_replica::control::Left;
+use hotspare_replica::handover::Predecessor;
+use hotspare_types::{Epoch, NodeId, PartitionId};
 
 use super::{State, Supervisor};
-use crate::partition::{control::Left, handover::Predecessor};
 
 /// A tenure that was asked to leave.
 #[derive(Debug, Clone, Copy)]

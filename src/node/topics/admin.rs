@@ -1,15 +1,12 @@
 //! Looking at our topics, creating and repairing them. All calls block.
 
-use std::{
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use hotspare_config::Config;
+use hotspare_kafka::{Admin, LogError, NewTopic};
 
 use super::{Found, Role, Severity, TopicProblem, TopicsError, Wanted, problems, wanted};
-use crate::{
-    config::Config,
-    kafka::{Admin, LogError, NewTopic, clients},
-};
 
 /// How long to wait before looking again for a topic just created.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -17,7 +14,7 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 fn admin(config: &Config) -> Result<Admin, TopicsError> {
     // A secret that cannot be read is no fault of Kafka's.
     config.kafka.admin_properties()?;
-    Ok(Admin::new(&clients(&config.kafka, &config.cluster.name), config.kafka.operation_timeout.get()))
+    Ok(config.kafka_admin())
 }
 
 /// A topic that was created, or would be in a dry run.

@@ -1,9 +1,7 @@
 //! Why topics could not be looked at or changed.
 
-use crate::{
-    config::{Config, SecretError},
-    kafka::LogError,
-};
+use hotspare_config::{Config, SecretError};
+use hotspare_kafka::LogError;
 
 /// Why topics could not be looked at or changed.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +27,7 @@ pub enum TopicsError {
 }
 
 impl TopicsError {
-    pub(crate) fn new(config: &Config, error: LogError) -> Self {
+    pub fn new(config: &Config, error: LogError) -> Self {
         match error {
             LogError::Unavailable(reason) => Self::Unreachable {
                 servers: config.kafka.servers(),

@@ -10,11 +10,9 @@ use std::fmt;
 
 pub use admin::{Created, Ready, RepairPlan, create, ensure, plan_repair, repair};
 pub use error::TopicsError;
-
-pub use crate::kafka::{Found, FoundTopic};
-
-use crate::config::Config;
-use crate::config::sections::TopicsSection;
+use hotspare_config::Config;
+use hotspare_config::sections::TopicsSection;
+pub use hotspare_kafka::{Found, FoundTopic};
 
 /// Most that an input topic may let record timestamps be ahead, where windows are closed by log time: one day.
 const TIMESTAMP_AHEAD_MAX_MS: u64 = 86_400_000;

@@ -8,7 +8,7 @@ fn config(sets: &[&str]) -> Config {
         "input.topic=iot",
     ];
     let sets: Vec<String> = minimal.iter().chain(sets).map(|set| (*set).to_owned()).collect();
-    crate::config::load(None, std::iter::empty(), &sets).unwrap()
+    hotspare_config::load(None, std::iter::empty(), &sets).unwrap()
 }
 
 /// Topics exactly as wanted, for an input of 6 partitions.

@@ -1,6 +1,5 @@
-use hotspare_cluster::{
-    Epoch, EventKind, EventResult, HistoryEvent, NodeId, NodeRef, PartitionId, Phases, Reason, Slot, WallTime,
-};
+use hotspare_cluster::{EventKind, EventResult, HistoryEvent, NodeRef, Phases, Reason};
+use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use opentelemetry::trace::SpanId;
 use opentelemetry_sdk::trace::SpanData;
 

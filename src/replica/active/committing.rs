@@ -1,28 +1,22 @@
 //! How an active commits: one transaction, tried until the broker takes it or refuses the writer. Where more input waits, the next batch
 //! is read meanwhile.
 
-use std::{
-    sync::{Arc, mpsc::TryRecvError},
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::sync::mpsc::TryRecvError;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::PartitionId;
-use hotspare_system::{
-    mpsc::{Receiver, channel},
-    thread, wall_clock_ms,
-};
+use hotspare_kafka::{CommitError, Committed, Log, Topic, Writer};
+use hotspare_system::mpsc::{Receiver, channel};
+use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::PartitionId;
+use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
 
-use super::{End, RETRY_AFTER, Running, recovery::check};
-use crate::{
-    kafka::{CommitError, Committed, Log, Topic, Writer},
-    metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS},
-    partition::{
-        audit::{Auditor, Expectation},
-        control::Control,
-        status::Statuses,
-        transaction::Transaction,
-    },
-};
+use super::recovery::check;
+use super::{End, RETRY_AFTER, Running};
+use crate::audit::{Auditor, Expectation};
+use crate::control::Control;
+use crate::status::Statuses;
+use crate::transaction::Transaction;
 
 /// A transaction that is on its way.
 pub(super) type Underway = Receiver<Done>;

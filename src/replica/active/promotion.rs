@@ -1,30 +1,27 @@
 //! How a replica becomes the active: whose changelog this is, the fence, the end of the changelog, and where the input goes on.
 
-use std::{
-    sync::{Arc, OnceLock, mpsc::RecvTimeoutError},
-    time::{Duration, Instant},
-};
+use std::sync::mpsc::RecvTimeoutError;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_cluster::{Longest, Offset, OperationId, PromotionPoint, Role, invariants};
-use hotspare_system::{mpsc::Receiver, thread};
+use hotspare_kafka::{Fenced, LogError, Reader, Topic};
+use hotspare_system::mpsc::Receiver;
+use hotspare_system::thread;
+use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
+use hotspare_types::{Longest, Offset, OperationId, PromotionPoint, Role, invariants};
+use hotspare_windows::changelog::Origin;
+use hotspare_windows::settings::InputStart;
 
-use super::{End, POLL, RETRY_AFTER, Running, Tenure, recovery::EndWatch};
-use crate::{
-    changelog::Origin,
-    kafka::{Fenced, LogError, Reader, Topic},
-    metrics::catalogue::KAFKA_ERRORS,
-    partition::{
-        amendment::InputRestart,
-        drilled,
-        handover::Handed,
-        machine::{Eligible, Replica},
-        quiet::Quiet,
-        standby::Owned,
-        status::{Bar, OF_LATE, ReplicaStatus},
-    },
-    semantics::InputStart,
-};
+use super::recovery::EndWatch;
+use super::{End, POLL, RETRY_AFTER, Running, Tenure};
+use crate::amendment::InputRestart;
+use crate::drilled;
+use crate::handover::Handed;
+use crate::machine::{Eligible, Replica};
+use crate::quiet::Quiet;
+use crate::standby::Owned;
+use crate::status::{Bar, OF_LATE, ReplicaStatus};
 
 /// Between looks whether a replica has reached the end of the changelog for the first time.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -145,7 +142,7 @@ impl Tenure {
     }
 
     /// Starts fetching the input at the last offset that the replica knows. Records that turn out to be consumed are skipped later.
-    pub(in crate::partition) fn read_ahead(&self, input: &mut dyn Reader) -> Result<(), End> {
+    pub(crate) fn read_ahead(&self, input: &mut dyn Reader) -> Result<(), End> {
         let Some(ReplicaStatus { progress: Some(progress), origin, .. }) = self.statuses.get(self.partition) else {
             return Ok(());
         };

@@ -3,30 +3,22 @@
 //! Only a promotion repairs, right after its fence. A running active that finds damage ends with [`End::Interrupted`], and its node
 //! promotes it again in the same epoch.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{IncidentKind, Offset, Role};
+use hotspare_kafka::{Chunk, Event, Log, LogError, Topic, Writer};
 use hotspare_system::thread;
+use hotspare_types::{IncidentKind, Offset, Role};
+use hotspare_windows::changelog::Origin;
 
 use super::{End, Running, Tenure};
-use crate::{
-    changelog::Origin,
-    kafka::{Chunk, Event, Log, LogError, Topic, Writer},
-    partition::{
-        audit::{Auditor, Expectation},
-        machine::Replica,
-        newest::highest_epoch,
-        reseed::{Limits, ReseedError, reseed},
-        standby::Owned,
-        status::Bar,
-    },
-};
+use crate::audit::{Auditor, Expectation};
+use crate::machine::Replica;
+use crate::newest::highest_epoch;
+use crate::reseed::{Limits, ReseedError, reseed};
+use crate::standby::Owned;
+use crate::status::Bar;
 
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use hotspare_cluster::Act;
+use hotspare_windows::settings::Semantics;
 
 use super::{End, Running};
-use crate::{partition::control::TenureNews, semantics::Semantics};
+use crate::control::TenureNews;
 
 impl Running {
     /// Does what an operation asks, between two commits, and tells what came of it.

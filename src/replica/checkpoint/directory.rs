@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, TryLockError};
 
-use hotspare_cluster::Offset;
+use hotspare_system::atomic_file;
+use hotspare_system::atomic_file::AtomicFile;
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::Offset;
+use hotspare_windows::changelog::Progress;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::error::CheckpointError;
@@ -15,8 +18,6 @@ use super::read::{read_header, scan};
 use super::refusal::{Expect, Reason, Refused};
 use super::set_aside;
 use super::write::{EntryError, EntrySink, FileWriter, Snapshot, collect};
-use crate::atomic_file::{self, AtomicFile};
-use crate::changelog::Progress;
 
 const SUFFIX: &str = ".ckpt";
 const READ_BUFFER_BYTES: usize = 256 * 1024;
@@ -400,9 +401,8 @@ impl Directory {
     fn state(&self) -> MutexGuard<'_, State> {
         loop {
             match self.state.try_lock() {
-                Ok(state) => return state,
-                Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
-                Err(TryLockError::WouldBlock) => hotspare_system::thread::sleep(std::time::Duration::from_millis(1)),
+                Some(state) => return state,
+                None => hotspare_system::thread::sleep(std::time::Duration::from_millis(1)),
             }
         }
     }

@@ -1,11 +1,10 @@
 //! The bytes of a checkpoint file: header, blocks, trailer.
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_kafka::LogIdentity;
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::{Origin, Progress};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
-
-use crate::changelog::{Origin, Progress};
-use crate::kafka::LogIdentity;
 
 /// The newest format version. A checkpoint without an origin is written in format 1.
 pub const FORMAT: u32 = 2;

@@ -1,16 +1,14 @@
 //! Sending checkpoints to peers, piece by piece, at a bounded rate.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io,
-    os::unix::fs::FileExt,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PIECE_BYTES_MAX, PartitionId, Piece, PieceAsk};
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::{Offset, PIECE_BYTES_MAX, PartitionId, Piece, PieceAsk};
 
 use super::directory::{Directory, parse_name};
 
@@ -108,7 +106,7 @@ impl Lender {
         #[allow(clippy::cast_precision_loss)] // a rate needs no more digits
         let takes = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s_max as f64);
         let begin = {
-            let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut free_at = self.free_at.lock();
             let begin = (*free_at).max(Instant::now());
             if begin.saturating_duration_since(Instant::now()) > WAIT_MAX {
                 return false;
@@ -121,7 +119,7 @@ impl Lender {
     }
 
     fn opened(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, String), Opened>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

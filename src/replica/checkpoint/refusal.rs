@@ -3,10 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::ChangelogError;
 
 use super::format::{FORMAT_OLDEST, Header};
-use crate::changelog::ChangelogError;
 
 /// How far a checkpoint's time may be ahead of this machine's clock. Beyond it one of the clocks was wrong and the
 /// checkpoint's age is not known.

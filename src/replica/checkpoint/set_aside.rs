@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use hotspare_system::atomic_file;
+use hotspare_windows::changelog::Progress;
+
 use super::directory::{Directory, Listed};
-use crate::atomic_file;
-use crate::changelog::Progress;
 
 /// The last damaged file is kept under this name, for diagnosis.
 const DAMAGED: &str = "damaged";

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::format::BLOCK_BYTES;
@@ -188,7 +188,7 @@ fn golden_bytes_of_format_1_are_written_and_read() {
 fn a_checkpoint_with_an_origin_has_format_2() {
     let folder = tempfile::tempdir().unwrap();
     let entries = some_entries(3, 5);
-    let origin = crate::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
+    let origin = hotspare_windows::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
     let header = Header { origin: Some(origin), ..header_of(&entries, 10) };
     let path = write(&open(folder.path()), &header, &entries).unwrap().path;
     assert_eq!(fs::read(&path).unwrap()[8..12], [2, 0, 0, 0]);

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::thread;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::format::{BLOCK_BYTES_MAX, BlockBuilder, Header, encode_start, encode_trailer};
-use crate::atomic_file::AtomicFile;
 
 /// What can be wrong while entries are written, without the file's name.
 #[derive(Debug, thiserror::Error)]

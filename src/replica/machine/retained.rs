@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
+use hotspare_windows::changelog::Progress;
+use hotspare_windows::store::{Backing, Store};
 
 use super::{Checks, Replica};
-use crate::{
-    changelog::Progress,
-    partition::reseed::ReseedCommit,
-    store::{Backing, Store},
-};
+use crate::reseed::ReseedCommit;
 
 impl Replica {
     /// Sets where a rebuilt state is stored, and the commit that completed the changelog's last reseed.
@@ -102,7 +100,7 @@ impl Replica {
     }
 
     /// Continues from the commit that completed a reseed of this state.
-    pub(in crate::partition) fn reseeded(&mut self, commit: ReseedCommit) {
+    pub(crate) fn reseeded(&mut self, commit: ReseedCommit) {
         let applied = self.store.apply_changelog(Progress::key(), Some(&commit.progress.encode()));
         debug_assert!(applied.is_ok(), "a progress record of this store: {applied:?}");
         (self.is_detached, self.reseeded_at) = (false, commit.progress.commit);

@@ -1,15 +1,16 @@
+use hotspare_kafka::{Message, Topic};
+
 use super::*;
-use crate::kafka::{Message, Topic};
 
 /// A progress record as an active of this epoch writes it, of a state without entries.
 fn progress(semantics: &Semantics, epoch: u64, commit: u64, next_input: i64) -> Progress {
     Progress {
-        format: crate::changelog::VERSION,
+        format: hotspare_windows::changelog::VERSION,
         epoch: Epoch(epoch),
         commit,
         next_input_offset: Offset(next_input),
         log_time_ms: 0,
-        counters: crate::changelog::Counters::default(),
+        counters: hotspare_windows::changelog::Counters::default(),
         digest: 0,
         entries: 0,
         semantics_hash: semantics.hash(),

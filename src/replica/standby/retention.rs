@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{Offset, PartitionId, Role};
+use hotspare_types::{Offset, PartitionId, Role};
 
 use super::{Command, Owned, Trouble, Worker};
-use crate::partition::machine::{Replica, Worth};
+use crate::machine::{Replica, Worth};
 
 /// Whether a replica is proven, and newer than the retained one.
 pub(super) fn is_best_copy(replica: &Replica, retained: Option<&Replica>) -> bool {

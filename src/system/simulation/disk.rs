@@ -1,6 +1,7 @@
 //! What brings files to the disk: it takes as long as the disk of the host that asks is slow. A simulated crash loses no file.
 
-use std::{fs::File, io};
+use std::fs::File;
+use std::io;
 
 use super::scheduler;
 

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use rand_chacha::{
-    ChaCha8Rng,
-    rand_core::{RngCore as _, SeedableRng as _},
-};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 
 use super::{Crash, Cut, HostId};
 

@@ -1,16 +1,12 @@
 //! libc's clocks and random numbers, replaced in a thread that simulates.
 #![allow(unsafe_code)]
 
-use std::{
-    cell::{Cell, RefCell},
-    ffi::{c_int, c_long, c_uint, c_void},
-    time::Duration,
-};
+use std::cell::{Cell, RefCell};
+use std::ffi::{c_int, c_long, c_uint, c_void};
+use std::time::Duration;
 
-use rand_chacha::{
-    ChaCha8Rng,
-    rand_core::{RngCore as _, SeedableRng as _},
-};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 
 /// Where simulated clocks begin: 2026-01-01.
 const WALL_BEGIN: Duration = Duration::from_secs(1_767_225_600);

@@ -1,15 +1,13 @@
 //! Channels between simulated threads, by the names of `std::sync::mpsc`.
 
-use std::{
-    collections::VecDeque,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
-
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
 pub use std::sync::mpsc::{RecvError, RecvTimeoutError, SendError, TryRecvError};
+use std::time::Duration;
 
 use super::scheduler;
+use crate::sync::{Mutex, MutexGuard};
 
 struct Queue<T> {
     items: VecDeque<T>,
@@ -24,7 +22,7 @@ struct Queue<T> {
 type Shared<T> = Arc<Mutex<Queue<T>>>;
 
 fn lock<T>(queue: &Shared<T>) -> MutexGuard<'_, Queue<T>> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
+    queue.lock()
 }
 
 fn make<T>(bound: Option<usize>) -> Shared<T> {

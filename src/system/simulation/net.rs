@@ -1,20 +1,16 @@
 //! Sockets of simulated processes, by the names of `tokio::net`.
 
-use std::{
-    future::poll_fn,
-    io,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{
-    Number,
-    network::{EndId, Ended},
-    scheduler::with,
-};
+use super::Number;
+use super::network::{EndId, Ended};
+use super::scheduler::with;
 
 /// See [`tokio::net::TcpListener`]. Addresses are the name of a host, a colon and a port.
 #[derive(Debug)]

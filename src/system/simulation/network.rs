@@ -1,16 +1,12 @@
 //! The network between simulated hosts: connections as TCP gives them, with delays, cuts, resets and refusals.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    mem,
-    task::Waker,
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
+use std::task::Waker;
+use std::time::Duration;
 
-use super::{
-    Number,
-    scheduler::{HostId, Shared},
-};
+use super::Number;
+use super::scheduler::{HostId, Shared};
 
 /// Most time until a segment that found no way is sent again.
 const RESEND_MAX: Duration = Duration::from_millis(200);

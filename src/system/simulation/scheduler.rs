@@ -1,27 +1,23 @@
 //! Who runs next, and what the time is.
 #![allow(unsafe_code)]
 
-use std::{
-    cell::{Cell, RefCell},
-    collections::BTreeMap,
-    future::Future,
-    mem,
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
-};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::mem;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
-use corosensei::{Coroutine, CoroutineResult, Yielder, stack::DefaultStack};
-use rand_chacha::{
-    ChaCha8Rng,
-    rand_core::{RngCore as _, SeedableRng as _},
-};
-use tokio::{runtime::Runtime, task::JoinHandle};
+use corosensei::stack::DefaultStack;
+use corosensei::{Coroutine, CoroutineResult, Yielder};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{
-    Number, interpose,
-    network::{Cut, Network},
-};
+use super::network::{Cut, Network};
+use super::{Number, interpose};
 
 /// How far time goes with each step.
 const STEP: Duration = Duration::from_millis(1);

@@ -1,13 +1,12 @@
 //! Runs a scenario for many seeds, each in a process of its own, and sums up.
 
-use std::{
-    collections::VecDeque,
-    process::{Command, ExitCode, Stdio},
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::collections::VecDeque;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
 
 use clap::Parser;
+
+use crate::sync::Mutex;
 
 /// A seed takes seconds of computing; one that takes more than this does not end.
 const SEED_COMPUTING_MAX: Duration = Duration::from_secs(120);
@@ -64,7 +63,7 @@ const STACK_BYTES: usize = 8 << 20;
 pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> Course + Send) -> ExitCode {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        PANICS.lock().unwrap_or_else(PoisonError::into_inner).push(panic.to_string());
+        PANICS.lock().push(panic.to_string());
         print(panic);
     }));
     // The standard library draws the keys of a thread's hash maps once, the first time that it needs some: they are the simulation's
@@ -79,7 +78,7 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> Course + Send) -> ExitC
         Ok(Err(_)) => Course { trace: 0, failure: None },
         Err(error) => Course { trace: 0, failure: Some(format!("no thread: {error}")) },
     };
-    let panics = PANICS.lock().unwrap_or_else(PoisonError::into_inner);
+    let panics = PANICS.lock();
     if !panics.is_empty() {
         course.failure = Some(course.failure.into_iter().chain(panics.iter().cloned()).collect::<Vec<_>>().join("; "));
     }
@@ -168,7 +167,7 @@ pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
         for _ in 0..arguments.jobs.unwrap_or(processors) {
             scope.spawn(|| {
                 while until.is_none_or(|until| Instant::now() < until) {
-                    let next = left.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+                    let next = left.lock().pop_front();
                     let Some(seed) = next else { return };
                     let failure = judge(seed, arguments, (seed - arguments.first_seed).is_multiple_of(TWICE_EVERY));
                     if let Some(failure) = &failure {
@@ -176,12 +175,12 @@ pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
                         let replay = format!("{replay}{} --seed {seed}", scenario.unwrap_or_default());
                         say(&format!("seed {seed} failed: {failure}\n  replay: {replay}"));
                     }
-                    ended.lock().unwrap_or_else(PoisonError::into_inner).push((seed, failure));
+                    ended.lock().push((seed, failure));
                 }
             });
         }
     });
-    let ended = ended.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let ended = ended.into_inner();
     let failed: Vec<_> =
         ended.iter().filter(|(_, failure)| failure.is_some()).map(|(seed, _)| seed.to_string()).collect();
     let listed = if failed.is_empty() { String::new() } else { format!(" ({})", failed.join(", ")) };

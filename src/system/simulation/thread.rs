@@ -1,13 +1,12 @@
 //! Threads of simulated processes, by the names of `std::thread`.
 
-use std::{
-    any::Any,
-    io,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::any::Any;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Number, scheduler};
+use crate::sync::Mutex;
 
 /// See [`std::thread::Builder`].
 #[derive(Debug, Default)]
@@ -37,7 +36,7 @@ impl Builder {
         let told = Arc::clone(&result);
         let number = scheduler::spawn(self.name, move || {
             let value = body();
-            *told.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+            *told.lock() = Some(value);
         });
         Ok(JoinHandle { number, result })
     }
@@ -70,7 +69,7 @@ impl<T> JoinHandle<T> {
     /// It panicked.
     pub fn join(self) -> Result<T, Box<dyn Any + Send>> {
         scheduler::finish(self.number);
-        let result = self.result.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let result = self.result.lock().take();
         result.ok_or_else(|| Box::new("panicked") as Box<dyn Any + Send>)
     }
 }

@@ -2,7 +2,8 @@
 
 use Kind::{Counter, Gauge, GaugeSum, Histogram};
 use Source::{History, Leader, Node, Progress};
-use hotspare_cluster::{PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
+
+use super::{PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
 
 /// How a metric behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]

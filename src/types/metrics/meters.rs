@@ -1,14 +1,12 @@
 //! What the threads of a node count for metrics. Nothing here is called per reading.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
-use hotspare_cluster::Histogram;
+use parking_lot::Mutex;
 
-use super::{Kind, Metric};
+use super::{Histogram, Kind, Metric};
 
 /// Values of the labels, in the order of the catalogue.
 type Values = Vec<String>;
@@ -40,11 +38,11 @@ impl Meters {
     /// Sets all series of a gauge that has one label; others that it had are gone.
     pub fn replace<'a>(&self, metric: &Metric, all: impl Iterator<Item = (&'a str, f64)>) {
         let all = all.map(|(label, value)| (owned(&[label]), value)).collect();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).values.insert(metric.name, all);
+        self.0.lock().values.insert(metric.name, all);
     }
 
     fn change(&self, metric: &Metric, labels: &[&str], change: impl FnOnce(&mut f64)) {
-        let mut tally = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tally = self.0.lock();
         change(tally.values.entry(metric.name).or_default().entry(owned(labels)).or_default());
     }
 
@@ -56,7 +54,7 @@ impl Meters {
     /// Counts a value in a histogram.
     pub fn observe(&self, metric: &Metric, labels: &[&str], value: f64) {
         let Kind::Histogram(bounds) = metric.kind else { return };
-        let mut tally = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tally = self.0.lock();
         let histogram = tally.histograms.entry(metric.name).or_default().entry(owned(labels)).or_default();
         histogram.observe(bounds, value);
     }
@@ -64,7 +62,7 @@ impl Meters {
     /// A copy of all.
     #[must_use]
     pub fn tally(&self) -> Tally {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

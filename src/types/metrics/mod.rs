@@ -2,10 +2,12 @@
 
 pub mod catalogue;
 mod checks;
+mod histogram;
 mod meters;
 mod page;
 
 pub use catalogue::{Kind, Label, Metric, Source};
+pub use histogram::{Histogram, PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
 pub use meters::{Meters, Tally};
 pub use page::markdown;
 

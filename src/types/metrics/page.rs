@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::{
-    Kind, Metric, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE, Source, catalogue::ALL,
-    checks::CHECKS,
-};
+use super::catalogue::ALL;
+use super::checks::CHECKS;
+use super::{Kind, Metric, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE, Source};
 
 /// The page.
 #[must_use]
@@ -116,10 +115,10 @@ fn line(text: &mut String, metric: &Metric) {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, path::Path};
+    use std::collections::BTreeSet;
 
     use super::*;
-    use crate::generated::assert_up_to_date;
+    use crate::testing::assert_up_to_date;
 
     /// Those of the operations specification that have no source yet.
     const LATER: [(&str, &str); 2] = [
@@ -170,7 +169,7 @@ mod tests {
 
     #[test]
     fn every_metric_has_a_test_of_what_it_says_that_there_is() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let root = crate::testing::repository_root();
         for (names, file, test) in CHECKS {
             let text = std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
             assert!(text.contains(&format!("#[test]\nfn {test}()")), "{file} has no test {test}");

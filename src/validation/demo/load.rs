@@ -1,21 +1,15 @@
 //! The load: real readings, replayed by many devices, again and again with times that go on.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread::JoinHandle,
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 
 use super::{DemoError, Options};
-use crate::generate::{
-    feed::{Counts, Fed, FeedError, FeedOptions, feed},
-    replay::{Mapping, Pace, Readings, Replay},
-};
+use crate::generate::feed::{Counts, Fed, FeedError, FeedOptions, feed};
+use crate::generate::replay::{Mapping, Pace, Readings, Replay};
 
 /// What is replayed if no file is named, so that an installed program has it too.
-const READINGS: &str = include_str!("../../tests/data/iot-telemetry/raw_data_large.json");
+const READINGS: &str = include_str!("../../../tests/data/iot-telemetry/raw_data_large.json");
 /// Event time goes so many times as fast as the clock, as long as that needs no more devices than `COPIES_MAX` of each.
 const SPEED: f64 = 30.0;
 const COPIES_MIN: f64 = 20.0;

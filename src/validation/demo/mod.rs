@@ -11,23 +11,20 @@ mod screen;
 mod status;
 mod victim;
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{Arc, atomic::AtomicBool},
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use broker::{BrokerRestart, RestartPlan};
+use hotspare_config::KafkaSection;
+use hotspare_kafka::{Admin, LogError, NewTopic};
 pub use report::{Kill, Report};
 pub use run::run;
 
-use crate::{
-    config::KafkaSection,
-    generate::replay::ReplayError,
-    kafka::{Admin, LogError, NewTopic, clients},
-    verify::VerifyError,
-};
+use crate::generate::replay::ReplayError;
+use crate::verify::VerifyError;
 
 /// Nodes end with the demonstration when this is in their environment; also when that is killed.
 pub const DIE_WITH_PARENT: &str = "HOTSPARE_DIE_WITH_PARENT";
@@ -138,7 +135,7 @@ pub enum DemoError {
 
 impl DemoError {
     /// An error of the system, with what was tried.
-    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+    pub fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { what: what.into(), source }
     }
 }
@@ -151,7 +148,7 @@ pub fn unique_name() -> String {
 }
 
 fn admin(options: &Options) -> Admin {
-    Admin::new(&clients(&options.kafka, &options.name), KAFKA_TIMEOUT)
+    Admin::new(&options.kafka.clients(&options.name), KAFKA_TIMEOUT)
 }
 
 /// Creates the input topic; the nodes create theirs. Blocks.

@@ -1,21 +1,20 @@
 //! The nodes: their files, their ports, their processes.
 
-use std::{
-    fs::{self, File},
-    io,
-    net::TcpListener,
-    os::unix::process::CommandExt as _,
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
-};
+use std::fs::{self, File};
+use std::io;
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
+use hotspare_config::{Property, SecretError};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use toml::Value;
 
-use super::{DIE_WITH_PARENT, DemoError, Options, prometheus::Prometheus};
-use crate::config::{Property, SecretError};
+use super::prometheus::Prometheus;
+use super::{DIE_WITH_PARENT, DemoError, Options};
 
 /// Below the ports from which systems take those of outgoing connections, so that a port stays free while its node is down.
 const PORTS: std::ops::Range<u16> = 10_000..20_000;
@@ -285,10 +284,12 @@ emit = "changes"
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, atomic::AtomicBool};
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicBool;
+
+    use hotspare_config::KafkaSection;
 
     use super::*;
-    use crate::config::KafkaSection;
 
     #[test]
     fn the_configuration_of_every_node_is_accepted() {
@@ -314,7 +315,7 @@ mod tests {
             };
             let nodes = Nodes::prepare(&options, "1m").unwrap();
             for node in &nodes.all {
-                let config = crate::config::load(Some(&node.config), std::iter::empty(), &[]);
+                let config = hotspare_config::load(Some(&node.config), std::iter::empty(), &[]);
                 let config = config.unwrap_or_else(|errors| panic!("{errors}"));
                 assert_eq!(config.node.slot, node.slot);
                 assert_eq!(

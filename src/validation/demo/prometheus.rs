@@ -1,15 +1,13 @@
 //! A Prometheus beside the demonstration, with the rules that are shipped: what dashboards and alerts say while nodes die.
 
-use std::{
-    fs::{self, File},
-    path::Path,
-    process::{Child, Command, Stdio},
-};
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 
 use super::DemoError;
 
 /// The rules as they are shipped.
-const RULES: &str = include_str!("../../deploy/prometheus/hotspare.yml");
+const RULES: &str = include_str!("../../../deploy/prometheus/hotspare.yml");
 /// Becomes the program after starting a watcher that kills it when the pipe to us breaks, however we end.
 const GUARD: &str = r#"exec 3<&0
 ( (read -r _ <&3; kill -KILL $$) >/dev/null 2>&1 & )

@@ -1,15 +1,17 @@
 //! What a demonstration found, for machines and for people.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Write},
-    path::PathBuf,
-};
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{BrokerRestart, Options, status::Failover, victim::Role};
-use crate::{generate::feed::Fed, outage::Summary, verify};
+use super::status::Failover;
+use super::victim::Role;
+use super::{BrokerRestart, Options};
+use crate::generate::feed::Fed;
+use crate::outage::Summary;
+use crate::verify;
 
 /// One kill.
 #[derive(Clone, Debug, Serialize)]
@@ -199,7 +201,7 @@ impl Report {
         let Settings { security, sasl_mechanism, .. } = &self.settings;
         let login = sasl_mechanism.as_ref().map_or(String::new(), |mechanism| format!(", login by {mechanism}"));
         writeln!(out, "kafka: {security}{login}")?;
-        crate::cli::verify::show(&self.verify, out)?;
+        crate::verify::show(&self.verify, out)?;
         for failure in &self.failures {
             writeln!(out, "FAILED: {failure}")?;
         }

@@ -1,30 +1,25 @@
 //! The run: start, kill, measure, restart, and in the end verify.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::PartitionId;
+use hotspare_config::Config;
+use hotspare_types::PartitionId;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{
-    DemoError, Options,
-    broker::{BrokerRestart, RestartPlan, RestartProcess},
-    load::{Load, Plan},
-    nodes::Nodes,
-    report::{Facts, Kill, Report, Settings, command},
-    screen::{Scene, Screen, describe},
-    status::{Client, Failover, Partition, Status},
-    victim::{Victim, choose},
-};
-use crate::{
-    config::{self, Config},
-    outage::OutputReader,
-    verify,
-};
+use super::broker::{BrokerRestart, RestartPlan, RestartProcess};
+use super::load::{Load, Plan};
+use super::nodes::Nodes;
+use super::report::{Facts, Kill, Report, Settings, command};
+use super::screen::{Scene, Screen, describe};
+use super::status::{Client, Failover, Partition, Status};
+use super::victim::{Victim, choose};
+use super::{DemoError, Options};
+use crate::outage::OutputReader;
+use crate::verify;
 
 const STEP: Duration = Duration::from_millis(2);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -131,7 +126,8 @@ impl Run<'_> {
         self.wait_healthy(START_WITHIN)?;
         self.screen.event("all nodes are ready, all partitions have an active and warm standbys");
         let path = self.nodes.all.first().map(|node| node.config.clone());
-        config::load(path.as_deref(), std::iter::empty(), &[]).map_err(|errors| DemoError::Other(errors.to_string()))
+        hotspare_config::load(path.as_deref(), std::iter::empty(), &[])
+            .map_err(|errors| DemoError::Other(errors.to_string()))
     }
 
     /// Standbys that each partition can have.

@@ -1,17 +1,13 @@
 //! What is seen while it runs: a page that is drawn anew on a terminal, a line an event elsewhere.
 
-use std::{
-    collections::VecDeque,
-    fmt::Write as _,
-    io::{IsTerminal as _, Write},
-    time::{Duration, Instant},
-};
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+use std::io::{IsTerminal as _, Write};
+use std::time::{Duration, Instant};
 
-use super::{
-    nodes::Nodes,
-    report::Kill,
-    status::{Partition, Status},
-};
+use super::nodes::Nodes;
+use super::report::Kill;
+use super::status::{Partition, Status};
 use crate::outage::Summary;
 
 const EVENTS_SHOWN: usize = 10;

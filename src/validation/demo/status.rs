@@ -1,7 +1,8 @@
 //! What the nodes say of themselves over HTTP. Reads only what is shown or decided on, and takes what is missing for
 //! "not so"; the shapes are those of `/v1/status` and `/v1/history`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::Value;

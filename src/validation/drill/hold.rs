@@ -1,19 +1,18 @@
 //! Keeps the cluster for one drill, by asking for it again and again.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread::JoinHandle,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::OperationId;
+use hotspare_api::client::ClientArgs;
+use hotspare_node::http::ActBody;
+use hotspare_types::OperationId;
+use hotspare_types::units::Timespan;
 use serde::Deserialize;
 
-use super::{DrillError, Options, nodes::Nodes};
-use crate::{cli::client::ClientArgs, config::Timespan, http::ActBody};
+use super::nodes::Nodes;
+use super::{DrillError, Options};
 
 /// The cluster forgets a drill of which it has not heard for so long.
 const LASTS: Duration = Duration::from_secs(60);

@@ -12,20 +12,20 @@ mod report;
 mod run;
 mod scenario;
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
-use hotspare_cluster::PartitionId;
-
+use hotspare_api::client::ClientError;
+use hotspare_kafka::LogError;
+use hotspare_types::PartitionId;
 pub use preflight::{Redundancy, objections};
 pub use report::{Baseline, Report, Sample, ScenarioReport};
 pub use run::{run, would};
 pub use scenario::{Measure, Scenario};
 
-use crate::{cli::client::ClientError, kafka::LogError, verify::VerifyError};
+use crate::verify::VerifyError;
 
 /// What to do.
 #[derive(Clone, Debug)]

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use serde::{Serialize, de::DeserializeOwned};
-
-use crate::{
-    cli::client::{Client, ClientArgs, ClientError},
-    config::Timespan,
-};
+use hotspare_api::client::{Client, ClientArgs, ClientError};
+use hotspare_types::units::Timespan;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 /// A node that does not answer for so long is passed over.
 const PATIENCE: Duration = Duration::from_secs(1);

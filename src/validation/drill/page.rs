@@ -4,11 +4,10 @@ use std::fmt::Write as _;
 
 use hotspare_cluster::{HistoryEvent, Verdict};
 
-pub(super) use crate::cli::history_report::escaped;
-use crate::{
-    cli::history_report::{END, LEFT, WIDTH, bar, head, label, open, pictures, place},
-    drill::{Measure, Report, report::Baseline},
-};
+use crate::drill::report::Baseline;
+use crate::drill::{Measure, Report};
+pub(super) use crate::history_report::escaped;
+use crate::history_report::{END, LEFT, WIDTH, bar, head, label, open, pictures, place};
 
 fn colour(verdict: Verdict) -> &'static str {
     match verdict {
@@ -160,7 +159,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use crate::drill::report::{Baseline, tests::report};
+    use crate::drill::report::Baseline;
+    use crate::drill::report::tests::report;
 
     #[test]
     fn the_page_is_whole_and_shows_an_earlier_report_beside() {

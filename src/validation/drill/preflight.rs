@@ -1,9 +1,10 @@
 //! Whether a drill may begin, and whether a cluster is whole again. Pure.
 
-use hotspare_cluster::{Liveness, PartitionId};
+use hotspare_api::document::{HealthState, StatusDoc};
+use hotspare_cluster::Liveness;
+use hotspare_types::PartitionId;
 
 use super::Scenario;
-use crate::http::document::{HealthState, StatusDoc};
 
 /// What speaks against a drill now; nothing: it may begin.
 #[must_use]
@@ -88,10 +89,10 @@ pub(super) fn live(status: &StatusDoc) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_cluster::WallTime;
+    use hotspare_node::http::{fixture, status};
+    use hotspare_types::WallTime;
 
     use super::*;
-    use crate::http::{fixture, status};
 
     fn healthy() -> StatusDoc {
         let mut status = status(&fixture::snapshot(fixture::healthy_view()));

@@ -1,25 +1,18 @@
 //! Readings of a drill's own devices, for inputs that are too quiet to show an outage: each closes a window, so that each gives an
 //! output.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread::JoinHandle,
-    time::Duration,
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use hotspare_config::Config;
+use hotspare_windows::settings::{InputRules, Semantics};
 
 use super::DrillError;
-use crate::{
-    config::Config,
-    generate::{
-        Record, Source,
-        feed::{FeedOptions, feed},
-        shape::Shape,
-    },
-    semantics::{InputRules, Semantics},
-};
+use crate::generate::feed::{FeedOptions, feed};
+use crate::generate::shape::Shape;
+use crate::generate::{Record, Source};
 
 /// Devices for each partition: with so many, none is without.
 const DEVICES_PER_PARTITION: u32 = 16;
@@ -116,10 +109,11 @@ impl Drop for Probe {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_cluster::{Epoch, Offset, PartitionId};
+    use hotspare_types::{Epoch, Offset, PartitionId};
+    use hotspare_windows::formats::InputRecord;
+    use hotspare_windows::store::Store;
 
     use super::*;
-    use crate::{reading::InputRecord, store::Store};
 
     /// Whatever the windows are, each reading but the first of a device gives a final output, and none is refused.
     #[test]
@@ -136,7 +130,7 @@ mod tests {
             );
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(file.path(), text).unwrap();
-            let config = crate::config::load(Some(file.path()), std::iter::empty(), &[]);
+            let config = hotspare_config::load(Some(file.path()), std::iter::empty(), &[]);
             let config = config.unwrap_or_else(|errors| panic!("{window}: {errors}"));
             let mut devices = Devices::new(&config, "op-7", 1).unwrap();
             let mut store = Store::new(Arc::clone(config.semantics()), PartitionId(0));

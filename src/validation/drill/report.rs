@@ -1,17 +1,19 @@
 //! What a drill has found, and the verdict. Pure.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Write as _,
-    io::{self, Write},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, Write};
+use std::time::Duration;
 
-use hotspare_cluster::{HistoryEvent, OperationId, PartitionId, Verdict, WallTime};
+use hotspare_api::document::StatusDoc;
+use hotspare_cluster::{HistoryEvent, Verdict};
+use hotspare_types::{OperationId, PartitionId, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Measure, Scenario, page::escaped};
-use crate::{http::document::StatusDoc, outage::Summary, verify};
+use super::page::escaped;
+use super::{Measure, Scenario};
+use crate::outage::Summary;
+use crate::verify;
 
 /// One failure or operation.
 #[derive(Clone, Debug, Serialize)]
@@ -279,7 +281,7 @@ pub(super) mod tests {
 
     fn sample(time_ms: Option<f64>) -> Sample {
         let times_ms = time_ms.map(|time_ms| (PartitionId(0), time_ms)).into_iter().collect();
-        let events = crate::http::fixture::events();
+        let events = hotspare_node::http::fixture::events();
         Sample {
             slot: "<a>".into(),
             detail: String::new(),

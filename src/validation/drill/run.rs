@@ -2,29 +2,25 @@
 
 mod samples;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Fault, Liveness, PartitionId, Slot, Verdict};
+use hotspare_api::client::ClientArgs;
+use hotspare_api::document::StatusDoc;
+use hotspare_cluster::{Fault, Liveness, Verdict};
+use hotspare_config::Config;
+use hotspare_node::http::ActBody;
+use hotspare_types::{PartitionId, Slot};
 
-use super::{
-    DrillError, Options, Redundancy, Scenario,
-    hold::{Begun, Hold},
-    nodes::Nodes,
-    objections,
-    probe::Probe,
-    report::{Condition, Report, ScenarioReport, ms},
-};
-use crate::{
-    cli::client::ClientArgs,
-    config::Config,
-    http::{ActBody, document::StatusDoc},
-    outage::OutputReader,
-    verify,
-};
+use super::hold::{Begun, Hold};
+use super::nodes::Nodes;
+use super::probe::Probe;
+use super::report::{Condition, Report, ScenarioReport, ms};
+use super::{DrillError, Options, Redundancy, Scenario, objections};
+use crate::outage::OutputReader;
+use crate::verify;
 
 const STEP: Duration = Duration::from_millis(5);
 const LOOK_EVERY: Duration = Duration::from_millis(200);

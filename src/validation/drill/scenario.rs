@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use hotspare_config::Config;
 use serde::{Deserialize, Serialize};
-
-use crate::config::Config;
 
 /// One kind of failure or operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]

@@ -1,31 +1,25 @@
 //! Produces records to Kafka when they are due: idempotent, acknowledged by all, in batches.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io::{self, BufWriter, Write},
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use hotspare_config::KafkaSection;
+use hotspare_kafka::{Admin, LogError, NewTopic};
+use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
-use rdkafka::{
-    Message,
-    error::{KafkaError, RDKafkaErrorCode},
-    producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext},
-};
+use rdkafka::Message;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext};
 use serde::Serialize;
 
 use super::{Kind, Record, Source};
-use crate::{
-    config::KafkaSection,
-    kafka::{Admin, LogError, NewTopic, clients},
-    librdkafka::{Context, client_config},
-};
+use crate::librdkafka::{Context, client_config};
 
 /// Between two looks at what is due: enough for batches, and little CPU.
 const TICK: Duration = Duration::from_millis(2);
@@ -166,7 +160,7 @@ fn finish(producer: &Producer, options: &FeedOptions, mut fed: Fed) -> Result<Fe
     fed.sent = counts.sent.load(Ordering::Relaxed);
     fed.acknowledged = counts.acknowledged.load(Ordering::Relaxed);
     fed.failed = fed.sent.saturating_sub(fed.acknowledged);
-    let mut notes = producer.context().own.notes.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut notes = producer.context().own.notes.lock();
     fed.error = notes.error.take();
     if let (Some(ledger), Some(path)) = (notes.ledger.as_mut(), &options.ledger) {
         ledger.flush().map_err(|source| FeedError::Ledger { path: path.clone(), source })?;
@@ -199,7 +193,7 @@ fn connect(options: &FeedOptions) -> Result<Producer, FeedError> {
 
 /// Creates the topic if it does not exist, and tells whether it did. The usual three copies, where there are as many brokers.
 fn create_topic(options: &FeedOptions) -> Result<bool, FeedError> {
-    let admin = Admin::new(&clients(&options.kafka, "generate"), METADATA_TIMEOUT);
+    let admin = Admin::new(&options.kafka.clients("generate"), METADATA_TIMEOUT);
     let unreachable =
         |error: LogError| FeedError::Unreachable { servers: options.kafka.servers(), reason: error.to_string() };
     // Who may only write to the topic may ask for this, and not for its settings.
@@ -292,14 +286,14 @@ impl ProducerContext for Context<Deliveries> {
             Ok(message) => message,
             Err((error, _)) => {
                 counts.failed.fetch_add(1, Ordering::Relaxed);
-                let mut notes = notes.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut notes = notes.lock();
                 notes.error.get_or_insert_with(|| error.to_string());
                 return;
             }
         };
         counts.acknowledged.fetch_add(1, Ordering::Relaxed);
         let Some(line) = &note.line else { return };
-        let mut notes = notes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut notes = notes.lock();
         let Notes { ledger: Some(ledger), ledger_error, .. } = &mut *notes else { return };
         let line = LedgerLine {
             partition: message.partition(),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Kind, Record, Source, shape::Shape};
+use super::shape::Shape;
+use super::{Kind, Record, Source};
 
 /// Values are counted in hundredths: no rounding, and quickly written.
 const STEP_MAX: i32 = 50;

@@ -1,6 +1,8 @@
 //! Where a value stands in a JSON text, so that it can be replaced without touching the rest.
 
-use std::{borrow::Cow, collections::HashMap, ops::Range};
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::ops::Range;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;

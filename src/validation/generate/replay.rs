@@ -1,16 +1,18 @@
 //! Replays the readings of files: a JSON array, one JSON object a line, or CSV with the columns time and value.
 
-use std::{
-    io,
-    ops::Range,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use hotspare_types::text_file;
+use hotspare_windows::settings::InputSection;
 use serde_json::value::RawValue;
 
-use super::{Kind, Record, Source, locate::locate, replay_time::FileTime, shape::Shape};
-use crate::{semantics::InputSection, text_file};
+use super::locate::locate;
+use super::replay_time::FileTime;
+use super::shape::Shape;
+use super::{Kind, Record, Source};
 
 /// A file that cannot be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -330,7 +332,7 @@ mod tests {
 
     #[test]
     fn the_real_readings_that_are_shipped_can_be_replayed() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/iot-telemetry/raw_data_large.json");
+        let path = hotspare_types::testing::repository_root().join("tests/data/iot-telemetry/raw_data_large.json");
         let readings = Readings::load(&[path], &Mapping::default()).unwrap();
         assert_eq!(readings.len(), 9995);
         assert!(readings.span_ms() > 3_600_000);

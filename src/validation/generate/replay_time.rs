@@ -1,6 +1,8 @@
 //! Times as they stand in files: read, and moved without changing how they are written.
 
-use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 
 /// A time with the way in which it is written.
 #[derive(Clone, Debug, PartialEq)]

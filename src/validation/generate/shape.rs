@@ -1,8 +1,7 @@
 //! How a reading is written as JSON, so that a configuration's pointers find it again.
 
+use hotspare_windows::settings::{Format, InputSection, Plain, TimeUnit};
 use serde_json::{Map, Value};
-
-use crate::semantics::{Format, InputSection, Plain, TimeUnit};
 
 /// Stand for what is filled in; no pointer can lead to them, for they are values.
 const DEVICE: &str = "\u{1}device";

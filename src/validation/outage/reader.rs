@@ -1,22 +1,17 @@
 //! Reads the output as any user's `read_committed` reader would, and notes when what arrived.
 
-use std::{
-    io,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread::JoinHandle,
-    time::{Duration, Instant},
-};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::PartitionId;
+use hotspare_config::Config;
+use hotspare_kafka::{Event, KafkaLog, LogError, Topic, Topics as _};
+use hotspare_system::sync::Mutex;
+use hotspare_types::PartitionId;
 
 use super::Watch;
-use crate::{
-    config::Config,
-    kafka::{Event, KafkaLog, KafkaOptions, LogError, Topic, Topics as _},
-};
 
 const POLL: Duration = Duration::from_millis(5);
 
@@ -35,7 +30,7 @@ impl OutputReader {
     /// # Errors
     /// The topic cannot be read.
     pub fn start(config: &Config) -> Result<Self, LogError> {
-        let log = KafkaLog::new(KafkaOptions::from_config(config))?;
+        let log = KafkaLog::new(config.kafka_options())?;
         let partitions = log.partitions(Topic::Output)?.unwrap_or(0);
         let mut reader = log.reader(Topic::Output, "outages")?;
         for partition in (0..partitions).map(PartitionId) {
@@ -48,7 +43,7 @@ impl OutputReader {
             while !stopped.load(Ordering::Relaxed) {
                 reader.poll(POLL, &mut |event| {
                     if let Event::Record(partition, record) = event {
-                        let mut watch = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut watch = shared.lock();
                         watch.saw(partition, Instant::now(), record.producer);
                     }
                 });
@@ -61,7 +56,7 @@ impl OutputReader {
 
     /// Looks at what was seen, or notes that something begins.
     pub fn watch<T>(&self, look: impl FnOnce(&mut Watch) -> T) -> T {
-        look(&mut self.watch.lock().unwrap_or_else(PoisonError::into_inner))
+        look(&mut self.watch.lock())
     }
 }
 

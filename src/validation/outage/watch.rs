@@ -1,13 +1,10 @@
 //! Arrivals of outputs, and what they say. Pure: moments come in from outside.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::PartitionId;
-
-use crate::kafka::Producer;
+use hotspare_kafka::Producer;
+use hotspare_types::PartitionId;
 
 /// When outputs arrived, by partition, since something was done to the cluster.
 #[derive(Debug, Default)]

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset};
+use hotspare_replica::reseed::MARKER_KEY;
+use hotspare_types::{Epoch, Offset};
+use hotspare_windows::changelog::{Origin, Progress, Unreadable};
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::{Applied, Store};
 
-use super::{Findings, VerifyError, start::Whole, state, tail::Tail};
-use crate::{
-    changelog::{Origin, Progress, Unreadable},
-    partition::reseed::MARKER_KEY,
-    semantics::Semantics,
-    store::{Applied, Store},
-};
+use super::start::Whole;
+use super::tail::Tail;
+use super::{Findings, VerifyError, state};
 
 /// The content of a changelog partition.
 pub(super) struct Changelog {

@@ -1,18 +1,13 @@
 //! An uninterrupted run over the input, with which a changelog and its outputs are compared.
 
-use std::{
-    collections::VecDeque,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset};
-
-use crate::{
-    reading::InputRecord,
-    semantics::{Change, Semantics},
-    store::{Batch, Store},
-};
+use hotspare_types::{Epoch, Offset};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::{Change, Semantics};
+use hotspare_windows::store::{Batch, Store};
 
 /// The pure rooms with a commit after every record, so that every state that any cluster may have shown is seen.
 pub(super) struct CleanRun {

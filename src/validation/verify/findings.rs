@@ -1,6 +1,6 @@
 //! What was found to be lost, doubled or wrong: counted, with the first examples.
 
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
 use serde::Serialize;
 
 /// So many examples of each kind are kept.

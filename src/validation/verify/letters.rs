@@ -1,16 +1,15 @@
 //! The dead-letter topic against the dead letters of the clean run.
 
-use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet, hash_map::Entry},
-    ops::Range,
-};
+use std::borrow::Cow;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
+use hotspare_windows::store::DeadLetter;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::findings::{Example, Findings};
-use crate::store::DeadLetter;
 
 /// Names and values of headers.
 type Headers<'a> = [(Cow<'a, str>, Option<&'a [u8]>)];

@@ -12,32 +12,28 @@ mod findings;
 mod letters;
 mod outputs;
 mod partition;
+mod print;
 mod start;
 mod state;
 mod tail;
 
-use std::{
-    path::PathBuf,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
-
-use hotspare_cluster::{Offset, PartitionId};
-use serde::Serialize;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 pub use findings::{Example, Examples, Findings};
+use hotspare_config::Config;
+use hotspare_kafka::{LogError, Topic, Topics};
+use hotspare_replica::newest::followed;
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::ChangelogError;
 pub use partition::PartitionReport;
+pub use print::show;
+use serde::Serialize;
 
-use crate::{
-    changelog::ChangelogError,
-    config::Config,
-    kafka::{Admin, LogError, Topic, Topics, clients},
-    observer::Observer,
-    partition::newest::followed,
-};
+use crate::observer::Observer;
 
 /// So many partitions are checked at a time.
 const WORKERS_MAX: usize = 4;
@@ -280,7 +276,7 @@ fn observe(config: &Config, options: &Options) -> Result<(Observer, Options), Ve
     let error = |source| VerifyError::Log { what: "from Kafka".to_owned(), source };
     let log = Observer::new(config).map_err(error)?;
     // The observer's library does not tell it.
-    let admin = Admin::new(&clients(&config.kafka, &config.cluster.name), config.kafka.operation_timeout.get());
+    let admin = config.kafka_admin();
     let topics = [config.input.topic.as_str(), config.topics.changelog()];
     let mut found = admin.find(&topics).map_err(error)?;
     let [input_topic_id, changelog_topic_id] =
@@ -319,7 +315,7 @@ fn each<T: Send>(config: &Config, log: &dyn Topics, options: &Options, work: Wor
     let (queue, done) = (Mutex::new(partitions.into_iter()), Mutex::new(Vec::new()));
     let check = || -> Result<(), VerifyError> {
         loop {
-            let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let next = queue.lock().next();
             let Some(partition) = next else { return Ok(()) };
             let again = || work(&following(config, log, partition)?, log, options, partition);
             let part = match again() {
@@ -327,7 +323,7 @@ fn each<T: Send>(config: &Config, log: &dyn Topics, options: &Options, work: Wor
                 Err(VerifyError::OtherSemantics { .. }) => again()?,
                 part => part?,
             };
-            done.lock().unwrap_or_else(PoisonError::into_inner).push(part);
+            done.lock().push(part);
         }
     };
     std::thread::scope(|scope| {
@@ -335,7 +331,7 @@ fn each<T: Send>(config: &Config, log: &dyn Topics, options: &Options, work: Wor
         // A thread that panicked has no result; that is an error like an interruption.
         threads.into_iter().try_for_each(|thread| thread.join().unwrap_or(Err(VerifyError::Interrupted)))
     })?;
-    Ok(done.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(done.into_inner())
 }
 
 /// As the nodes: the settings that the changelog names count, whatever the file says.

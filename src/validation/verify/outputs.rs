@@ -2,13 +2,15 @@
 //!
 //! Of each output only hashes are kept, about 50 bytes, so that millions of changes fit.
 
-use std::collections::{HashMap, hash_map::Entry};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
+use hotspare_windows::settings::OutputFormat;
+use hotspare_windows::window::OutputKey;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::findings::{Example, Findings, text};
-use crate::{semantics::OutputFormat, window::OutputKey};
 
 /// Which output it is: of which window, after how many readings, final or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

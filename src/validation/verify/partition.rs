@@ -1,33 +1,26 @@
 //! The check of one partition.
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Epoch, Offset, PartitionId};
+use hotspare_config::Config;
+use hotspare_kafka::{Topic, Topics};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::{Counters, Progress};
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::Emit;
+use hotspare_windows::store::{Batch, Store};
 use serde::Serialize;
 
-use super::{
-    Findings, Options, VerifyError,
-    changelog::Changelog,
-    clean_run::CleanRun,
-    findings::text,
-    letters::Letters,
-    outputs::Outputs,
-    start::{self, Computable, Start},
-    state,
-    tail::Tail,
-};
-use crate::{
-    changelog::{Counters, Progress},
-    config::Config,
-    kafka::{Topic, Topics},
-    reading::InputRecord,
-    semantics::Emit,
-    store::{Batch, Store},
-};
+use super::changelog::Changelog;
+use super::clean_run::CleanRun;
+use super::findings::text;
+use super::letters::Letters;
+use super::outputs::Outputs;
+use super::start::{self, Computable, Start};
+use super::tail::Tail;
+use super::{Findings, Options, VerifyError, state};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Records of the changelog among which its newest commit is looked for.

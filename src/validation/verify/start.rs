@@ -1,20 +1,21 @@
 //! Where the clean run of a partition begins: at the start of the input, with a state that an earlier check has left, or after a
 //! commit at which the changelog still shows the whole state.
 
-use std::{io, path::Path, sync::Arc};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
 
-use hotspare_cluster::{Offset, PartitionId, WallTime};
+use hotspare_config::Config;
+use hotspare_replica::checkpoint::{Directory, Expect, Header, Settings};
+use hotspare_replica::restore;
 use hotspare_system::wall_clock_ms;
+use hotspare_types::{Offset, PartitionId, WallTime};
+use hotspare_windows::changelog::Progress;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
 
-use super::{Options, VerifyError, changelog::Changelog};
-use crate::{
-    changelog::Progress,
-    checkpoint::{Directory, Expect, Header, Settings},
-    config::Config,
-    partition::restore,
-    semantics::Semantics,
-    store::Store,
-};
+use super::changelog::Changelog;
+use super::{Options, VerifyError};
 
 /// A commit at which the records of the changelog up to there have the digest of the whole state. Before it, compaction may
 /// have removed what a later record replaced.

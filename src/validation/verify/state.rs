@@ -2,17 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{
-    PartitionId,
-    invariants::{self, Between, Commit},
-};
+use hotspare_types::invariants::{Between, Commit};
+use hotspare_types::{PartitionId, invariants};
+use hotspare_windows::changelog::{Counters, Entry, Progress};
+use hotspare_windows::store::Store;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::findings::{Example, Findings};
-use crate::{
-    changelog::{Counters, Entry, Progress},
-    store::Store,
-};
 
 /// Compares entries, counters, log time and digests.
 pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, findings: &mut Findings) {

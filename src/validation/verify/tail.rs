@@ -1,14 +1,12 @@
 //! Reading a partition of a topic from one offset to another.
 
-use std::{
-    sync::atomic::AtomicBool,
-    time::{Duration, Instant},
-};
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_kafka::{Event, LogError, Record, Topic, Topics};
+use hotspare_types::{Offset, PartitionId};
 
 use super::{VerifyError, is_stopped};
-use crate::kafka::{Event, LogError, Record, Topic, Topics};
 
 const POLL: Duration = Duration::from_millis(100);
 /// So far the clocks of those who write may be apart, in milliseconds.

@@ -1,14 +1,16 @@
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
+use std::sync::Arc;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::Progress;
+use hotspare_windows::formats::InputRecord;
+use hotspare_windows::settings::{OutputFormat, Semantics};
+use hotspare_windows::store::{Batch, DeadLetter, Store};
 
-use super::{Findings, clean_run::CleanRun, letters::Letters, outputs::Outputs, state};
-use crate::{
-    changelog::Progress,
-    reading::InputRecord,
-    semantics::{OutputFormat, Semantics},
-    store::{Batch, DeadLetter, Store},
-};
+use super::clean_run::CleanRun;
+use super::letters::Letters;
+use super::outputs::Outputs;
+use super::{Findings, state};
 
 const PARTITION: PartitionId = PartitionId(0);
 /// In the order of offsets: three windows of ten seconds, one late reading, one that is no number.

@@ -1,6 +1,6 @@
 //! Exact counters of a partition.
 
-use crate::reading::{Outcome, Reason};
+use crate::formats::{Outcome, Reason};
 
 /// Counters of a partition since its first record. They stand in the progress record and so survive every failover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Counters {
     }
 
     /// Counts an outcome.
-    pub(crate) fn count(&mut self, outcome: Outcome) {
+    pub fn count(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Counted => self.counted += 1,
             Outcome::Late => self.late += 1,
@@ -89,7 +89,7 @@ impl Counters {
 #[cfg(test)]
 mod tests {
     use super::Counters;
-    use crate::reading::{Outcome, Reason};
+    use crate::formats::{Outcome, Reason};
 
     #[test]
     fn every_outcome_is_consumed_once() {

@@ -1,17 +1,17 @@
 //! The record of an open window.
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
+use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
-use super::bytes::{Reader, write_bytes, write_signed, write_varint};
 use super::extra::{self, SeriesKey};
 use super::{ChangelogError, VERSION, WITH_EXTRA, kind, versioned};
-use crate::reading::Identity;
-use crate::semantics::Parts;
+use crate::formats::Identity;
+use crate::settings::Parts;
 use crate::window::{Aggregate, Classes, ExactSquares, ExactSum, Extra, Point, Points, Shape, Sums};
 
 /// Which window an entry is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct WindowKey<'a> {
+pub struct WindowKey<'a> {
     /// Index of the window definition.
     pub(crate) definition: u8,
     pub(crate) device: &'a str,
@@ -21,7 +21,7 @@ pub(crate) struct WindowKey<'a> {
 
 /// What the key of a changelog record is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Entry<'a> {
+pub enum Entry<'a> {
     Progress,
     Window(WindowKey<'a>),
     Series(SeriesKey<'a>),
@@ -161,7 +161,7 @@ fn write_double(out: &mut Vec<u8>, value: f64) {
 
 impl<'a> Entry<'a> {
     /// Writes the key; one of an unknown kind has none.
-    pub(crate) fn write_key(&self, out: &mut Vec<u8>) {
+    pub fn write_key(&self, out: &mut Vec<u8>) {
         match self {
             Entry::Progress => out.push(kind::PROGRESS),
             Entry::Window(key) => write_window_key(out, key),
@@ -174,7 +174,7 @@ impl<'a> Entry<'a> {
 
     /// Reads the key of a changelog record; None for one that no version writes.
     #[inline]
-    pub(crate) fn of_key(key: &'a [u8]) -> Option<Self> {
+    pub fn of_key(key: &'a [u8]) -> Option<Self> {
         match key.split_first()? {
             (&kind::PROGRESS, rest) => rest.is_empty().then_some(Entry::Progress),
             (&kind::WINDOW, rest) => read_window_key(&mut Reader::new(rest)).map(Entry::Window),
@@ -312,11 +312,12 @@ pub(crate) fn last_ms_of(value: &[u8], start_ms: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::{Entry, WindowKey, write_window_key, write_window_value};
     use crate::changelog::ChangelogError;
-    use crate::semantics::{Parts, PointRules};
+    use crate::settings::{Parts, PointRules};
     use crate::window::{Aggregate, Bounds, Point, Shape};
-    use proptest::prelude::*;
 
     const START_MS: i64 = 1_704_067_200_000;
 
@@ -443,6 +444,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn bytes_of_any_kind_are_read_in_one_way_or_refused(
             mut any_bytes in prop::collection::vec(any::<u8>(), 0..80), at in any::<prop::sample::Index>(), byte in any::<u8>()

@@ -1,15 +1,15 @@
 //! The records of what is not a window: series, log-time facts and identities.
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
+use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 
-use super::bytes::{Reader, write_bytes, write_varint};
 use super::{ChangelogError, VERSION, WITH_EXTRA, kind, versioned};
-use crate::reading::Identity;
+use crate::formats::Identity;
 use crate::window::Point;
 
 /// Which series an entry is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SeriesKey<'a> {
+pub struct SeriesKey<'a> {
     pub(crate) device: &'a str,
     pub(crate) metric: &'a str,
 }
@@ -208,15 +208,16 @@ pub(crate) fn decode_log_time(key: &[u8], value: &[u8]) -> Result<i64, Changelog
 
 #[cfg(test)]
 mod tests {
+    use hotspare_types::Offset;
+    use proptest::prelude::*;
+
     use super::{
         Life, SeriesKey, decode_log_time, decode_series, log_time_value, write_fact_key, write_identity_key,
         write_series_key, write_series_value,
     };
     use crate::changelog::Entry;
-    use crate::reading::Identity;
+    use crate::formats::Identity;
     use crate::window::Point;
-    use hotspare_cluster::Offset;
-    use proptest::prelude::*;
 
     const KEY: SeriesKey<'static> = SeriesKey { device: "é1", metric: "temp" };
     fn life() -> Life {
@@ -290,6 +291,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn bytes_of_any_kind_never_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..60), kind in 2..5u8) {
             let _ = decode_series(&[2], &bytes);

@@ -20,7 +20,6 @@
 //! falls. Sessions, closing for silence, forgetting, deduplication and aggregates in order of time break this: only they write records
 //! of series.
 
-pub(crate) mod bytes;
 mod counters;
 mod entry;
 mod extra;
@@ -30,7 +29,8 @@ mod receipts;
 mod unreadable;
 
 pub use counters::{Counters, Rejected};
-pub(crate) use entry::{Entry, Fields, WindowKey, decode_window, last_ms_of, read_window_value, write_window_value};
+pub use entry::{Entry, WindowKey};
+pub(crate) use entry::{Fields, decode_window, last_ms_of, read_window_value, write_window_value};
 pub(crate) use extra::{
     Life, SeriesKey, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
 };
@@ -40,19 +40,19 @@ pub use receipts::{Receipt, Receipts};
 pub use unreadable::Unreadable;
 
 /// Kinds of keys.
-pub(crate) mod kind {
+pub mod kind {
     /// The progress record.
-    pub(crate) const PROGRESS: u8 = 0;
+    pub const PROGRESS: u8 = 0;
     /// An open window.
-    pub(crate) const WINDOW: u8 = 1;
+    pub const WINDOW: u8 = 1;
     /// A series.
-    pub(crate) const SERIES: u8 = 2;
+    pub const SERIES: u8 = 2;
     /// A log-time fact.
-    pub(crate) const LOG_TIME: u8 = 3;
+    pub const LOG_TIME: u8 = 3;
     /// The identity of a counted reading.
-    pub(crate) const IDENTITY: u8 = 4;
+    pub const IDENTITY: u8 = 4;
     /// An unfinished reseed.
-    pub(crate) const RESEED: u8 = 5;
+    pub const RESEED: u8 = 5;
 }
 
 /// The version of most values.

@@ -7,11 +7,11 @@
 
 use std::borrow::Cow;
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::Receipts;
-use crate::semantics::Semantics;
+use crate::settings::Semantics;
 
 /// Name of the header.
 const HEADER: &str = "hotspare.origin";

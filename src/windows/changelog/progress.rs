@@ -1,10 +1,11 @@
 //! The progress record: how far the input was consumed, and what the state is then.
 
-use hotspare_cluster::{Epoch, Offset, invariants::Commit};
+use hotspare_types::bytes::{Reader, write_varint};
+use hotspare_types::invariants::Commit;
+use hotspare_types::{Epoch, Offset};
 
-use super::bytes::{Reader, write_varint};
 use super::{ChangelogError, Counters, VERSION, kind, versioned};
-use crate::reading::Reason;
+use crate::formats::Reason;
 
 /// No counter of any input reaches this, nor does an epoch, a commit or an offset; larger ones are damage or forged, and adding to them
 /// could overflow.
@@ -139,11 +140,12 @@ fn decode_payload(reader: &mut Reader<'_>) -> Option<Progress> {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_types::{Epoch, Offset};
+    use proptest::prelude::*;
+
     use super::Progress;
     use crate::changelog::{ChangelogError, Counters, VERSION};
-    use crate::reading::{Outcome, Reason};
-    use hotspare_cluster::{Epoch, Offset};
-    use proptest::prelude::*;
+    use crate::formats::{Outcome, Reason};
 
     fn progress() -> Progress {
         let mut counters =
@@ -221,6 +223,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn bytes_of_any_kind_never_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..150), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
             let _ = Progress::decode(&bytes);

@@ -1,6 +1,6 @@
 //! What a commit expects to find in the output and dead-letter topics.
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::origin::is_default;

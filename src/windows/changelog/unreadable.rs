@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 
 use super::{ChangelogError, Entry, Progress, SeriesKey};
 

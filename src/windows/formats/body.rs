@@ -7,7 +7,7 @@ use super::identity::BodyIdentity;
 use super::json::Content;
 use super::value::NoNumber;
 use super::{Candidate, InputRecord, Outcome, Reading, Reason, explain, source, value};
-use crate::semantics::{InputRules, Naming, NumberRules, Pointer, Source, TimeSource, ValueRules};
+use crate::settings::{InputRules, Naming, NumberRules, Pointer, Source, TimeSource, ValueRules};
 
 /// What a device, a time and values are read from.
 pub(super) trait Body<'d> {

@@ -4,7 +4,7 @@ use super::json::{BadJson, Content};
 use super::senml::BadSenml;
 use super::value::NoNumber;
 use super::{InputRecord, Outcome, Reason};
-use crate::semantics::{InputRules, Source};
+use crate::settings::{InputRules, Source};
 
 /// Why a record as a whole, or a line of it, gives no reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use super::senml::BadSenml;
 use super::source::Found;
 use super::value::NoNumber;
 use super::{Candidate, InputRecord, Outcome, Reason};
-use crate::semantics::{FilterRules, FormatRules, InputRules, Plain, Source};
+use crate::settings::{FilterRules, FormatRules, InputRules, Plain, Source};
 use crate::window::text::{as_string, write_double, write_string};
 
 const YEAR_MS: i64 = 31_536_000_000;

@@ -4,7 +4,7 @@ use super::evidence::{Evidence, Fault};
 use super::json::{BadJson, Content, Document, Place, Scratch, document_end, from_base64};
 use super::senml::BadSenml;
 use super::{Candidate, Outcome, Reason};
-use crate::semantics::{FormatRules, InputRules};
+use crate::settings::{FormatRules, InputRules};
 
 /// Shorter texts can be base64 by chance.
 const BASE64_MIN: usize = 8;

@@ -5,13 +5,13 @@ use sha2::{Digest, Sha256};
 use super::InputRecord;
 use super::body::Body;
 use super::json::Content;
-use crate::semantics::{DedupBy, DedupRules};
+use crate::settings::{DedupBy, DedupRules};
 
 /// What is compared: equal identities of one series are copies. Of `by = "reading"` the time in milliseconds and the
 /// bits of the value, both big-endian; else the first 16 bytes of the SHA-256 of the text at the pointer, or of the
 /// body's position (u32, big-endian) and the header's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Identity(pub(crate) [u8; 16]);
+pub struct Identity(pub [u8; 16]);
 
 impl Identity {
     fn of_parts(parts: &[&[u8]]) -> Self {
@@ -79,10 +79,11 @@ impl BodyIdentity {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_types::Offset;
+
     use super::Identity;
-    use crate::reading::{InputRecord, Reader};
-    use crate::semantics::{DedupBy, DedupRules, Pointer, Semantics};
-    use hotspare_cluster::Offset;
+    use crate::formats::{InputRecord, Reader};
+    use crate::settings::{DedupBy, DedupRules, Pointer, Semantics};
 
     const TIME: &str = "\"device_id\":\"a\",\"ts\":1704067200000";
 

@@ -4,7 +4,7 @@ use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 use super::number;
-use crate::semantics::TimeUnit;
+use crate::settings::TimeUnit;
 
 /// 0001-01-01T00:00:00Z.
 pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
@@ -248,7 +248,7 @@ impl Scanner<'_> {
 #[cfg(test)]
 mod tests {
     use super::{TIME_MAX_MS, TIME_MIN_MS, TimeError, from_iso, from_number};
-    use crate::semantics::TimeUnit;
+    use crate::settings::TimeUnit;
 
     const BASE: i64 = 1_704_067_200_000;
 

@@ -6,7 +6,7 @@ use super::body::{Body, BodyOf, Shared, count_pointed};
 use super::evidence::Fault;
 use super::json::{BadJson, Content, Document, Place, Scratch, document_end};
 use super::{Candidate, InputRecord};
-use crate::semantics::{DecodeRules, InputRules, Pointer, RecordsRules, ValueRules};
+use crate::settings::{DecodeRules, InputRules, Pointer, RecordsRules, ValueRules};
 
 /// The document, or a part of it that is read on its own.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 
 mod body;
 mod evidence;
@@ -13,10 +13,10 @@ mod explain;
 mod hints;
 mod identity;
 mod influx;
-pub(crate) mod instant;
+pub mod instant;
 mod json;
 mod json_records;
-pub(crate) mod number;
+pub mod number;
 mod outcome;
 mod senml;
 mod source;
@@ -26,11 +26,11 @@ pub(crate) use evidence::{Evidence, Fault};
 pub(crate) use identity::Identity;
 pub(crate) use influx::to_json as influx_to_json;
 pub(crate) use json::{from_base64, plain_end};
-pub use outcome::{Outcome, Reason};
-
-use crate::semantics::{FormatRules, InputRules};
 use json_records::JsonRules;
+pub use outcome::{Outcome, Reason};
 use senml::SenmlRules;
+
+use crate::settings::{FormatRules, InputRules};
 
 /// One record of the input topic, borrowed from the Kafka client.
 #[derive(Clone, Debug)]
@@ -137,10 +137,11 @@ impl Reader {
 
 #[cfg(test)]
 mod tests {
-    use super::{InputRecord, Outcome, Reader, Reason};
-    use crate::semantics::Semantics;
-    use hotspare_cluster::Offset;
+    use hotspare_types::Offset;
     use proptest::prelude::*;
+
+    use super::{InputRecord, Outcome, Reader, Reason};
+    use crate::settings::Semantics;
 
     /// Each candidate as `body device metric time value`, or `body metric outcome`; the record's timestamp is
     /// 1704067200000.
@@ -212,6 +213,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn bytes_of_any_kind_never_panic(value in prop::collection::vec(any::<u8>(), 0..80)) {
             prop_assert!(!read(ARRAY, &value).is_empty());

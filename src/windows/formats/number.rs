@@ -256,6 +256,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn doubles_are_those_of_the_standard_library(text in "[+-]?[0-9]{1,9}(\\.[0-9]{0,9})?(e-?[0-9])?") {
             let wanted = text.parse::<f64>().expect("number text") + 0.0;

@@ -8,7 +8,7 @@ use super::identity::BodyIdentity;
 use super::json::{self, BadJson, Content, Document, Place};
 use super::json_records::JsonBody;
 use super::{Candidate, InputRecord, Reason, explain, instant, number, source};
-use crate::semantics::{InputRules, NumberRules, Source, Split, TimeSource, ValueRules};
+use crate::settings::{InputRules, NumberRules, Source, Split, TimeSource, ValueRules};
 
 /// Sums of times below this are relative to the record's timestamp: 2^28 seconds.
 const RELATIVE_BELOW_NS: i128 = (1 << 28) * 1_000_000_000;
@@ -357,7 +357,7 @@ fn part<'d>(text: &Cow<'d, str>, start: usize, end: usize) -> Cow<'d, str> {
 
 #[cfg(test)]
 mod tests {
-    use crate::reading::tests::outcomes;
+    use crate::formats::tests::outcomes;
 
     const BASE: &str = "[input]\ntopic = \"t\"\nformat = \"senml\"\n";
     const LAST: &str = "[input]\ntopic = \"t\"\nformat = \"senml\"\n[input.senml]\nsplit = \"::\"\n";

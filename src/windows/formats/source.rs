@@ -7,7 +7,7 @@ use super::instant::{self, TimeError};
 use super::json::{Content, Place, Scratch};
 use super::value::trim;
 use super::{InputRecord, Reason, number};
-use crate::semantics::{Encoding, InputRules, Plain, Source, TimeSource};
+use crate::settings::{Encoding, InputRules, Plain, Source, TimeSource};
 
 /// What stands at a source.
 pub(super) enum Found<'d> {

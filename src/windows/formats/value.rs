@@ -2,7 +2,7 @@
 
 use super::json::Content;
 use super::{Outcome, Reason, number};
-use crate::semantics::NumberRules;
+use crate::settings::NumberRules;
 
 /// Without the blanks around it: space, tab, CR and LF.
 pub(super) fn trim(text: &str) -> &str {

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use super::field::{Field, Fields, TEXTS_MAX, has, last_token, parent, plain, position, text_of, tokens};
 use super::json::{Body, Part, View};
-use super::names;
 use super::sample::{Sample, SampleRecord};
-use super::time;
-use crate::semantics::Encoding;
+use super::{names, time};
+use crate::settings::Encoding;
 
 /// Names of devices, the surest first.
 const DEVICES: &str = "\

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::reading::number;
+use crate::formats::number;
 
 /// More different texts than these are not told apart.
 pub(super) const TEXTS_MAX: usize = 1000;

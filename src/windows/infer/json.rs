@@ -4,7 +4,7 @@ use serde_json::{StreamDeserializer, Value};
 
 use super::field::{Fields, escaped};
 use super::sample::{Sample, SampleRecord};
-use crate::reading::from_base64;
+use crate::formats::from_base64;
 
 /// Objects are looked into for arrays and texts down to this depth.
 const DEPTH_MAX: usize = 5;

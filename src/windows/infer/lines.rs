@@ -3,12 +3,11 @@
 use serde_json::Value;
 
 use super::apart::{self, Compared};
-use super::device;
 use super::field::Fields;
 use super::sample::Sample;
 use super::tables::Tables;
-use super::time;
-use crate::semantics::Format;
+use super::{device, time};
+use crate::settings::Format;
 
 pub(super) fn influx(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) -> String {
     let fields = Fields::of(lines);

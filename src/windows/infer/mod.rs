@@ -16,13 +16,13 @@ mod trial;
 mod values;
 mod zone;
 
-use serde_json::Value;
-
-use crate::reading::influx_to_json;
 use json::{Decoded, Document, View};
 pub(crate) use sample::Sample;
+use serde_json::Value;
 use text::{Proposal, Records};
 use trial::Outcomes;
+
+use crate::formats::influx_to_json;
 
 /// A file that is one JSON array with more elements than this holds records, not one record.
 const ARRAY_OF_ONE_RECORD_MAX: usize = 100;

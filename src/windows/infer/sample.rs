@@ -1,11 +1,13 @@
 //! A file of samples to records: lines as `hotspare try` reads them, payloads one a line, or one JSON document.
 
-use std::{convert::Infallible, io};
+use std::convert::Infallible;
+use std::io;
 
+use hotspare_types::Offset;
+
+use crate::formats::InputRecord;
 use crate::payload_file;
-use crate::reading::InputRecord;
 use crate::record_file::{Line, OwnRecord};
-use hotspare_cluster::Offset;
 
 /// The records of a file.
 #[derive(Debug)]

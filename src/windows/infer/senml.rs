@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::tables::{Tables, quoted};
-use crate::semantics::Format;
+use crate::settings::Format;
 
 /// Texts at which full names are cut, tried in this order.
 const SEPARATORS: [&str; 5] = ["::", "/", ":", "_", "-"];

@@ -4,7 +4,7 @@ use super::device::Device;
 use super::field::Field;
 use super::names;
 use super::time::Time;
-use crate::semantics::{Encoding, Format, TimeUnit};
+use crate::settings::{Encoding, Format, TimeUnit};
 
 /// A configuration that grows.
 pub(super) struct Tables(pub(super) String);

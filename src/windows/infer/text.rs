@@ -7,7 +7,7 @@ use super::quality;
 use super::tables::{Tables, quoted};
 use super::time::{self, Time};
 use super::values::{self, Value, Values};
-use crate::semantics::Format;
+use crate::settings::Format;
 
 /// Pointers of numbers that are left out, as far as they are listed.
 const ASIDES_LISTED: usize = 12;

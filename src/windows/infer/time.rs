@@ -1,13 +1,14 @@
 //! Which place holds the time of a reading, in which unit, and of which zone.
 
+use jiff::tz::TimeZone;
+
 use super::field::{Field, Fields, has, last_token, plain, position, text_of, tokens};
 use super::json::{Body, Part, View};
 use super::names;
 use super::zone::{self, Zone};
-use crate::reading::instant::{self, TimeError};
-use crate::reading::number;
-use crate::semantics::TimeUnit;
-use jiff::tz::TimeZone;
+use crate::formats::instant::TimeError;
+use crate::formats::{instant, number};
+use crate::settings::TimeUnit;
 
 /// Names of times, the surest first.
 const TIME_NAMES: &str = "\

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset, PartitionId};
+use hotspare_types::{Epoch, Offset, PartitionId};
 
 use super::ProposeError;
 use super::sample::Sample;
-use crate::semantics::{Semantics, SemanticsError};
+use crate::settings::{Semantics, SemanticsError};
 use crate::store::Store;
 
 /// As many records as `hotspare try` commits at once.

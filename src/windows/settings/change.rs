@@ -1,15 +1,15 @@
 //! Settings that take the place of others while the state goes on: which can, and what of the old ones still holds. SEMANTICS 10.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
-    Difference, FormatRules, InputRules, NumberRules, Semantics, WindowKind, WindowRules, lineage, rules::Rules,
-    written::Tables, zones,
-};
+use super::rules::Rules;
+use super::written::Tables;
+use super::{Difference, FormatRules, InputRules, NumberRules, Semantics, WindowKind, WindowRules, lineage, zones};
 use crate::window::Shape;
 
 /// The place in the log of a partition from which on other settings count.
@@ -255,7 +255,7 @@ impl WindowRules {
 
     /// The watermark at which a window closes.
     #[inline]
-    pub(crate) fn due_ms(&self, start_ms: i64, end_ms: i64) -> i64 {
+    pub fn due_ms(&self, start_ms: i64, end_ms: i64) -> i64 {
         if self.eras.is_empty() {
             return end_ms.saturating_add(self.grace_ms);
         }

@@ -266,7 +266,7 @@ fn signed(number: usize) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use crate::semantics::Semantics;
+    use crate::settings::Semantics;
 
     fn hash(text: &str) -> u64 {
         Semantics::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration").hash()

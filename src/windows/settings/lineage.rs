@@ -3,7 +3,8 @@
 //! The text is a JSON object with the three tables and, where needed, `rules`, `changes` (oldest first) and `summary`. The summary
 //! replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

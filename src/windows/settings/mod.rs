@@ -12,26 +12,23 @@ mod sections;
 mod written;
 mod zones;
 
+pub use change::{Before, Change, Refusal};
+use change::{Era, ZoneEra};
+use hotspare_types::text_file::quotes_hint;
 use jiff::tz::TimeZone;
-use serde::Deserialize;
-
+pub(crate) use output::{Chosen, OutputRules, Parts, Percentile, PointRules};
+pub(crate) use pointer::{Pointer, Token};
+pub use rules::{RULES_FORMAT_LEVEL, program_rules};
 pub use sections::{
     CalendarUnit, DeadLetterOutcome, DedupSection, DeviceSection, Documents, Emit, Encoding, FilterSection, Format,
     IncreaseSection, InputSection, InputStart, LabelSection, LimitsSection, OutputFormat, OutputSection,
     PercentilesSection, Plain, SenmlSection, TimeFallback, TimeSection, TimeUnit, TimeWeightedMeanSection,
     ValueSection, Variance, WindowKind, WindowSection, WindowsSection,
 };
-
-pub use change::{Before, Change, Refusal};
-pub use rules::{RULES_FORMAT_LEVEL, program_rules};
+use serde::Deserialize;
 pub use written::Difference;
 
-use change::{Era, ZoneEra};
-pub(crate) use output::{Chosen, OutputRules, Parts, Percentile, PointRules};
-pub(crate) use pointer::{Pointer, Token};
-
-use crate::reading::Outcome;
-use crate::text_file::quotes_hint;
+use crate::formats::Outcome;
 use crate::window::Shape;
 
 /// A setting that is refused.
@@ -70,7 +67,7 @@ pub struct Semantics {
 
 /// How records become readings.
 #[derive(Clone, Debug)]
-pub(crate) struct InputRules {
+pub struct InputRules {
     pub(crate) format: FormatRules,
     pub(crate) device: DeviceRules,
     pub(crate) time: TimeRules,
@@ -84,8 +81,8 @@ pub(crate) struct InputRules {
     /// None: not checked.
     pub(crate) future_max_ms: Option<i64>,
     /// None: not checked.
-    pub(crate) past_max_ms: Option<i64>,
-    pub(crate) time_min_ms: i64,
+    pub past_max_ms: Option<i64>,
+    pub time_min_ms: i64,
     /// Of devices, and of metrics whose names come from the data.
     pub(crate) name_bytes_max: usize,
     pub(crate) readings_max: usize,
@@ -242,10 +239,10 @@ pub(crate) enum DedupBy {
 
 /// One definition of windows over the input. Its index stands in changelog keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct WindowRules {
+pub struct WindowRules {
     /// In the outputs.
     pub(crate) name: Option<String>,
-    pub(crate) shape: Shape,
+    pub shape: Shape,
     /// Of windows that begin now; see [`WindowRules::grace_of`].
     grace_ms: i64,
     /// Windows with other graces, the oldest first.
@@ -297,7 +294,7 @@ impl Semantics {
     }
 
     /// Whether a record may be a whole JSON array of readings.
-    pub(crate) fn takes_arrays(&self) -> bool {
+    pub fn takes_arrays(&self) -> bool {
         match &self.input.format {
             FormatRules::Json { records, .. } => records
                 .as_ref()
@@ -344,7 +341,7 @@ impl Semantics {
     }
 
     /// What is computed for a window and how that is written.
-    pub(crate) fn output(&self) -> &OutputRules {
+    pub fn output(&self) -> &OutputRules {
         &self.output
     }
 
@@ -370,11 +367,11 @@ impl Semantics {
         self.retention_ms.map_or(i64::MIN, |ms| log_time_ms.saturating_sub(ms)).max(self.given_up_ms)
     }
 
-    pub(crate) fn input(&self) -> &InputRules {
+    pub fn input(&self) -> &InputRules {
         &self.input
     }
 
-    pub(crate) fn windows(&self) -> &[WindowRules] {
+    pub fn windows(&self) -> &[WindowRules] {
         &self.windows
     }
 
@@ -382,7 +379,7 @@ impl Semantics {
     pub(crate) fn keeps(&self, outcome: Outcome) -> bool {
         let kind = match outcome {
             Outcome::Counted => return false,
-            Outcome::Rejected(crate::reading::Reason::InternalError) => return true,
+            Outcome::Rejected(crate::formats::Reason::InternalError) => return true,
             Outcome::Late => DeadLetterOutcome::Late,
             Outcome::Missing => DeadLetterOutcome::Missing,
             Outcome::Duplicate => DeadLetterOutcome::Duplicate,

@@ -27,8 +27,8 @@ pub(crate) struct Percentile {
 
 /// What an output has beside the plain aggregates.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct OutputRules {
-    pub(crate) format: OutputFormat,
+pub struct OutputRules {
+    pub format: OutputFormat,
     pub(crate) variance: Variance,
     /// For how many milliseconds a value holds at most.
     pub(crate) time_weighted_mean: Option<Chosen<i64>>,

@@ -2,7 +2,8 @@
 //!
 //! Commits record both with the settings, so every program computes a partition alike, whichever zone database it was built with.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};

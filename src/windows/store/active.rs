@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_cluster::{Offset, PartitionId, invariants};
+use hotspare_types::{Offset, PartitionId, invariants};
 
 use super::batch::Pending;
 use super::changes::OpenBatch;
@@ -15,8 +15,8 @@ use super::silence::Silence;
 use super::standby::Waiting;
 use super::state::State;
 use crate::changelog::Counters;
-use crate::reading::{Identity, InputRecord, Outcome, Reading};
-use crate::semantics::{Semantics, WindowRules};
+use crate::formats::{Identity, InputRecord, Outcome, Reading};
+use crate::settings::{Semantics, WindowRules};
 use crate::window::{Aggregate, Bounds, Point};
 
 /// The state of a partition with the open batch.

@@ -150,6 +150,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn pieces_stay_what_they_are(
             steps in prop::collection::vec((0u8..20, 0usize..3_000, any::<u8>()), 1..300),

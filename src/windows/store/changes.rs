@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset};
+use hotspare_types::{Epoch, Offset};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::DeadLetter;
@@ -10,8 +10,8 @@ use super::active::Active;
 use super::batch::{Batch, Records, Written};
 use super::series::{SeriesId, ahead, show};
 use crate::changelog::{Entry, Progress, VERSION, log_time_value};
-use crate::reading::Identity;
-use crate::semantics::{Emit, Semantics};
+use crate::formats::Identity;
+use crate::settings::{Emit, Semantics};
 
 /// About how many bytes an entry takes besides the names.
 const ENTRY_BYTES: usize = 96;
@@ -262,6 +262,7 @@ mod tests {
     use super::begin_of;
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn beginnings_have_the_order_of_their_names(one in "[a\u{0}b]{0,20}", other in "[a\u{0}b]{0,20}") {
             prop_assert!(begin_of(&one) == begin_of(&other) || (begin_of(&one) < begin_of(&other)) == (one < other));

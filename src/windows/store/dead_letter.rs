@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_types::{Offset, PartitionId};
 
-use crate::reading::{InputRecord, Outcome};
+use crate::formats::{InputRecord, Outcome};
 use crate::window::text::{write_integer, write_string};
 
 /// Headers that are added to those of the record.
@@ -57,7 +57,7 @@ impl DeadLetter {
     }
 
     /// About how many bytes it takes in a batch.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
         length(&self.key) + length(&self.value) + headers
@@ -118,9 +118,10 @@ impl Lost {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_types::{Offset, PartitionId};
+
     use super::Lost;
-    use crate::reading::{InputRecord, Outcome, Reason};
-    use hotspare_cluster::{Offset, PartitionId};
+    use crate::formats::{InputRecord, Outcome, Reason};
 
     fn record() -> InputRecord<'static> {
         let headers = vec![("a".into(), None), ("hotspare.topic".into(), Some(&b"x"[..]))];

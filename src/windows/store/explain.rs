@@ -1,8 +1,8 @@
 //! Why a candidate had its outcome, in words, for `hotspare try --explain`.
 
 use super::active::{Active, Closed};
-use crate::reading::{Candidate, Outcome, Reading};
-use crate::semantics::Semantics;
+use crate::formats::{Candidate, Outcome, Reading};
+use crate::settings::Semantics;
 
 /// So many windows of a reading are shown.
 const WINDOWS_SHOWN_MAX: usize = 10;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::series::SeriesId;
-use crate::reading::Identity;
+use crate::formats::Identity;
 
 /// By series, the log time at which each identity's reading was counted.
 #[derive(Debug, Default)]

@@ -22,28 +22,27 @@ mod state;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset, PartitionId};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
-
+use active::Active;
 pub use batch::{Batch, ChangelogRecord, Output, Pending};
 pub use dead_letter::DeadLetter;
+use dead_letter::Lost;
+use explain::Judged;
+use hotspare_types::{Epoch, Offset, PartitionId};
+use query::show_open;
 pub use query::{Cursor, FoundSeries, OpenWindow, OtherState, Query};
 pub use room::Backing;
 pub use series::SeriesId;
 pub use state::DeviceMove;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::changelog::{
     ChangelogError, Counters, Entry, Fields, Progress, SeriesKey, WindowKey, decode_log_time, decode_series,
     decode_window, log_time_value,
 };
-use crate::reading::{Candidate, Fault, InputRecord, Outcome, Reader};
-use crate::semantics::{Change, Refusal, Semantics};
+use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
+use crate::settings::{Change, Refusal, Semantics};
 use crate::window::text::as_string;
 use crate::window::write_output;
-use active::Active;
-use dead_letter::Lost;
-use explain::Judged;
-use query::show_open;
 
 /// What a changelog record was.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
 
 use super::resting::{Resting, RestingWindow};
 use super::state::State;
 use super::{SeriesId, Store};
 use crate::changelog::{SeriesKey, read_window_value};
-use crate::semantics::Semantics;
+use crate::settings::Semantics;
 use crate::window::text::as_string;
 use crate::window::{Shown, write_object};
 

@@ -2,8 +2,9 @@
 //! the value of its entry with the length before it (none: there is no entry), and its open windows in their order, each with definition,
 //! start and the value of its entry with the length before it. The values are those of the changelog.
 
+use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
+
 use super::series::WindowPlace;
-use crate::changelog::bytes::{Reader, write_bytes, write_signed, write_varint};
 
 /// What stands after the last window: no definition of windows has this number.
 pub(super) const FILLER: u8 = u8::MAX;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use compact_str::CompactString;
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
+use hotspare_types::prefetch::prefetch;
 
 use super::arena::{Arena, Place};
 use super::changes::OpenBatch;
@@ -13,8 +14,7 @@ use crate::changelog::{
     Entry, Life, SeriesKey, WindowKey, last_ms_of, read_series_value, read_window_value, write_series_value,
     write_window_value,
 };
-use crate::prefetch::prefetch;
-use crate::semantics::{Semantics, WindowRules};
+use crate::settings::{Semantics, WindowRules};
 use crate::window::{Aggregate, Point, Shown, write_output};
 
 /// Handle of a series; valid until the series is removed.

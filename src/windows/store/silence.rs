@@ -4,13 +4,13 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use hotspare_cluster::Offset;
+use hotspare_types::Offset;
 
 use super::active::Active;
 use super::series::{Now, Series, SeriesId, Window, show};
 use crate::changelog::{Life, read_series_value};
-use crate::reading::Identity;
-use crate::semantics::Semantics;
+use crate::formats::Identity;
+use crate::settings::Semantics;
 
 /// For so long, in log time, log-time facts stay in the state, so that a clean run over the input can take them in at
 /// their places.

@@ -9,8 +9,8 @@ use super::active::{Active, Totals};
 use super::series::{SeriesId, WindowPlace};
 use super::state::Named;
 use crate::changelog::{Life, Progress, SeriesKey, WindowKey};
-use crate::reading::Identity;
-use crate::semantics::Semantics;
+use crate::formats::Identity;
+use crate::settings::Semantics;
 use crate::window::Aggregate;
 
 /// So many series are awake at most while records come without a commit, as from a checkpoint.

@@ -7,6 +7,8 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use hotspare_types::prefetch::prefetch;
+use hotspare_types::table::{Entry, Table};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::arena::{Arena, Place};
@@ -15,9 +17,7 @@ use super::resting::{FILLER, Resting, RestingWindow, write_series, write_window}
 use super::room::Backing;
 use super::series::{PARTS_AHEAD, SERIES_AHEAD, Series, SeriesId, WindowPlace, ahead};
 use crate::changelog::{SeriesKey, WindowKey};
-use crate::prefetch::prefetch;
-use crate::semantics::WindowRules;
-use crate::table::{Entry, Table};
+use crate::settings::WindowRules;
 
 /// More series than these are not kept awake from one batch to the next: some 16 MB.
 const AWAKE_MAX: usize = 16_384;

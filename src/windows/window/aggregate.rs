@@ -2,7 +2,7 @@
 
 use super::spread::{Spread, spread};
 use super::{Classes, ExactSquares, ExactSum, Point, Points};
-use crate::semantics::{Parts, Variance};
+use crate::settings::{Parts, Variance};
 
 /// The aggregate of at least one reading.
 #[derive(Clone, Debug, PartialEq)]
@@ -186,7 +186,7 @@ impl Aggregate {
 #[cfg(test)]
 mod tests {
     use super::Aggregate;
-    use crate::semantics::Parts;
+    use crate::settings::Parts;
     use crate::window::Point;
 
     #[test]

@@ -4,14 +4,14 @@ use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
-use crate::semantics::CalendarUnit;
+use crate::settings::CalendarUnit;
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// Windows of the local clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Calendar {
+pub struct Calendar {
     pub(crate) unit: CalendarUnit,
     pub(crate) zone: TimeZone,
     /// The zone's name, for the hash.
@@ -222,6 +222,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn windows_hold_their_times_and_follow_one_another(
             time_ms in 0i64..4_102_444_800_000,

@@ -94,6 +94,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn a_class_is_as_narrow_as_promised(value in prop::num::f64::NORMAL) {
             prop_assert!((middle_of(class_of(value)) - value).abs() <= value.abs() / 256.0);

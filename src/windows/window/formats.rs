@@ -8,7 +8,7 @@ use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::text::write_string;
-use crate::semantics::OutputFormat;
+use crate::settings::OutputFormat;
 
 /// Name and value of a field, as the value is written.
 type Field<'a> = (String, &'a RawValue);
@@ -134,7 +134,7 @@ fn write_tag(text: &mut Vec<u8>, content: &str) {
 }
 
 /// Whether an output is the final one of its window; None if it is no output in this format.
-pub(crate) fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
+pub fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
     let (output, [yes, no]): (&[u8], [&[u8]; 2]) = match format {
         OutputFormat::Json => (output, [b",\"final\":true}", b",\"final\":false}"]),
         OutputFormat::Connect => (output, [b",\"final\":true}}", b",\"final\":false}}"]),
@@ -148,16 +148,16 @@ pub(crate) fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
 
 /// What tells one output of a window from others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OutputKey<'a> {
+pub struct OutputKey<'a> {
     /// Equal for all outputs of a window, and for no other.
-    pub(crate) window: [&'a str; 2],
-    pub(crate) count: u64,
-    pub(crate) is_final: bool,
+    pub window: [&'a str; 2],
+    pub count: u64,
+    pub is_final: bool,
 }
 
 impl<'a> OutputKey<'a> {
     /// None if it is no output in this format.
-    pub(crate) fn of(format: OutputFormat, output: &'a [u8]) -> Option<Self> {
+    pub fn of(format: OutputFormat, output: &'a [u8]) -> Option<Self> {
         let is_final = is_final(format, output)?;
         let output = std::str::from_utf8(output).ok()?;
         // A quote within a string is escaped, and so is a blank within a tag: neither a device nor a metric can look like this.
@@ -179,7 +179,7 @@ impl<'a> OutputKey<'a> {
 #[cfg(test)]
 mod tests {
     use super::{OutputKey, write};
-    use crate::semantics::OutputFormat;
+    use crate::settings::OutputFormat;
     use crate::window::text::as_string;
 
     const OBJECT: &str = "{\"device\":\"a, b\\\\\",\"metric\":\"m=\\n\",\"partition\":3,\"window_start_ms\":1000,\"window_end_ms\":2000,\

@@ -10,14 +10,14 @@ mod points;
 mod shape;
 mod spread;
 mod squares;
-pub(crate) mod text;
+pub mod text;
 
 pub(crate) use aggregate::{Aggregate, Extra};
-pub(crate) use calendar::Calendar;
+pub use calendar::Calendar;
 pub(crate) use classes::Classes;
 pub(crate) use exact_sum::ExactSum;
-pub(crate) use formats::{OutputKey, is_final};
+pub use formats::{OutputKey, is_final};
 pub(crate) use output::{Shown, write_object, write_output};
 pub(crate) use points::{Bounds, Point, Points, Sums};
-pub(crate) use shape::Shape;
+pub use shape::Shape;
 pub(crate) use squares::ExactSquares;

@@ -1,13 +1,12 @@
 //! A window as one JSON object. SEMANTICS 8.
 
-use hotspare_cluster::PartitionId;
+use hotspare_types::PartitionId;
 
-use super::Aggregate;
-use super::formats;
 use super::points::Bounds;
 use super::spread::Spread;
 use super::text::{write_double, write_integer, write_string};
-use crate::semantics::{OutputFormat, OutputRules, Variance};
+use super::{Aggregate, formats};
+use crate::settings::{OutputFormat, OutputRules, Variance};
 
 /// A window with all that is shown of it.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 //! A reading that is more than the grace behind the watermark is late. So what lies before that moment is final, and is kept as sums.
 
 use super::ExactSum;
-use crate::semantics::PointRules;
+use crate::settings::PointRules;
 
 /// A reading as what it says of time.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -4,7 +4,7 @@ use super::calendar::Calendar;
 
 /// A kind of windows with its lengths.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub enum Shape {
     /// One after the other.
     Tumbling { size_ms: i64 },
     /// Of one length, one beginning at each multiple of `advance_ms`.
@@ -18,7 +18,7 @@ pub(crate) enum Shape {
 impl Shape {
     /// Calls the function with start and end of each window that holds the time, by start; for sessions with that of
     /// the reading alone.
-    pub(crate) fn windows_of(&self, time_ms: i64, each: &mut impl FnMut(i64, i64)) {
+    pub fn windows_of(&self, time_ms: i64, each: &mut impl FnMut(i64, i64)) {
         match self {
             Shape::Tumbling { size_ms } => {
                 let start_ms = time_ms.saturating_sub(time_ms.rem_euclid(*size_ms));
@@ -41,7 +41,7 @@ impl Shape {
     }
 
     /// The end of the window with that start, whose latest reading is of `last_ms`.
-    pub(crate) fn end_of(&self, start_ms: i64, last_ms: i64) -> i64 {
+    pub fn end_of(&self, start_ms: i64, last_ms: i64) -> i64 {
         match self {
             Shape::Tumbling { size_ms } | Shape::Hopping { size_ms, .. } => start_ms.saturating_add(*size_ms),
             Shape::Session { gap_ms } => last_ms.saturating_add(*gap_ms),
@@ -50,7 +50,7 @@ impl Shape {
     }
 
     /// Whether a window can begin there.
-    pub(crate) fn is_start(&self, start_ms: i64) -> bool {
+    pub fn is_start(&self, start_ms: i64) -> bool {
         match self {
             Shape::Tumbling { size_ms: step_ms } | Shape::Hopping { advance_ms: step_ms, .. } => {
                 start_ms.rem_euclid(*step_ms) == 0
@@ -61,7 +61,7 @@ impl Shape {
     }
 
     /// Whether windows grow with their readings.
-    pub(crate) fn is_session(&self) -> bool {
+    pub fn is_session(&self) -> bool {
         matches!(self, Shape::Session { .. })
     }
 }
@@ -94,6 +94,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn hopping_windows_are_all_that_hold_the_time(time_ms in -5000i64..5000, advance_ms in 1i64..50, more_ms in 0i64..500) {
             let size_ms = advance_ms + more_ms;

@@ -69,7 +69,7 @@ fn quarters(is_zero: bool, to_half: Ordering) -> u64 {
 mod tests {
     use super::super::Aggregate;
     use super::Spread;
-    use crate::semantics::{Parts, Variance};
+    use crate::settings::{Parts, Variance};
     use crate::window::Point;
 
     fn spread(values: &[f64], kind: Variance) -> Option<Spread> {

@@ -130,6 +130,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn sums_are_exact_in_any_order_and_batching(values in prop::collection::vec(any_finite(), 0..20), cut in any::<prop::sample::Index>()) {
             let sum_of = |values: &[f64]| {

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::reading::plain_end;
+use crate::formats::plain_end;
 
 /// A finite double: the fewest digits that read back as the same one, as ECMAScript writes them.
 pub(crate) fn write_double(text: &mut Vec<u8>, value: f64) {
@@ -65,7 +65,7 @@ pub(crate) fn write_integer(text: &mut Vec<u8>, number: impl itoa::Integer) {
 }
 
 /// A string with its quotes.
-pub(crate) fn write_string(text: &mut Vec<u8>, content: &str) {
+pub fn write_string(text: &mut Vec<u8>, content: &str) {
     text.push(b'"');
     let mut rest = content.as_bytes();
     loop {
@@ -94,7 +94,7 @@ fn write_escaped(text: &mut Vec<u8>, character: u8) {
 }
 
 /// What is written, as a string.
-pub(crate) fn as_string(write: impl FnOnce(&mut Vec<u8>)) -> String {
+pub fn as_string(write: impl FnOnce(&mut Vec<u8>)) -> String {
     let mut text = Vec::new();
     write(&mut text);
     String::from_utf8(text).unwrap_or_default()
@@ -130,6 +130,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn short_doubles_are_written_as_long_ones(
             digits in -20_000_000_000_000_000i64..20_000_000_000_000_000, shift in 0u32..55, decimals in 0i32..8, more in -2i64..3

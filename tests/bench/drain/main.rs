@@ -5,19 +5,13 @@
 
 #![allow(clippy::print_stdout, reason = "its result")]
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
-use hotspare::{
-    Offset, PartitionId,
-    kafka::{Event, KafkaLog, KafkaOptions, Topic, Topics},
-    observer::Observer,
-};
+use hotspare_kafka::{Event, KafkaLog, Topic, Topics};
+use hotspare_types::{Offset, PartitionId};
+use hotspare_validation::observer::Observer;
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -32,9 +26,9 @@ fn main() -> anyhow::Result<()> {
         "kafka.operation_timeout=30s".to_owned(),
         format!("input.topic={topic}"),
     ];
-    let config = hotspare::config::load(None, std::iter::empty(), &sets)?;
+    let config = hotspare_config::load(None, std::iter::empty(), &sets)?;
     let log: Arc<dyn Topics> = match by.as_str() {
-        "own" => Arc::new(KafkaLog::new(KafkaOptions::from_config(&config))?),
+        "own" => Arc::new(KafkaLog::new(config.kafka_options())?),
         _ => Arc::new(Observer::new(&config)?),
     };
     let partitions =

@@ -1,19 +1,17 @@
 //! The harness itself: what the other tests rely on.
 
-mod harness;
-
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use harness::broker::Broker;
-use harness::cluster::TestCluster;
-use harness::node::Node;
-use harness::records::{Isolation, Rec, send};
-use harness::wait_until;
-use harness::workload::{MESSY, Workload};
-use hotspare::kafka::{Event, Topic, Topics as _};
-use hotspare::observer::Observer;
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
+use hotspare_harness::records::{Isolation, Rec, send};
+use hotspare_harness::wait_until;
+use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_kafka::{Event, Topic, Topics as _};
+use hotspare_types::{Offset, PartitionId};
+use hotspare_validation::observer::Observer;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::Producer;
 
@@ -28,7 +26,7 @@ fn is_alive(pid: u32) -> bool {
 #[test]
 fn a_topic_keeps_what_was_written_to_it() {
     let broker = Broker::shared();
-    let topic = harness::unique_name("kept");
+    let topic = hotspare_harness::unique_name("kept");
     broker.create_topic(&topic, 2, &[("cleanup.policy", "compact")]);
     assert_eq!(broker.topic_config(&topic)["cleanup.policy"], "compact");
     let mut first = Rec::new(1, "key", "value");

@@ -1,16 +1,12 @@
 //! What must hold in every world that can be reached, and what must be reachable so that this says something.
 
-use hotspare_cluster::{
-    Epoch, NodeId, Offset, PartitionId,
-    invariants::{self, Between, Violation},
-};
+use hotspare_types::invariants::{Between, Violation};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, invariants};
 use stateright::{Model, Property};
 
-use crate::{
-    recovery::recovers,
-    steps::{Action, Rules},
-    world::{NODES, Phase, Step, World},
-};
+use crate::recovery::recovers;
+use crate::steps::{Action, Rules};
+use crate::world::{NODES, Phase, Step, World};
 
 // What must hold.
 

@@ -3,10 +3,8 @@
 //! The search visits worlds, not ways, so it cannot see that something never happens on an endless way. Instead each
 //! world that it visits is run on, without further faults, by schedulers that let everybody take steps in turn.
 
-use crate::{
-    steps::{Action, Rules},
-    world::{Faults, NODES, Process, World},
-};
+use crate::steps::{Action, Rules};
+use crate::world::{Faults, NODES, Process, World};
 
 /// Turns after which a scheduler gives up. The longest way takes less than half of them.
 const TURNS_MAX: usize = 24;

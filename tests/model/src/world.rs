@@ -1,6 +1,7 @@
 //! What the model's world is made of, small enough to be compared and hashed.
 
-use hotspare_cluster::{Epoch, Offset, invariants::Commit};
+use hotspare_types::invariants::Commit;
+use hotspare_types::{Epoch, Offset};
 
 /// Nodes. One may be lost for good and Raft still has a quorum.
 pub const NODES: usize = 3;

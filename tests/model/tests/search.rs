@@ -1,14 +1,13 @@
 //! Searches the model within bounds: the protocol as it is keeps every property, and each piece that is taken out of it
 //! breaks one. `HOTSPARE_MODEL_MORE=1` adds one to each bound and each fault; that takes minutes and gigabytes.
-#![allow(missing_docs, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-use std::{collections::BTreeSet, time::Instant};
+use std::collections::BTreeSet;
+use std::time::Instant;
 
-use hotspare_model::{
-    properties::{self, Protocol},
-    steps::{Mutation, Rules},
-    world::{Faults, World},
-};
+use hotspare_model::properties::{self, Protocol};
+use hotspare_model::steps::{Mutation, Rules};
+use hotspare_model::world::{Faults, World};
 use stateright::{Checker, HasDiscoveries, Model as _};
 
 /// The page that tells what was found. Its numbers must be those of this search.

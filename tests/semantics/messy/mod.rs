@@ -1,12 +1,8 @@
 //! Records as devices send them when things go wrong: every form of time, number, text and damage.
 
-#[path = "messy/config.rs"]
 mod config;
-#[path = "messy/influx.rs"]
 mod influx;
-#[path = "messy/outputs.rs"]
 mod outputs;
-#[path = "messy/senml.rs"]
 mod senml;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD, Engine as _};

@@ -1,14 +1,13 @@
 //! What operators ask of the leader.
 
+use hotspare_types::{Epoch, PartitionId};
 use tokio::sync::oneshot;
 
-use crate::ids::{Epoch, PartitionId};
+use super::{Input, Leading, Node};
 use crate::operation::{ActError, ActRequest, Acted, Operation};
 use crate::planner::{Resolved, preflight};
 use crate::raft::{Applied, Group, ProposeError};
 use crate::state::{Batch, Command};
-
-use super::{Input, Leading, Node};
 
 impl Leading {
     /// Takes or refuses a request; the answer comes when it is committed.

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use super::super::look;
+use super::{Input, Leading, Node};
 use crate::detector::Moment;
 use crate::planner::{Change, next_change};
 use crate::raft::{Group, RaftStatus};
 use crate::state::{Batch, Command};
 use crate::view::Liveness;
-
-use super::super::look;
-use super::{Input, Leading, Node};
 
 /// A learner lacking at most so many entries may become a voter.
 const CAUGHT_UP_ENTRIES: u64 = 100;

@@ -6,11 +6,11 @@ mod operating;
 mod placing;
 mod unwell;
 
-use crate::features::FORMAT_LEVEL;
+use hotspare_types::{FORMAT_LEVEL, Offset, PromotionPhases, ReplicaReport, Slot};
+
 use crate::history::{CandidateReason, EventResult};
-use crate::ids::{Offset, Slot};
 use crate::operation::{Act, ActError, ActRequest, OperationState, StepState, Which};
-use crate::report::{PromotionOutcome, PromotionPhases, PromotionResult, ReplicaReport};
+use crate::report::{PromotionOutcome, PromotionResult};
 use crate::state::NewNode;
 
 /// A cluster of nodes 1, 2, … in the planner's eyes; node 1 is the Raft leader.

@@ -17,7 +17,9 @@ fn an_order_that_was_decided_just_before_a_pause_is_not_given() {
         assert_eq!((event.paused, event.respects_pause().is_err()), (given, given), "{event:?}");
     }
 }
-use crate::operation::{InputPlace, Preflight};
+use hotspare_types::InputPlace;
+
+use crate::operation::Preflight;
 
 const HOUR_MS: u64 = 3_600_000;
 

@@ -239,7 +239,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(hotspare_types::testing::cases(256))]
 
     #[test]
     fn what_is_committed_is_seen_and_nothing_else(steps in steps()) {

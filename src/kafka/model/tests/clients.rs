@@ -1,16 +1,15 @@
 //! Two nodes on one broker, whose requests and answers get lost.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
-use hotspare_cluster::{Offset, PartitionId};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Offset, PartitionId};
 use proptest::prelude::*;
 
 use super::super::{Kafka, ModelLog, ModelOptions, Seeded, TopicConfig};
-use crate::kafka::{CommitError, Event, Log, Message, Reader, Topic, TopicNames, Topics as _, Writer};
+use crate::{CommitError, Event, Log, Message, Reader, Topic, TopicNames, Topics as _, Writer};
 
 const P0: PartitionId = PartitionId(0);
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -131,7 +130,7 @@ fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3]
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(128))]
+    #![proptest_config(hotspare_types::testing::cases(128))]
 
     #[test]
     fn a_transaction_is_whole_and_there_once_whatever_gets_lost(
@@ -160,14 +159,14 @@ fn a_broker_that_answers_nobody_is_waited_for_and_then_told() {
     let mut reader = log.reader(Topic::Changelog, "test").expect("a reader");
     reader.assign(P0, Offset(0)).expect("a partition");
     assert_eq!(read(&mut *reader), (vec![], Offset(0)));
-    kafka.lock().expect("nobody panics with it").set_available(false);
+    kafka.lock().set_available(false);
     assert!(log.fence(P0).is_err() && log.bounds(Topic::Changelog, P0).is_err() && log.identity().is_err());
     assert!(matches!(
         writer.transact(&[message(Topic::Changelog, "1")]),
         Err(CommitError::Aborted(_) | CommitError::Fatal(_))
     ));
     reader.poll(Duration::from_millis(1), &mut |event| panic!("{event:?}"));
-    kafka.lock().expect("nobody panics with it").set_available(true);
+    kafka.lock().set_available(true);
     let mut writer = log.fence(P0).expect("fenced").writer;
     writer.transact(&[message(Topic::Changelog, "2")]).expect("committed");
     assert_eq!(read(&mut *reader), (vec!["2".to_owned()], Offset(2)));

@@ -1,20 +1,16 @@
 //! Metrics of the control plane: Raft, the planner's view, the replicated history.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use hotspare_cluster::{Histogram, Liveness, Operation, View, can_stop};
+use hotspare_api::document::{PartitionState, PredictedDoc};
+use hotspare_cluster::{Liveness, Operation, View, can_stop};
+use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
+use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 
-use super::{
-    Facts, count,
-    family::{Page, combinations},
-    flag, number, seconds,
-};
-use crate::http::document::{PartitionState, PredictedDoc};
+use super::family::{Page, combinations};
+use super::{Facts, count, flag, number, seconds};
 use crate::http::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
-use crate::metrics::{
-    Metric,
-    catalogue::{self as all, FAILOVER_REASONS, SWITCHOVER_REASONS},
-};
 
 /// Kind and reason of every event that there can be, so that each series is there before the first one.
 fn kinds_and_reasons() -> impl Iterator<Item = [&'static str; 2]> {

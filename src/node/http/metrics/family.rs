@@ -2,12 +2,11 @@
 //! `prometheus` crate's families between: of 96 partitions there are thousands of series, and making labels of each of
 //! them took most of the time of a scrape.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
-use hotspare_cluster::Histogram;
+use hotspare_types::metrics::{Histogram, Kind, Label, Metric, Tally};
 use prometheus::proto::{LabelPair, MetricFamily};
-
-use crate::metrics::{Kind, Label, Metric, Tally};
 
 /// Label that is left out where one series a partition is too many.
 const PARTITION: &str = "partition";
@@ -235,7 +234,7 @@ mod tests {
         const ODD: Metric = Metric {
             name: "odd",
             kind: Kind::Gauge,
-            source: crate::metrics::Source::Node,
+            source: hotspare_types::metrics::Source::Node,
             labels: &[Label { name: "topic", values: &[] }],
             help: "A \"back\\slash\".",
         };

@@ -8,16 +8,15 @@ mod replicas;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{PartitionId, View};
+use hotspare_api::document::StatusDoc;
+use hotspare_cluster::View;
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_types::PartitionId;
+use hotspare_types::metrics::Tally;
 use prometheus::TextEncoder;
-
-use super::document::StatusDoc;
-use crate::{metrics::Tally, partition::status::ReplicaStatus};
 
 /// What the metrics are made of.
 pub(super) struct Facts<'a> {

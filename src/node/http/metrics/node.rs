@@ -1,10 +1,12 @@
 //! Metrics of this process and of what surrounds it.
 
-use hotspare_cluster::{Liveness, invariants};
+use hotspare_cluster::Liveness;
+use hotspare_types::invariants;
+use hotspare_types::metrics::catalogue as all;
 use prometheus::proto::MetricFamily;
 
-use super::{Facts, count, family::Page, flag, number};
-use crate::metrics::catalogue as all;
+use super::family::Page;
+use super::{Facts, count, flag, number};
 
 /// All of them.
 pub(super) fn all(page: &mut Page, facts: &Facts<'_>) {
@@ -63,7 +65,8 @@ fn identity(page: &mut Page, facts: &Facts<'_>) {
 /// What the system tells of the process.
 #[cfg(target_os = "linux")]
 pub(super) fn process() -> Vec<MetricFamily> {
-    use prometheus::{core::Collector as _, process_collector::ProcessCollector};
+    use prometheus::core::Collector as _;
+    use prometheus::process_collector::ProcessCollector;
     ProcessCollector::for_self().collect()
 }
 

@@ -1,14 +1,13 @@
 //! Metrics of this node's replicas.
 
-use hotspare_cluster::Role;
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_types::Role;
+use hotspare_types::metrics::{Metric, catalogue as all};
+use hotspare_windows::changelog::Progress;
 
-use super::{Facts, count, family::Page, flag, number, seconds, signed};
-use crate::{
-    changelog::Progress,
-    http::readiness::lag_of,
-    metrics::{Metric, catalogue as all},
-    partition::status::ReplicaStatus,
-};
+use super::family::Page;
+use super::{Facts, count, flag, number, seconds, signed};
+use crate::http::readiness::lag_of;
 
 const ROLES: [(&str, Role); 6] = [
     ("active", Role::Active),

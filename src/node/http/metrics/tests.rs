@@ -1,32 +1,24 @@
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
-};
-
-use hotspare_cluster::{
-    Histogram, Incident, IncidentKind, NodeId, NodeView, OperationId, PartitionId, PartitionView, Pause, Role, Slot,
-    Totals, View, WallTime, invariants::Invariant,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use clap::ValueEnum as _;
+use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Totals, View};
+use hotspare_replica::status::{ReplicaStatus, Statuses};
+use hotspare_types::invariants::Invariant;
+use hotspare_types::metrics::catalogue::{
+    ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, FENCED,
+    HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
+};
+use hotspare_types::metrics::{
+    Histogram, Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
+};
+use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WallTime};
+use hotspare_validation::drill::Scenario;
 
 use super::{Facts, text};
-use crate::{
-    drill::Scenario,
-    http::{
-        fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view},
-        rules::Shown,
-        status::status,
-    },
-    metrics::{
-        Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
-        catalogue::{
-            ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END,
-            FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
-        },
-    },
-    partition::status::{ReplicaStatus, Statuses},
-};
+use crate::http::fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view};
+use crate::http::rules::Shown;
+use crate::http::status::status;
 
 /// What is scraped, with its own parts.
 struct Scene {

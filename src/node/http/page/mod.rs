@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Router,
-    extract::{Path, State},
-    http::{Uri, header},
-    response::{Html, IntoResponse, Response},
-    routing::get,
-};
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::{Uri, header};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::get;
 
-use super::{Shared, problem::Problem};
+use super::Shared;
+use super::problem::Problem;
 
 const HTML: &str = include_str!("assets/index.html");
 
@@ -86,13 +85,14 @@ async fn asset(Path(name): Path<String>) -> Result<Response, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, fs, path::Path};
+    use std::collections::BTreeSet;
+    use std::fs;
 
     use super::*;
 
     #[test]
     fn every_file_is_served_and_all_are_small() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/page/assets");
+        let folder = hotspare_types::testing::repository_root().join("src/node/http/page/assets");
         let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
         let served = ASSETS.iter().map(|(name, _)| (*name).to_owned()).chain(["index.html".to_owned()]);
         assert_eq!(files.collect::<BTreeSet<_>>(), served.collect::<BTreeSet<_>>());

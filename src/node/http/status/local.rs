@@ -1,20 +1,14 @@
 //! The replicas of the node that answers.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::PartitionId;
+use hotspare_api::document::{CountersDoc, LocalReplica, ProgressDoc};
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_types::PartitionId;
+use hotspare_windows::changelog::{Counters, Progress};
 
-use crate::{
-    changelog::{Counters, Progress},
-    http::{
-        document::{CountersDoc, LocalReplica, ProgressDoc},
-        readiness::lag_of,
-    },
-    partition::status::ReplicaStatus,
-};
+use crate::http::readiness::lag_of;
 
 /// Details of all replicas here.
 pub(super) fn replicas(replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> Vec<LocalReplica> {

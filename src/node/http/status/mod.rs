@@ -1,27 +1,22 @@
 //! From what a node knows to the status that it shows. No clock, no sockets.
 
 mod local;
-pub(crate) mod prediction;
+pub mod prediction;
 mod verdict;
 
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{
-    CandidateReason, NodeId, NodeView, PartitionId, PartitionView, ReplicaReport, Role, Slot, View, WallTime, can_stop,
-    obstacle, partition_state,
-};
-
+use hotspare_api::document::{Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
+use hotspare_cluster::{CandidateReason, NodeView, PartitionView, View, can_stop, obstacle, partition_state};
+use hotspare_replica::devices::Split;
+use hotspare_replica::status::ReplicaStatus;
+use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
 pub use prediction::FailoverTiming;
 pub(super) use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
-
-use super::document::{Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
-use crate::partition::{devices::Split, status::ReplicaStatus};
 
 /// What a status is made of.
 #[derive(Clone, Debug)]

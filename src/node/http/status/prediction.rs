@@ -1,37 +1,35 @@
 //! What a change of the active would take if it were now, as usual: from what is configured, what this cluster has measured,
 //! and, before it has measured enough, what was measured elsewhere. Of all partitions the worst. No clock, no sockets.
 
-use hotspare_cluster::{Histogram, PHASE_BOUNDS_S, View};
-
-use crate::{
-    config::{Timespan, sections::FailoverSection},
-    http::document::{PartitionDoc, PredictedDoc},
-};
+use hotspare_api::document::{PartitionDoc, PredictedDoc};
+use hotspare_cluster::View;
+use hotspare_config::sections::FailoverSection;
+use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S};
+use hotspare_types::units::Timespan;
 
 /// Before so many changes of a kind were measured here, the built-in times count.
 const MEASURED_MIN: u64 = 10;
 /// How soon the death of a process is proved by its reset connections, in milliseconds. It does not depend on the machine
 /// much, and the history's detection times mix the dead with the silent.
-pub(crate) const DETECT_KILLED_MS: f64 = 0.2;
+pub const DETECT_KILLED_MS: f64 = 0.2;
 /// More where the Raft leader died too and the others vote at once, in milliseconds. Of one that is silent an election
 /// is over before silence is taken for death.
-pub(crate) const ELECT_MS: f64 = 5.1;
+pub const ELECT_MS: f64 = 5.1;
 /// What a standby applies in a millisecond at least.
 const RECORDS_PER_MS: f64 = 100.0;
 /// Medians of the phases of a promotion in milliseconds, from the kills of [`BUILT_IN_FROM`].
-pub(crate) const PROMOTION_MS: [(&str, f64); 4] =
-    [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
+pub const PROMOTION_MS: [(&str, f64); 4] = [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
 
 /// Where the built-in times were measured.
-pub(crate) struct BuiltIn {
+pub struct BuiltIn {
     /// For people.
-    pub(crate) text: &'static str,
+    pub text: &'static str,
     /// The longest outage among them.
-    pub(crate) most_ms: f64,
+    pub most_ms: f64,
 }
 
 /// `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`; the figures are in `docs/measurements.md`.
-pub(crate) const BUILT_IN_FROM: BuiltIn =
+pub const BUILT_IN_FROM: BuiltIn =
     BuiltIn { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", most_ms: 92.0 };
 
 /// Settings on which it depends how soon a failover begins, in milliseconds.
@@ -52,13 +50,13 @@ impl FailoverTiming {
     }
 
     /// Until a silent node looks dead.
-    pub(crate) fn silence_ms(&self) -> f64 {
+    pub fn silence_ms(&self) -> f64 {
         self.suspect_ms + self.heartbeat_ms / 5.0
     }
 }
 
 /// The prediction; none while there is nothing to judge by.
-pub(super) fn predict(view: &View, partitions: &[PartitionDoc], timing: &FailoverTiming) -> Option<PredictedDoc> {
+pub fn predict(view: &View, partitions: &[PartitionDoc], timing: &FailoverTiming) -> Option<PredictedDoc> {
     let worst = |of: &dyn Fn(&PartitionDoc) -> Option<f64>| {
         partitions.iter().map(of).try_fold(0.0, |worst: f64, ms| Some(worst.max(ms?)))
     };
@@ -101,7 +99,7 @@ fn median_ms(times: &Histogram) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_cluster::{NodeId, PartitionId};
+    use hotspare_types::{NodeId, PartitionId};
 
     use super::*;
     use crate::http::fixture::{healthy_view, snapshot};
@@ -171,7 +169,7 @@ mod tests {
             view.partitions[1].standbys.push(NodeId(3));
             let replicas = &mut view.nodes[0].report.as_mut().unwrap().replicas;
             let mut second = replicas[0].clone();
-            (second.partition, second.role) = (PartitionId(1), hotspare_cluster::Role::Standby);
+            (second.partition, second.role) = (PartitionId(1), hotspare_types::Role::Standby);
             replicas.push(second);
         });
         assert_eq!(other, near_by);

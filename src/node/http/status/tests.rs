@@ -1,14 +1,11 @@
-use hotspare_cluster::{Liveness, NodeId, Offset, OpenTransaction, PartitionId, ReplicaReport, Role};
+use hotspare_api::document::{HealthState, PartitionState, StatusDoc};
+use hotspare_cluster::Liveness;
+use hotspare_replica::devices::Split;
+use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, ReplicaReport, Role};
 use serde_json::Value;
 
 use super::{Snapshot, status};
-use crate::{
-    http::{
-        document::{HealthState, PartitionState, StatusDoc},
-        fixture::{healthy_view, incidents, snapshot, view},
-    },
-    partition::devices::Split,
-};
+use crate::http::fixture::{healthy_view, incidents, snapshot, view};
 
 fn of(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
     let mut snapshot = snapshot(healthy_view());
@@ -157,7 +154,7 @@ fn every_runbook_that_a_problem_names_is_there() {
         s.topics = Some("topic x has y".into());
         split(s);
     });
-    let runbooks = include_str!("../../../deploy/RUNBOOKS.md").to_lowercase();
+    let runbooks = include_str!("../../../../deploy/RUNBOOKS.md").to_lowercase();
     let named: Vec<_> = status.findings.iter().filter_map(|finding| finding.runbook_url.as_deref()).collect();
     assert!(named.len() > 7, "{:?}", status.findings);
     for url in named {

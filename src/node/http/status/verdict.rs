@@ -1,14 +1,15 @@
 //! What the status amounts to: health, problems, how many failures it survives, one sentence.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
+use hotspare_api::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use hotspare_cluster::{
-    Incident, IncidentKind, Liveness, PartitionId, PartitionView, Pause, View, Waits, follows, partition_state,
-    reseeding_node, trouble, waits,
+    Incident, Liveness, PartitionView, Pause, View, Waits, follows, partition_state, reseeding_node, trouble, waits,
 };
+use hotspare_types::{IncidentKind, PartitionId};
 
 use super::Snapshot;
-use crate::http::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 
 /// A leader without an answer of a quorum for so long has perhaps lost it.
 const QUORUM_AGE_MS_MAX: u64 = 1000;
@@ -344,7 +345,7 @@ fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
 
 fn replicas(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>) {
     let standbys = document.partitions.iter().flat_map(|p| p.standbys.iter().map(move |s| (p.partition, s)));
-    let divergent = |(partition, standby): (PartitionId, &crate::http::document::StandbyDoc)| {
+    let divergent = |(partition, standby): (PartitionId, &hotspare_api::document::StandbyDoc)| {
         (standby.reason.as_deref() == Some("divergent")).then(|| format!("{partition} on {}", standby.slot))
     };
     let divergent: Vec<String> = standbys.filter_map(divergent).collect();

@@ -1,9 +1,10 @@
 use std::io::Write as _;
 
-use hotspare_cluster::{Act, Liveness, OperationId, OperationState, PartitionId, Role, Slot, Verdict, Which};
+use hotspare_cluster::{Act, Liveness, OperationState, Verdict, Which};
+use hotspare_config::sections::DrillSection;
+use hotspare_types::{OperationId, PartitionId, Role, Slot};
 
 use super::{Rules, Server, fixture};
-use crate::config::sections::DrillSection;
 
 const ALICE: &str = "alice-0123456789-0123456789-0123456789";
 const BOB: &str = "bob---0123456789-0123456789-0123456789";
@@ -36,7 +37,7 @@ fn an_act_is_asked_of_the_leader_with_name_reason_and_request_id() {
     let answer = server.post("/v1/switchover", &headers(ALICE), body);
     assert_eq!((answer.status, answer.json()["operation"].as_str()), (202, Some("op-812")), "{}", answer.body);
     assert!(answer.head.contains("location: /v1/operations/op-812"), "{}", answer.head);
-    let asked = server.source.asked.lock().unwrap()[0].clone();
+    let asked = server.source.asked.lock()[0].clone();
     assert_eq!(
         (asked.by.as_str(), asked.reason.as_str(), asked.request_id.as_deref()),
         ("alice", "rack 4", Some("r1"))
@@ -58,7 +59,7 @@ fn who_may_not_changes_nothing() {
         let answer = server.post("/v1/switchover", &headers, body);
         assert_eq!((answer.status, answer.json()["type"].as_str()), (status, Some(kind)), "{headers}");
     }
-    assert!(server.source.asked.lock().unwrap().is_empty());
+    assert!(server.source.asked.lock().is_empty());
     let open = Server::start(fixture::rules());
     let answer = open.post("/v1/switchover", &headers(ALICE), body);
     assert_eq!((answer.status, answer.json()["type"].as_str()), (403, Some("auth_not_configured")));
@@ -75,7 +76,7 @@ fn who_belongs_to_the_cluster_is_changed_by_an_admin_only() {
     assert_eq!((remove(ALICE), remove(CAROL)), (403, 202));
     let replace = server.post("/v1/replace", &headers(ALICE), r#"{"slot":"hotspare-1","reason":"disk"}"#).status;
     assert_eq!(replace, 202);
-    let asked: Vec<_> = server.source.asked.lock().unwrap().iter().map(|request| request.act.clone()).collect();
+    let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.act.clone()).collect();
     let slot = Slot("hotspare-1".into());
     assert_eq!(asked, [Act::Remove { slot: slot.clone() }, Act::Replace { slot }]);
     let join = |token, body| server.post("/v1/join", &headers(token), body);
@@ -119,7 +120,7 @@ fn what_is_not_understood_is_refused_before_anybody_is_asked() {
     }
     let headers = format!("Authorization: Bearer {ALICE}\r\nContent-Type: text/plain\r\n");
     assert_eq!(server.post("/v1/switchover", &headers, r#"{"all":true}"#).status, 415);
-    assert!(server.source.asked.lock().unwrap().is_empty());
+    assert!(server.source.asked.lock().is_empty());
     assert_eq!(server.get("/v1/switchover").status, 405, "no GET changes anything");
 }
 
@@ -148,14 +149,14 @@ fn an_operation_is_shown_and_waited_for() {
     let (server, _tokens) = server();
     let operation = serde_json::json!({"id":"op-7","kind":"resume","partition":null,"by":"alice","reason":"",
         "request_id":null,"at":"2026-03-01T14:02:11.532Z","ended_at":null,"state":"running","detail":null,"steps":[]});
-    server.source.operations.lock().unwrap().push(serde_json::from_value(operation).unwrap());
+    server.source.operations.lock().push(serde_json::from_value(operation).unwrap());
     assert_eq!(server.get("/v1/operations/op-7").json()["state"], "running");
     assert_eq!(server.get("/v1/operations/op-8").status, 404);
     assert_eq!(server.get("/v1/operations/7").status, 404);
     let source = std::sync::Arc::clone(&server.source);
     let changer = std::thread::spawn(move || {
         std::thread::sleep(std::time::Duration::from_millis(100));
-        source.operations.lock().unwrap()[0].state = OperationState::Done;
+        source.operations.lock()[0].state = OperationState::Done;
     });
     assert_eq!(server.get("/v1/operations/op-7?wait=4s").json()["state"], "done");
     changer.join().unwrap();
@@ -164,18 +165,18 @@ fn an_operation_is_shown_and_waited_for() {
 #[test]
 fn can_stop_names_what_would_break() {
     let server = Server::start(fixture::rules());
-    *server.source.view.lock().unwrap() = fixture::healthy_view();
+    *server.source.view.lock() = fixture::healthy_view();
     assert_eq!(server.get("/v1/can-stop/hotspare-1").status, 200);
     assert_eq!(server.get("/v1/can-stop/hotspare-9").status, 404);
     // The last heartbeat of the others' actives is older than their first commit, which is known here.
     let promoting = |report: &mut hotspare_cluster::NodeReport| {
         report.replicas.iter_mut().filter(|r| r.role == Role::Active).for_each(|r| r.role = Role::Promoting);
     };
-    server.source.view.lock().unwrap().nodes.iter_mut().filter_map(|n| n.report.as_mut()).for_each(promoting);
+    server.source.view.lock().nodes.iter_mut().filter_map(|n| n.report.as_mut()).for_each(promoting);
     assert_eq!(server.get("/v1/can-stop/hotspare-1").status, 200);
-    server.source.view.lock().unwrap().partitions.iter_mut().for_each(|partition| partition.confirmed = false);
+    server.source.view.lock().partitions.iter_mut().for_each(|partition| partition.confirmed = false);
     assert_eq!(server.get("/v1/can-stop/hotspare-1").status, 409);
-    *server.source.view.lock().unwrap() = fixture::healthy_view();
+    *server.source.view.lock() = fixture::healthy_view();
     let both = server.get("/v1/can-stop/hotspare-1,hotspare-2");
     assert_eq!(both.status, 409);
     let detail = both.json()["detail"].as_str().unwrap().to_owned();
@@ -183,10 +184,10 @@ fn can_stop_names_what_would_break() {
         detail.contains("1 of 3 voters would be left") && detail.contains("no other copy of partition 1"),
         "{detail}"
     );
-    *server.source.view.lock().unwrap() = fixture::view();
+    *server.source.view.lock() = fixture::view();
     let detail = server.get("/v1/can-stop/hotspare-2").json()["detail"].as_str().unwrap().to_owned();
     assert_eq!(detail, "the only other copy of partition 1: hotspare-1 is restoring (0 %)");
-    server.source.view.lock().unwrap().nodes[0].state = Liveness::Dead;
+    server.source.view.lock().nodes[0].state = Liveness::Dead;
     let detail = server.get("/v1/can-stop/hotspare-1").json()["detail"].as_str().unwrap().to_owned();
     assert!(detail.contains("1 of 3 voters"), "{detail}");
 }
@@ -209,7 +210,7 @@ fn a_drill_begins_hurts_and_ends_where_the_settings_allow_it() {
     assert!(refused.status == 409 && refused.body.contains("hotspare-1: why"), "{}", refused.body);
     let body = r#"{"drill":"op-812","verdicts":{"kill":"pass"},"detail":"all well"}"#;
     assert_eq!(server.post("/v1/drill/finish", &headers(ALICE), body).status, 202);
-    let asked: Vec<_> = server.source.asked.lock().unwrap().iter().map(|request| request.act.clone()).collect();
+    let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.act.clone()).collect();
     let verdicts = [("kill".to_owned(), Verdict::Pass)].into();
     let finish = Act::FinishDrill { drill: OperationId(812), verdicts, detail: "all well".into() };
     assert_eq!(asked, [Act::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 }, finish]);

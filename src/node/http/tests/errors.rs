@@ -1,7 +1,5 @@
-use super::{
-    actions::{alice, server_with},
-    *,
-};
+use super::actions::{alice, server_with};
+use super::*;
 
 /// Every error says the same in the status line, in the type and in the body.
 fn assert_problem(answer: &str, status: u16, request: &str) {

@@ -1,13 +1,12 @@
-use std::{
-    io::{BufRead, BufReader, Write},
-    net::TcpStream,
-    time::Duration,
-};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
 
 use hotspare_cluster::Liveness;
 use serde_json::{Value, json};
 
-use super::{super::fixture, Server};
+use super::super::fixture;
+use super::Server;
 
 /// Reads events as a browser does.
 struct Reader(BufReader<TcpStream>);
@@ -42,7 +41,7 @@ fn a_reader_gets_the_status_what_it_missed_and_what_changes() {
     assert_eq!(reader.next("status").unwrap()["cluster"], "plant-a");
     let missed = [reader.next("history").unwrap(), reader.next("history").unwrap()];
     assert_eq!(missed.map(|event| event["seq"].clone()), [2, 3]);
-    server.source.view.lock().unwrap().nodes[0].state = Liveness::Dead;
+    server.source.view.lock().nodes[0].state = Liveness::Dead;
     let problem = reader.next("problem").unwrap();
     assert!(problem["began"].to_string().contains("hotspare-0 is dead"), "{problem}");
     let status = reader.next("status").unwrap();

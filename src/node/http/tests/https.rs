@@ -1,11 +1,11 @@
 use std::path::Path;
 
+use hotspare_api::client::{Client, ClientArgs, Format};
 use hotspare_cluster::tls::NamedFile;
+use hotspare_types::units::Timespan;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 use super::*;
-use crate::cli::client::{Client, ClientArgs, Format};
-use crate::config::Timespan;
 
 /// Writes an authority, and a certificate of it for 127.0.0.1, into a folder.
 fn write(folder: &Path) {

@@ -1,12 +1,8 @@
-use std::{
-    io::{BufRead as _, BufReader, Read as _},
-    net::Shutdown,
-};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::Shutdown;
 
-use super::{
-    actions::{alice, server_with},
-    *,
-};
+use super::actions::{alice, server_with};
+use super::*;
 
 fn open(address: SocketAddr, request: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
@@ -42,7 +38,7 @@ fn waits_keep_out_other_waits_alone() {
     let (server, _tokens) = server_with(Rules { requests_max: 2, ..fixture::rules() });
     let operation = serde_json::json!({"id":"op-7","kind":"resume","partition":null,"by":"alice","reason":"",
         "request_id":null,"at":"2026-03-01T14:02:11.532Z","ended_at":null,"state":"running","detail":null,"steps":[]});
-    server.source.operations.lock().unwrap().push(serde_json::from_value(operation).unwrap());
+    server.source.operations.lock().push(serde_json::from_value(operation).unwrap());
     let wait = "GET /v1/operations/op-7?wait=5s HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let waits = [(); 3].map(|()| open(server.address, wait));
     let is_refused = |answer: &Answer| answer.body.contains("route=\"/v1/operations/{id}\",code=\"503\"} 1");
@@ -51,7 +47,7 @@ fn waits_keep_out_other_waits_alone() {
         assert_eq!(server.get(path).status, 200, "{path}");
     }
     assert_eq!(server.post("/v1/switchover", &alice(), r#"{"all":true}"#).status, 202);
-    server.source.operations.lock().unwrap()[0].state = hotspare_cluster::OperationState::Done;
+    server.source.operations.lock()[0].state = hotspare_cluster::OperationState::Done;
     let mut answers = waits.map(|mut wait| {
         let mut answer = String::new();
         wait.read_to_string(&mut answer).unwrap();

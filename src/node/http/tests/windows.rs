@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
-use super::{super::fixture, Server};
+use super::super::fixture;
+use super::Server;
 
 #[test]
 fn the_open_windows_of_a_device_come_with_their_age_and_with_where_the_rest_is() {

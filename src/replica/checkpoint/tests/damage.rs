@@ -1,7 +1,8 @@
 //! Files that are cut off, changed or not finished.
 
+use hotspare_system::atomic_file::disk;
+
 use super::*;
-use crate::atomic_file::disk;
 
 #[test]
 fn a_file_cut_off_at_any_byte_is_refused() {

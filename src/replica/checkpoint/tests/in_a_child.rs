@@ -1,7 +1,8 @@
 //! Tests that need a process of their own: they change what holds for the whole process.
 
-use super::*;
 use std::process::Command;
+
+use super::*;
 
 const FOLDER: &str = "HOTSPARE_TEST_CHECKPOINT_FOLDER";
 

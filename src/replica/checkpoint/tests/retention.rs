@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::Epoch;
+use hotspare_types::Epoch;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
 
 use super::*;
-use crate::{semantics::Semantics, store::Store};
 
 fn header_at(offset: i64, commit: u64, records: u64) -> Header {
     let semantics = Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap());

@@ -1,23 +1,19 @@
 //! How one sample of each scenario is made.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use hotspare_cluster::{
-    Epoch, Fault, HistoryEvent, Liveness, Operation, OperationId, PartitionId, PromotionPoint, Slot, WallTime,
-};
+use hotspare_api::client::ClientError;
+use hotspare_api::document::StatusDoc;
+use hotspare_cluster::{Fault, HistoryEvent, Liveness, Operation};
+use hotspare_node::http::{ActBody, InjectBody, Injected};
+use hotspare_replica::status::OF_LATE;
 use hotspare_system::wall_clock_ms;
+use hotspare_types::{Epoch, OperationId, PartitionId, PromotionPoint, Slot, WallTime};
 use serde::Deserialize;
 
 use super::{Begun, DrillError, LOOK_EVERY, Run, STEADY, Scenario, ms};
-use crate::{
-    cli::client::ClientError,
-    drill::{Measure, Sample, preflight},
-    http::{ActBody, InjectBody, Injected, document::StatusDoc},
-    partition::status::OF_LATE,
-};
+use crate::drill::{Measure, Sample, preflight};
 
 /// After a planned change its silence is over.
 const AFTER: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{Kind, LineNode, NAMES, Pair, STRINGS, Span, unescaped, written};
-use crate::reading::number;
+use crate::formats::number;
 
 /// More pairs than this are sorted to find equal ones.
 const COMPARED_MAX: usize = 16;

@@ -9,13 +9,14 @@ mod lines;
 
 use std::borrow::Cow;
 
+use line::Parser;
+use lines::lines;
+
 use super::body::{Body, BodyOf, Shared, Written, count_pointed};
 use super::evidence::{Evidence, Fault, Metric, ValuePlace};
 use super::json::Content;
 use super::{Candidate, InputRecord};
-use crate::semantics::{InputRules, NumberRules, Pointer, ValueRules};
-use line::Parser;
-use lines::lines;
+use crate::settings::{InputRules, NumberRules, Pointer, ValueRules};
 
 /// Room for more pairs or lines than this is not kept for the next record.
 const KEPT_MAX: usize = 65_536;

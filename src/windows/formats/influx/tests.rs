@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::Scratch;
 use super::lines::lines;
-use crate::reading::tests::outcomes;
+use crate::formats::tests::outcomes;
 
 const CONFIG: &str = "[input]\ntopic = \"t\"\nformat = \"influx\"\n";
 
@@ -117,6 +117,7 @@ fn too_many_are_counted_by_what_is_read() {
 }
 
 proptest! {
+    #![proptest_config(hotspare_types::testing::cases(256))]
     #[test]
     fn texts_of_any_kind_never_panic(text in "[mf,= \\\\\"#\n\r1it.é-]{0,40}") {
         prop_assert!(!read(&text).is_empty());

@@ -14,11 +14,11 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-
-use crate::semantics::{DecodeRules, Pointer};
 use parser::parse_text;
 pub(crate) use parser::{document_end, plain_end};
 use pattern::Pattern;
+
+use crate::settings::{DecodeRules, Pointer};
 
 /// A list of nodes that grew beyond this is not kept for the next record: 1 MiB.
 const KEPT_NODES_MAX: usize = 65_536;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::parser::{number_end, plain_end};
 use super::{Kind, Node, Place};
-use crate::semantics::{Pointer, Token};
+use crate::settings::{Pointer, Token};
 
 /// A text that was parsed.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::{BadJson, Content, Place, Scratch};
-use crate::semantics::{DecodeRules, Pointer};
+use crate::settings::{DecodeRules, Pointer};
 
 fn is_json(text: impl AsRef<[u8]>) -> bool {
     Scratch::default().parse(text.as_ref(), None).is_ok()
@@ -246,6 +246,7 @@ fn json() -> impl Strategy<Value = serde_json::Value> {
 }
 
 proptest! {
+    #![proptest_config(hotspare_types::testing::cases(256))]
     #[test]
     fn pointers_lead_to_what_serde_json_finds(value in json(), pointer in "(/[a-c0-2\"\\\\é]{0,2}){0,3}") {
         let text = value.to_string();

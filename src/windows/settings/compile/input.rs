@@ -1,8 +1,8 @@
 //! The table `[input]`.
 
 use super::Errors;
-use crate::reading::instant;
-use crate::semantics::{
+use crate::formats::instant;
+use crate::settings::{
     DecodeRules, DedupBy, DedupRules, DedupSection, DeviceRules, Documents, Encoding, FilterRules, FilterSection,
     Format, FormatRules, InputRules, InputSection, LimitsSection, Naming, NumberRules, Pointer, RecordsRules,
     SenmlSection, Source, Split, TimeFallback, TimeRules, TimeSource, TimeUnit, ValueRules, ValueSection,
@@ -362,7 +362,7 @@ fn compile_limits(limits: &LimitsSection, errors: &mut Errors) -> Option<Limits>
 #[cfg(test)]
 mod tests {
     use super::{DedupBy, DedupRules, Errors, Pointer, compile};
-    use crate::semantics::{DedupSection, InputRules, InputSection};
+    use crate::settings::{DedupSection, InputRules, InputSection};
 
     fn input(by: &str, keep: &str) -> (Option<InputRules>, Vec<String>) {
         let dedup = DedupSection { by: by.to_owned(), keep: keep.to_owned() };

@@ -6,9 +6,10 @@ mod window;
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
+use super::rules::Rules;
 use super::{
     Emit, InputSection, OutputSection, Pointer, Semantics, SemanticsError, WindowKind, WindowsSection, duration,
-    fingerprint, rules::Rules, written,
+    fingerprint, written,
 };
 
 pub(super) fn compile(

@@ -1,7 +1,7 @@
 //! The table `[output]`.
 
 use super::Errors;
-use crate::semantics::{
+use crate::settings::{
     Chosen, IncreaseSection, LabelSection, OutputFormat, OutputRules, OutputSection, Percentile, PercentilesSection,
     TimeWeightedMeanSection,
 };

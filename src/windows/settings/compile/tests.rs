@@ -1,4 +1,4 @@
-use crate::semantics::{Semantics, SemanticsError};
+use crate::settings::{Semantics, SemanticsError};
 
 fn errors(text: &str) -> Vec<SemanticsError> {
     Semantics::from_toml(text).err().unwrap_or_default()

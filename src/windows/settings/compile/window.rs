@@ -1,7 +1,7 @@
 //! The table `[window]`, or the tables `[[window]]`.
 
 use super::Errors;
-use crate::semantics::{WindowKind, WindowRules, WindowSection, WindowsSection};
+use crate::settings::{WindowKind, WindowRules, WindowSection, WindowsSection};
 use crate::window::{Calendar, Shape};
 
 /// The most windows that one reading counts in.

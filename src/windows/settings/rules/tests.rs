@@ -1,5 +1,6 @@
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use hotspare_cluster::Offset;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hotspare_types::Offset;
 use jiff::Timestamp;
 
 use super::*;

@@ -9,7 +9,7 @@ use super::InputStart;
 /// `[input]`: the input topic and how its records become readings. Equal on all nodes. `docs/FORMATS.md` has
 /// examples.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct InputSection {
     /// The input topic. Required. hotspare never changes it.
@@ -95,7 +95,7 @@ impl Default for InputSection {
 
 impl InputSection {
     /// The values that are read, with the one that json reads without any.
-    pub(in crate::semantics) fn values(&self) -> Cow<'_, [ValueSection]> {
+    pub(in crate::settings) fn values(&self) -> Cow<'_, [ValueSection]> {
         if self.format != Format::Json || !self.value.is_empty() {
             return Cow::Borrowed(&self.value);
         }
@@ -106,7 +106,7 @@ impl InputSection {
 
 /// How the records of the input topic are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Format {
     /// JSON by RFC 8259, read with JSON Pointers.
@@ -119,7 +119,7 @@ pub enum Format {
 
 /// How many JSON documents a record holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Documents {
     /// One.
@@ -130,7 +130,7 @@ pub enum Documents {
 
 /// `[input.device]`: where the device's name stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct DeviceSection {
     /// `body`: in the reading. `document`: in the JSON around the array of readings. `key`: in the record's key.
@@ -157,7 +157,7 @@ impl Default for DeviceSection {
 
 /// How a device's name is written in a key or a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Encoding {
     /// As it is.
@@ -170,7 +170,7 @@ pub enum Encoding {
 
 /// `[input.time]`: where the time of a reading stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeSection {
     /// `body`, `document`, `key` or `header:NAME`, as for the device. `record`: the time of the Kafka record.
@@ -207,7 +207,7 @@ impl Default for TimeSection {
 
 /// Unit of times that are written as numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TimeUnit {
     /// Seconds.
@@ -224,7 +224,7 @@ pub enum TimeUnit {
 
 /// What happens to a reading whose time is before `min_time` or in the future.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TimeFallback {
     /// It is rejected.
@@ -235,7 +235,7 @@ pub enum TimeFallback {
 
 /// `[[input.value]]`: a metric.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct ValueSection {
     /// Name of the metric in the outputs. Required, and used once.
@@ -273,7 +273,7 @@ pub struct ValueSection {
 
 /// `[[input.keep]]` and `[[input.drop]]`: a place in the data, and what may stand there.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FilterSection {
     /// `body`, `document`, `key` or `header:NAME`, as for the device.
@@ -293,7 +293,7 @@ impl Default for FilterSection {
 
 /// A text, a number, true or false.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum Plain {
     /// True or false.
@@ -306,7 +306,7 @@ pub enum Plain {
 
 /// `[[input.label]]`: a text of the data that is copied into the outputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LabelSection {
     /// Name of the field in the outputs. Required, and used once.
@@ -326,7 +326,7 @@ impl Default for LabelSection {
 
 /// `[input.senml]`: how names are cut into device and metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct SenmlSection {
     /// `base`: the base name is the device. Any other text: the name is cut at the last place where the text stands.
@@ -341,7 +341,7 @@ impl Default for SenmlSection {
 
 /// `[input.limits]`: readings beyond these limits are rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsSection {
     /// How far the time of a reading may be after the time of its Kafka record: a duration, or `off`.
@@ -371,7 +371,7 @@ impl Default for LimitsSection {
 
 /// `[input.dedup]`: how copies of a reading are recognised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct DedupSection {
     /// `none`: copies are not looked for. `id:/pointer`: by an id in the reading. `header:NAME`: by a header of the

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// `[output]`: what is published. Equal on all nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct OutputSection {
     /// `json`: a plain object. `connect`: the object with its schema, for sinks of Kafka Connect. `influx`: InfluxDB line protocol.
@@ -44,7 +44,7 @@ impl Default for OutputSection {
 
 /// How outputs are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OutputFormat {
     /// A JSON object.
@@ -57,7 +57,7 @@ pub enum OutputFormat {
 
 /// `[output.time_weighted_mean]`: the mean over time, in which each value counts as long as it holds. For sensors that report on change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeWeightedMeanSection {
     /// For how long a value holds if no other follows: a duration. Required.
@@ -69,7 +69,7 @@ pub struct TimeWeightedMeanSection {
 
 /// `[output.increase]`: how much a counter has grown, such as an energy meter. The counter may begin again at 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct IncreaseSection {
     /// A larger step between two readings means that the meter was replaced, and does not count. If absent: each step counts.
@@ -82,7 +82,7 @@ pub struct IncreaseSection {
 
 /// `[output.percentiles]`: percentiles of the values, at most 0.4 % away from a value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct PercentilesSection {
     /// Which percentiles, such as `[50, 95, 99.9]`. Required.
@@ -94,7 +94,7 @@ pub struct PercentilesSection {
 
 /// When outputs are given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Emit {
     /// Once a window, when it closes.
@@ -105,7 +105,7 @@ pub enum Emit {
 
 /// Which variance is added to the outputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Variance {
     /// None.
@@ -118,7 +118,7 @@ pub enum Variance {
 
 /// Outcomes that can be sent to the dead-letter topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeadLetterOutcome {
     /// No window takes the reading any more.

@@ -1,6 +1,7 @@
 //! `input.start`.
 
-use std::{fmt, str::FromStr};
+use std::fmt;
+use std::str::FromStr;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -53,7 +54,7 @@ impl<'de> Deserialize<'de> for InputStart {
     }
 }
 
-#[cfg(test)]
+#[cfg(feature = "schema")]
 impl schemars::JsonSchema for InputStart {
     fn schema_name() -> std::borrow::Cow<'static, str> {
         "InputStart".into()

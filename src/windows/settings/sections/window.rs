@@ -47,7 +47,7 @@ impl<'de> Deserialize<'de> for WindowsSection {
     }
 }
 
-#[cfg(test)]
+#[cfg(feature = "schema")]
 impl schemars::JsonSchema for WindowsSection {
     fn schema_name() -> std::borrow::Cow<'static, str> {
         "WindowsSection".into()
@@ -66,7 +66,7 @@ impl schemars::JsonSchema for WindowsSection {
 /// `[window]`: the windows of event time. Several tables `[[window]]` give windows of several kinds. Equal on all nodes.
 /// `docs/SEMANTICS.md` has the rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct WindowSection {
     /// Name of these windows in the outputs, as the field `window`. Required if there are several tables `[[window]]`.
@@ -119,7 +119,7 @@ impl Default for WindowSection {
 
 /// The kinds of windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum WindowKind {
     /// One after the other, all of one length.
@@ -134,7 +134,7 @@ pub enum WindowKind {
 
 /// The units of calendar windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CalendarUnit {
     /// Whole hours of the local clock.

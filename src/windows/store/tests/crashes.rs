@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset};
+use hotspare_types::{Epoch, Offset};
 use proptest::prelude::*;
 
 use super::{BASE_MS, MINUTE_MS, Output, Record, is_final, outputs, semantics, store};
 use crate::changelog::Progress;
-use crate::semantics::Semantics;
+use crate::settings::Semantics;
 use crate::store::{Applied, Batch, DeadLetter, Store};
 
 /// The changelog as compaction leaves it: the last value of each key.
@@ -255,7 +255,7 @@ fn any_rules() -> impl Strategy<Value = Arc<Semantics>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(hotspare_types::testing::cases(400))]
 
     #[test]
     fn crashes_failed_transactions_and_restoring_leave_no_trace(

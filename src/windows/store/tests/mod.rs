@@ -5,12 +5,12 @@ mod silence;
 
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset, PartitionId};
+use hotspare_types::{Epoch, Offset, PartitionId};
 
 use super::{Applied, Batch, Store};
 use crate::changelog::{ChangelogError, Counters};
-use crate::reading::{InputRecord, Reason};
-use crate::semantics::Semantics;
+use crate::formats::{InputRecord, Reason};
+use crate::settings::Semantics;
 
 const BASE_MS: i64 = 1_704_067_200_000;
 const MINUTE_MS: i64 = 60_000;
@@ -243,7 +243,7 @@ fn a_panic_amid_a_record_is_undone() {
     let record = reading("d", 90, "2");
     store.active.begin(&rules, &record.borrowed(1));
     let time_ms = BASE_MS + 90 * MINUTE_MS;
-    let first = crate::reading::Reading {
+    let first = crate::formats::Reading {
         device: "d",
         metric: "a",
         time_ms,

@@ -1,6 +1,6 @@
 //! The order of readings within the grace and how they are cut into batches do not matter.
 
-use hotspare_cluster::{Epoch, Offset};
+use hotspare_types::{Epoch, Offset};
 use proptest::prelude::*;
 
 use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
@@ -65,6 +65,7 @@ fn results(window: &str, readings: &[(u8, i64, f64)], batch: usize) -> (Vec<Stri
 }
 
 proptest! {
+    #![proptest_config(hotspare_types::testing::cases(256))]
     #[test]
     fn any_permutation_within_the_grace_and_any_batches_give_the_same_bytes(
         window in window(),

@@ -26,6 +26,7 @@ fn pages(store: &Store, windows_max: usize) -> Vec<String> {
 }
 
 proptest! {
+    #![proptest_config(hotspare_types::testing::cases(256))]
     #[test]
     fn queries_see_the_last_commit(
         steps in prop::collection::vec((0usize..6, 0i64..200, 0u8..8), 1..80),

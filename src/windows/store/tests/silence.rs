@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::{Epoch, Offset};
+use hotspare_types::{Epoch, Offset};
 
 use super::{BASE_MS, MINUTE_MS, Record, semantics, store};
-use crate::reading::InputRecord;
+use crate::formats::InputRecord;
 use crate::store::{Batch, Store};
 
 /// A reading of `a` with its record's timestamp, both in minutes.

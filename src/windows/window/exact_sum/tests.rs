@@ -188,7 +188,7 @@ fn bytes_that_are_not_canonical_are_refused() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4000, ..ProptestConfig::default() })]
+    #![proptest_config(hotspare_types::testing::cases(4000))]
 
     #[test]
     fn any_order_batching_and_merging_gives_the_same_bytes(

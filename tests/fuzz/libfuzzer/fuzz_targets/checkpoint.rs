@@ -1,6 +1,6 @@
 #![no_main]
 
-#[path = "../../tests/fuzz/targets.rs"]
+#[path = "../../targets.rs"]
 #[allow(dead_code, reason = "it holds all targets")]
 mod targets;
 

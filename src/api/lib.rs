@@ -1,0 +1,4 @@
+//! The HTTP API: the request and response types that the server and its clients share.
+
+pub mod client;
+pub mod document;

@@ -1,0 +1,81 @@
+//! Converts the configuration into the options of the Kafka client.
+
+use std::sync::Arc;
+
+use hotspare_kafka::{Admin, Clients, KafkaOptions, Kind, TopicNames};
+
+use crate::{Config, KafkaSection};
+
+impl KafkaSection {
+    /// The client properties. `client_id` applies unless the user has set `client.id`.
+    #[must_use]
+    pub fn clients(&self, client_id: &str) -> Clients {
+        let (kafka, client_id) = (self.clone(), client_id.to_owned());
+        Arc::new(move |kind| {
+            let properties = match kind {
+                Kind::Consumer => kafka.consumer_properties(),
+                Kind::Producer => kafka.producer_properties(),
+                Kind::Admin => kafka.admin_properties(),
+            };
+            let mut properties = properties.map_err(|error| error.to_string())?;
+            properties.entry("client.id".to_owned()).or_insert_with(|| client_id.clone());
+            Ok(properties)
+        })
+    }
+}
+
+impl Config {
+    #[must_use]
+    pub fn kafka_options(&self) -> KafkaOptions {
+        KafkaOptions {
+            clients: self.kafka.clients(&self.cluster.name),
+            group_id: self.kafka.group_id.clone(),
+            cluster: self.cluster.name.clone(),
+            topics: self.topic_names(),
+            transaction_timeout: self.active.transaction_timeout.get(),
+            operation_timeout: self.kafka.operation_timeout.get(),
+            warm_handles_max: self.failover.warm_handles_max as usize,
+            statistics_interval: self.kafka.statistics_interval.get(),
+            changelog_bytes_max: self.replication.buffer_bytes_max.get(),
+            input_bytes_max: self.active.input_bytes_max.get(),
+            input_partitions: Arc::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn kafka_admin(&self) -> Admin {
+        Admin::new(&self.kafka.clients(&self.cluster.name), self.kafka.operation_timeout.get())
+    }
+
+    #[must_use]
+    pub fn topic_names(&self) -> TopicNames {
+        TopicNames {
+            input: self.semantics().topic().to_owned(),
+            changelog: self.topics.changelog().to_owned(),
+            output: self.topics.output().to_owned(),
+            dead_letters: self.topics.dead_letters().to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_id_of_the_users_own_is_kept() {
+        let sets = [
+            "cluster.name=plant",
+            "cluster.expected_slots=a,b,c",
+            "input.topic=iot",
+            "kafka.properties.bootstrap.servers=k",
+        ];
+        let id = |more: Option<&str>| {
+            let sets: Vec<String> = sets.iter().copied().chain(more).map(str::to_owned).collect();
+            let options = crate::load(None, std::iter::empty(), &sets).unwrap().kafka_options();
+            (options.clients)(Kind::Producer).unwrap().remove("client.id").unwrap()
+        };
+        assert_eq!(id(None), "plant");
+        assert_eq!(id(Some("kafka.properties.client.id=quota-7")), "quota-7");
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests a cluster from the outside: load generation, verification, drills and the demo.
+
+pub mod demo;
+pub mod drill;
+pub mod generate;
+pub mod history_report;
+pub mod librdkafka;
+pub mod observer;
+pub mod outage;
+pub mod verify;

@@ -1,0 +1,77 @@
+//! Prints the report of a verification.
+
+use std::io::{self, Write};
+
+use super::{Example, Report};
+
+/// Shows a report to people.
+///
+/// # Errors
+/// If it cannot be written.
+pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(
+        out,
+        "{:>3} {:>6} {:>9} {:>10} {:>10} {:>9} {:>9} {:>8} {:>6} {:>6} {:>6}",
+        "P", "EPOCH", "COMMIT", "RECORDS", "COUNTED", "FINAL", "OUTPUTS", "LETTERS", "LOST", "TWICE", "WRONG"
+    )?;
+    for part in &report.partitions {
+        writeln!(
+            out,
+            "{:>3} {:>6} {:>9} {:>10} {:>10} {:>9} {:>9} {:>8} {:>6} {:>6} {:>6}",
+            part.partition,
+            part.epoch,
+            part.commit,
+            part.records,
+            part.counted,
+            part.windows_final,
+            part.outputs,
+            part.dead_letters,
+            part.lost,
+            part.duplicated,
+            part.wrong
+        )?;
+    }
+    for part in &report.partitions {
+        if let Some(since) = &part.since {
+            let (partition, offset) = (part.partition, part.first_input_offset);
+            writeln!(out, "partition {partition}: checked since {since}, from input offset {offset} on")?;
+        }
+        if let Some(commit) = part.input_restarted_at {
+            let (partition, lost) = (part.partition, part.input_lost);
+            let lost = if lost == 0 { String::new() } else { format!("; {lost} input records were deleted unread") };
+            writeln!(
+                out,
+                "partition {partition}: commit {commit} set the input offset, so only later commits are checked{lost}"
+            )?;
+        }
+        if let Some(commit) = part.reseeded_at {
+            writeln!(out, "partition {}: commit {commit} reseeded the changelog", part.partition)?;
+        }
+    }
+    let examples = &report.examples;
+    for (name, examples) in [("lost", &examples.lost), ("twice", &examples.duplicated), ("wrong", &examples.wrong)] {
+        for example in examples {
+            show_example(name, example, out)?;
+        }
+    }
+    for part in report.partitions.iter().filter(|part| part.unread > 0) {
+        writeln!(
+            out,
+            "partition {}: {} records from offset {} on were not read yet; hotspare status tells why",
+            part.partition, part.unread, part.next_input_offset
+        )?;
+    }
+    let Report { verdict, lost, duplicated, wrong, .. } = report;
+    writeln!(out, "verdict: {verdict} ({lost} lost, {duplicated} duplicated, {wrong} wrong)")
+}
+
+fn show_example(name: &str, example: &Example, out: &mut dyn Write) -> io::Result<()> {
+    let place = example.offset.map_or(String::new(), |offset| format!(" at offset {offset}"));
+    writeln!(out, "{name}: {} of partition {}{place}: {}", example.what, example.partition, example.note)?;
+    for (what, text) in [("expected", &example.expected), ("found", &example.found)] {
+        if let Some(text) = text {
+            writeln!(out, "  {what}: {text}")?;
+        }
+    }
+    Ok(())
+}
