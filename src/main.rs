@@ -24,7 +24,7 @@ struct ConfigArguments {
     /// The configuration file.
     #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH, global = true)]
     config: PathBuf,
-    /// Sets a key over file and environment, for example `failover.suspect_after=400ms`.
+    /// Override a setting of the file and the environment, for example `failover.suspect_after=400ms`.
     #[arg(long = "set", value_name = "KEY=VALUE", global = true)]
     sets: Vec<String>,
 }
@@ -35,7 +35,7 @@ enum Command {
     Node(ConfigArguments),
     /// Compute the windows of a sample file, without Kafka.
     Try {
-        /// The configuration file. Only [input], [window] and [output] count.
+        /// The configuration file. Only [input], [window] and [output] are used.
         #[arg(long)]
         config: PathBuf,
         /// Show what became of each reading, and why.
@@ -50,7 +50,7 @@ enum Command {
         /// `null_record` or `rejected REASON`. Times are milliseconds since 1970. Long texts are cut after 120 characters.
         #[arg(long, verbatim_doc_comment)]
         explain: bool,
-        /// Sample records: payloads one a line, one JSON array, or whole records as `kcat -J` writes them.
+        /// Sample records: one payload per line, one JSON array, or the output of `kcat -J`.
         records: PathBuf,
     },
     /// Suggest or check a configuration.
@@ -60,27 +60,27 @@ enum Command {
     },
     /// Start three nodes on a real Kafka, kill them under load, and verify every window.
     Demo(hotspare_cli::demo::DemoArgs),
-    /// Fail on purpose, and show that the cluster goes on.
+    /// Inject faults and check that the cluster survives them.
     Drill {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(subcommand)]
         command: hotspare_cli::drill::DrillCommand,
     },
-    /// Send readings to the input topic: of synthetic sensors, or of a file.
+    /// Send synthetic readings, or readings from a file, to the input topic.
     Generate(hotspare_cli::generate::GenerateArgs),
-    /// Print the published windows, one JSON object a line.
+    /// Print the published windows, one per line.
     Outputs {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
         command: hotspare_cli::outputs::OutputsArgs,
     },
-    /// Show the open windows of a device: what it measured so far.
+    /// Show the open windows of a device.
     Windows(hotspare_cli::windows::WindowsArgs),
     /// Show the state of the cluster.
     Status(hotspare_cli::status::StatusArgs),
-    /// Show all nodes with their ids and votes.
+    /// List the members of the Raft group.
     Members(hotspare_cli::members::MembersArgs),
     /// Plan and finalize a rolling upgrade.
     Upgrade {
@@ -89,23 +89,23 @@ enum Command {
     },
     #[command(flatten)]
     Operate(hotspare_cli::operate::OperateCommand),
-    /// Read the partitions that the input has got since the cluster was made, too.
+    /// Start consuming partitions that were added to the input topic.
     AdoptPartitions {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        common: hotspare_cli::operate::ActArgs,
+        common: hotspare_cli::operate::OperationArgs,
     },
-    /// After the loss of most disks: let one stopped survivor go on alone.
+    /// Rebuild the cluster from one stopped node after a majority of the disks is lost.
     UnsafeRecover {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
         command: hotspare_cli::recover::RecoverArgs,
     },
-    /// Show failovers and switchovers, the newest first.
+    /// Show failovers, switchovers and incidents, newest first.
     History(hotspare_cli::history::HistoryArgs),
-    /// Compute all windows again from the input, and compare them with the published ones.
+    /// Recompute all windows from the input and compare them with the published windows.
     Verify(hotspare_cli::verify::VerifyArgs),
     /// Print completions for a shell.
     Completions {
@@ -115,7 +115,7 @@ enum Command {
     /// Write manual pages.
     #[command(hide = true)]
     Man {
-        /// The folder for them.
+        /// The folder to write the pages to.
         folder: PathBuf,
     },
     /// Back up the state, import a backup, or recover from a lost changelog.
@@ -138,21 +138,22 @@ enum Command {
 enum ConfigCommand {
     /// Suggest an [input] section from sample records, with a confidence for each line.
     Init(hotspare_cli::config_init::InitArgs),
-    /// Check a configuration: all broken rules at once, and how long a failover will take.
+    /// Validate a configuration and predict how long a failover will take.
     Check {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
         command: hotspare_cli::config_check::CheckArgs,
     },
-    /// Compare [input], [window] and [output] with the settings by which the cluster computes. Exit code 3: they differ.
+    /// Compare [input], [window] and [output] with the settings of the running cluster. Exits with 3 if they differ.
     Diff(ConfigArguments),
-    /// Have the running cluster go on with the [input], [window] and [output] of this configuration. Refuses what needs another state.
+    /// Apply [input], [window] and [output] to the running cluster. Refuses changes that are incompatible with its
+    /// state.
     Apply {
         #[command(flatten)]
         config: ConfigArguments,
         #[command(flatten)]
-        common: hotspare_cli::operate::ActArgs,
+        common: hotspare_cli::operate::OperationArgs,
     },
 }
 
@@ -169,7 +170,6 @@ fn main() -> ExitCode {
     }
 }
 
-/// What others have written goes through here.
 fn out() -> Printable<io::Stdout> {
     Printable(io::stdout())
 }
@@ -285,16 +285,16 @@ fn run_node(config: Config) -> anyhow::Result<u8> {
     if std::env::var_os(hotspare_validation::demo::DIE_WITH_PARENT).is_some() {
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
-    hotspare_node::memory::give_back_large_pieces();
-    if let Err(error) = hotspare_node::memory::share_until_the_end() {
+    hotspare_node::memory::pin_mmap_threshold();
+    if let Err(error) = hotspare_node::memory::spawn_memory_holder() {
         tracing::warn!(%error, "others will hear later of this process's death, the more memory it has");
     }
     let runtime = runtime()?;
     let ended = runtime.block_on(hotspare_node::run(config));
-    // All that must end has ended. A name that is being looked up, of a server that does not answer, is not waited for.
+    // The node has shut down. Do not wait for a DNS lookup that hangs.
     runtime.shutdown_background();
     if let Err(error) = ended {
-        // The last line says what to do.
+        // Operators read the last log line first, so it carries the repair.
         tracing::error!(%error, "node ends");
         return Ok(EXIT_ERROR);
     }

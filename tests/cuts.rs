@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use hotspare_harness::brokers::{Brokers, Seat};
+use hotspare_harness::brokers::{BrokerAddress, Brokers};
 use hotspare_harness::cluster::TestCluster;
-use hotspare_harness::network::{Network, Place};
+use hotspare_harness::network::{Network, NetworkHost};
 use hotspare_harness::skip;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -15,14 +15,14 @@ use serde_json::Value;
 const WITHIN: Duration = Duration::from_secs(90);
 
 /// A broker, three nodes; this thread moves to a place of its own.
-fn places(network: &mut Network) -> Result<(Place, Vec<Place>), String> {
-    let broker = network.place("kafka1")?;
-    let nodes = (0..3).map(|node| network.place(&format!("node{node}"))).collect::<Result<_, _>>()?;
-    network.place("client")?.enter()?;
+fn places(network: &mut Network) -> Result<(NetworkHost, Vec<NetworkHost>), String> {
+    let broker = network.add_host("kafka1")?;
+    let nodes = (0..3).map(|node| network.add_host(&format!("node{node}"))).collect::<Result<_, _>>()?;
+    network.add_host("client")?.enter()?;
     Ok((broker, nodes))
 }
 
-fn cut(one: &Place, other: &Place) {
+fn cut(one: &NetworkHost, other: &NetworkHost) {
     one.cut_from(other);
     other.cut_from(one);
 }
@@ -45,8 +45,8 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
         Ok(made) => made,
         Err(reason) => return skip("cuts between nodes and Kafka", &reason),
     };
-    let brokers = Brokers::start(vec![Seat::at(&kafka)]);
-    let plan = TestCluster::of(&brokers.all[0], 3, 1).places(&nodes).config(MESSY);
+    let brokers = Brokers::start(vec![BrokerAddress::at(&kafka)]);
+    let plan = TestCluster::of(&brokers.all[0], 3, 1).hosts(&nodes).config(MESSY);
     let mut cluster = plan.config("[replication]\nstandbys = 2\n[peers]\nplaintext = true").start();
     let mut workload = Workload::new(96, 1);
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));
@@ -76,7 +76,7 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
     // Which of the two depends on whether a commit was seen in the short time until it was replaced.
     let causes = [Value::from("cut_off_from_peers"), "unreachable".into()];
     assert!(causes.contains(&event["cause"]), "{event}");
-    nodes.iter().for_each(Place::heal);
+    nodes.iter().for_each(NetworkHost::heal);
     wait_standby(&mut cluster, &mut workload, victim);
 
     let before = cluster.history().len();
@@ -85,6 +85,6 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(cluster.history().len(), before, "{:?}", cluster.history().last());
     kafka.heal();
-    nodes.iter().for_each(Place::heal);
+    nodes.iter().for_each(NetworkHost::heal);
     cluster.wait_clean();
 }

@@ -1,4 +1,4 @@
-//! `hotspare drill` on real processes that somebody starts again.
+//! `hotspare drill` against real, supervised node processes.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -15,14 +15,14 @@ use hotspare_harness::workload::MESSY;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
+/// A generous timeout for busy machines.
 const WITHIN: Duration = Duration::from_secs(180);
 const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 
-/// A drill that runs, and what it says.
+/// A running drill command and its progress output.
 struct Drill {
     process: Child,
-    said: Receiver<String>,
+    stderr: Receiver<String>,
     all: Vec<String>,
 }
 
@@ -37,16 +37,15 @@ impl Drill {
         let (say, said) = channel();
         let lines = BufReader::new(process.stderr.take().expect("a pipe")).lines();
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| say.send(line)));
-        Self { process, said, all: Vec::new() }
+        Self { process, stderr: said, all: Vec::new() }
     }
 
-    /// What it has said so far.
     fn text(&mut self) -> String {
-        self.all.extend(self.said.try_iter());
+        self.all.extend(self.stderr.try_iter());
         self.all.join("\n")
     }
 
-    /// Until it has said this; who ends meanwhile is started again.
+    /// Supervises the nodes until the drill prints `text`.
     fn wait_for(&mut self, cluster: &mut TestCluster<'_>, text: &str) {
         cluster.wait_until(text, WITHIN, |cluster| {
             supervise(cluster);
@@ -56,7 +55,7 @@ impl Drill {
         });
     }
 
-    /// Its exit code and all that it has said.
+    /// Waits for the drill, and returns its exit code and output.
     fn end(mut self, cluster: &mut TestCluster<'_>) -> (i32, String) {
         let status = cluster.wait_until("the drill ends", WITHIN, |cluster| {
             supervise(cluster);
@@ -68,7 +67,7 @@ impl Drill {
     }
 }
 
-/// What systemd and Kubernetes do.
+/// Restarts exited nodes, as systemd or Kubernetes would.
 fn supervise(cluster: &mut TestCluster<'_>) {
     cluster.nodes.iter_mut().filter(|node| node.pid().is_some()).for_each(|node| {
         if !node.is_running() {
@@ -77,10 +76,10 @@ fn supervise(cluster: &mut TestCluster<'_>) {
     });
 }
 
-fn plan() -> TestCluster<'static> {
+fn start_cluster() -> TestCluster<'static> {
     let folder = tempfile::tempdir().expect("a folder").keep();
     std::fs::write(folder.join("tokens"), format!("alice operate {TOKEN}\n")).expect("a file");
-    // Nobody else writes to the input. No time is judged: the machine may be busy with other things.
+    // The probe is the only input. The objectives are generous, so that a busy machine cannot fail the test.
     let settings = format!(
         "[auth]\ntokens_file = {:?}\n[drill]\nenabled = true\nprobe = true\n[replication]\nstandbys = 2\n[failover]\nobjective = \"60s\"\n\
          objective_silent = \"60s\"\npromote_timeout = \"60s\"",
@@ -91,7 +90,6 @@ fn plan() -> TestCluster<'static> {
     cluster
 }
 
-/// Waits until the cluster is fit for a drill.
 fn wait_fit(cluster: &mut TestCluster<'_>) {
     cluster.wait_until("the cluster is fit for a drill", WITHIN, |cluster| {
         let (code, said) = Drill::start(cluster, &["kill", "--dry-run"]).end(cluster);
@@ -107,7 +105,7 @@ fn report(folder: &Path) -> Value {
 
 #[test]
 fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind() {
-    let mut cluster = plan();
+    let mut cluster = start_cluster();
     wait_fit(&mut cluster);
     let out = cluster.dir().join("drill");
     let out_text = out.display().to_string();
@@ -124,7 +122,7 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
         assert_eq!((one["scenario"].as_str(), one["verdict"].as_str()), (Some(*scenario), Some("pass")), "{one}");
         let events = one["samples"][0]["events"].as_array().expect("events");
         assert!(events.iter().all(|event| event["operation"] == found["drill"]), "{events:?}");
-        // The successor died as well, and the next one took over.
+        // The successor died too, and a third promotion followed.
         let failed = events.iter().filter(|event| event["result"] != "success").count();
         assert!(failed > 0 || *scenario != "kill-successor", "{events:?}");
     }
@@ -144,7 +142,7 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
         cluster.nodes.iter().all(|node| count(node) == Some(1.0)).then_some(())
     });
 
-    // A build that gives a wrong output is found out.
+    // A wrong output fails the drill.
     wait_fit(&mut cluster);
     let baseline = out.join("report.json").display().to_string();
     let arguments = ["switchover", "--repeat", "3", "--out", &out_text, "--baseline", &baseline];
@@ -157,7 +155,7 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
     assert!(code == 6 && said.contains("1 wrong"), "{code} {said}");
     assert_eq!(report(&out)["verdict"], "fail");
 
-    // Who ends a drill has no verdict, and the next one may begin.
+    // An interrupted drill is inconclusive and does not block the next drill.
     wait_fit(&mut cluster);
     let mut drill = Drill::start(&cluster, &["drain", "--repeat", "100"]);
     drill.wait_for(&mut cluster, "drain 1 of 100");

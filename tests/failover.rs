@@ -106,7 +106,7 @@ fn sessions_duplicates_and_silence_survive_kills() {
         let now_ms = i64::try_from(
             std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_millis(),
         );
-        let mut workload = Workload::beginning(turn, 2, now_ms.expect("a time") - 15_000);
+        let mut workload = Workload::starting_at(turn, 2, now_ms.expect("a time") - 15_000);
         let records = workload.chunk(120);
         cluster.broker.produce(&cluster.topic, &records);
         let partition = u32::try_from(turn % 2).expect("small");

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -28,7 +28,7 @@ impl Operator {
         Self { dir }
     }
 
-    fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32, config: &str) -> Plan<'b> {
+    fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32, config: &str) -> ClusterBuilder<'b> {
         let tokens = format!("[auth]\ntokens_file = {:?}", self.dir.path().join("tokens"));
         let quick = "[cluster]\nslot_takeover_after = \"2s\"\n[failover]\npromote_timeout = \"60s\"";
         TestCluster::of(broker, nodes, partitions).config(MESSY).config(quick).config(&tokens).config(config)

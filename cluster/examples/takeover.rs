@@ -10,7 +10,7 @@ mod common;
 use std::io::Write;
 use std::time::Duration;
 
-use common::{Place, Process, Told, wait};
+use common::{ChildStatus, ClusterSpec, Process, wait};
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent};
 
 fn say(line: &str) {
@@ -25,13 +25,14 @@ async fn settled(nodes: &[Process], live: usize) {
     .await;
 }
 
-/// When the last of the dead node's partitions was ordered to a survivor.
-fn taken_over(nodes: &[Process], before: &Told, killed_us: u64) -> Option<u64> {
+/// The time until the last of the dead node's partitions was assigned to a survivor.
+fn taken_over(nodes: &[Process], before: &ChildStatus, killed_us: u64) -> Option<u64> {
     let mut last = 0;
     for (partition, epoch) in &before.actives {
         let first = nodes.iter().filter_map(|n| {
             let told = n.told.lock().unwrap();
-            let has = |t: &&Told| t.at_us > killed_us && t.actives.iter().any(|(p, e)| p == partition && e > epoch);
+            let has =
+                |t: &&ChildStatus| t.at_us > killed_us && t.actives.iter().any(|(p, e)| p == partition && e > epoch);
             told.iter().find(has).map(|t| t.at_us)
         });
         last = last.max(first.min()?);
@@ -57,7 +58,7 @@ fn phases(role: &str, events: &[HistoryEvent]) {
 
 async fn measure(rounds: usize, partitions: u32) {
     let folder = tempfile::tempdir().unwrap();
-    let mut place = Place::new(folder.path(), &["a", "b", "c"], partitions);
+    let mut place = ClusterSpec::new(folder.path(), &["a", "b", "c"], partitions);
     place.antiflap_base_ms = 0; // the same partitions are hit again and again
     let mut nodes: Vec<_> = place.addresses.keys().map(|slot| Process::start(&place, slot, &[])).collect();
     let mut took: [Vec<f64>; 2] = Default::default();
@@ -68,7 +69,7 @@ async fn measure(rounds: usize, partitions: u32) {
         let leader = round % 2 == 0;
         let busy = |n: &Process| n.last().is_some_and(|t| t.is_leader == leader && !t.actives.is_empty());
         let Some(at) = nodes.iter().position(busy) else {
-            // Nothing is rebalanced in so short a time: give the idle node something to lose.
+            // Rebalancing is too slow for this run, so kill the busiest node to give the idle node some actives.
             let most = nodes.iter().enumerate().max_by_key(|(_, n)| n.last().map_or(0, |t| t.actives.len()));
             let at = most.map_or(0, |(at, _)| at);
             nodes[at].kill();
@@ -103,7 +104,7 @@ async fn measure(rounds: usize, partitions: u32) {
 }
 
 fn main() {
-    common::be_child_if_asked();
+    common::run_if_child();
     let args: Vec<u32> = std::env::args().skip(1).filter_map(|a| a.parse().ok()).collect();
     let (rounds, partitions) = (args.first().copied().unwrap_or(20), args.get(1).copied().unwrap_or(12));
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();

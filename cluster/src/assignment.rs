@@ -1,4 +1,4 @@
-//! Who is active and who stands by, as this node knows it.
+//! The active and the standbys of each partition, as published to the local data plane.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,26 +13,25 @@ use crate::history::{EventKind, Reason};
 /// The newest assignment of each partition that this node knows of.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Assignments {
-    /// By partition; partitions without an entry were never assigned.
+    /// A partition that was never assigned has no entry.
     pub by_partition: BTreeMap<PartitionId, Assignment>,
 }
 
-/// The assignment of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// Epoch of the newest tenure ordered.
+    /// The epoch of the latest promotion order.
     pub epoch: Epoch,
-    /// The active. Never this node itself if the order was given to an earlier process of it: then it is a standby.
+    /// The active node. If the order named an earlier process of this node, this is `None` and the node is listed as a
+    /// standby.
     pub active: Option<NodeId>,
     /// Incarnation of the process that was ordered to be active.
     pub active_incarnation: u64,
-    /// The standbys.
     pub standbys: Vec<NodeId>,
-    /// Why the newest tenure was ordered.
+    /// The latest promotion order.
     pub order: Option<Order>,
     /// Log index of the newest change; of two assignments the one with the higher revision is newer.
     pub revision: u64,
-    /// The partition is younger than the cluster: all that it has is to be read.
+    /// The partition was added after the cluster was formed, so its input is read from the beginning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
     /// A promotion of this partition has succeeded, so its changelog once held a commit. Never reset.
@@ -40,22 +39,22 @@ pub struct Assignment {
     pub had_state: bool,
 }
 
-/// Why a tenure was ordered.
+/// Describes the decision to promote a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
-    /// Number of the event in the history.
+    /// The sequence number of the matching history event.
     pub seq: u64,
     /// Failover, switchover or first assignment.
     pub kind: EventKind,
-    /// The reason.
     pub reason: Reason,
-    /// The active before.
+    /// The previous active.
     pub from: Option<NodeId>,
 }
 
-/// Merges assignments from the replicated log and from direct orders; never goes back.
+/// Merges assignments from the Raft log and from the leader's direct messages. An older assignment never replaces a
+/// newer one.
 #[derive(Debug)]
-pub(crate) struct Board {
+pub(crate) struct AssignmentPublisher {
     me: AtomicU64,
     incarnation: u64,
     /// This node was removed: nothing is assigned to it any more.
@@ -63,7 +62,7 @@ pub(crate) struct Board {
     sender: watch::Sender<Arc<Assignments>>,
 }
 
-impl Board {
+impl AssignmentPublisher {
     pub(crate) fn new(me: NodeId, incarnation: u64) -> Self {
         let (sender, _) = watch::channel(Arc::new(Assignments::default()));
         Self { me: AtomicU64::new(me.0), incarnation, retired: AtomicBool::new(false), sender }
@@ -78,23 +77,23 @@ impl Board {
         self.me.store(me.0, Ordering::Release);
     }
 
-    /// Forgets all assignments and takes no others.
+    /// Clears all assignments and ignores future ones.
     pub(crate) fn retire(&self) {
         self.retired.store(true, Ordering::Release);
         self.sender.send_replace(Arc::default());
     }
 
-    /// Takes assignments again, from none.
-    pub(crate) fn revive(&self) {
+    /// Clears all assignments and accepts new ones again.
+    pub(crate) fn reset(&self) {
         self.sender.send_replace(Arc::default());
         self.retired.store(false, Ordering::Release);
     }
 
-    /// Takes over what is newer than what is known.
+    /// Publishes the assignments that are newer than the current ones.
     pub(crate) fn merge(&self, news: impl IntoIterator<Item = (PartitionId, Assignment)>) {
-        let news: Vec<_> = news.into_iter().map(|(p, a)| (p, self.seen_by_me(a))).collect();
+        let news: Vec<_> = news.into_iter().map(|(p, a)| (p, self.demote_if_restarted(a))).collect();
         self.sender.send_if_modified(|current| {
-            // Asked here, where nobody retires it meanwhile.
+            // Checked under the channel's lock to avoid a race with `retire`.
             if self.retired.load(Ordering::Acquire) {
                 return false;
             }
@@ -115,8 +114,8 @@ impl Board {
         });
     }
 
-    /// An order given to an earlier process of this node makes the present one a standby, not an active.
-    fn seen_by_me(&self, mut assignment: Assignment) -> Assignment {
+    /// Makes this node a standby if the order named one of its earlier processes.
+    fn demote_if_restarted(&self, mut assignment: Assignment) -> Assignment {
         let me = NodeId(self.me.load(Ordering::Acquire));
         if assignment.active == Some(me) && assignment.active_incarnation != self.incarnation {
             assignment.active = None;
@@ -142,13 +141,13 @@ mod tests {
         }
     }
 
-    fn known(board: &Board) -> Assignment {
+    fn known(board: &AssignmentPublisher) -> Assignment {
         board.subscribe().borrow().by_partition.get(&PartitionId(0)).cloned().unwrap_or_default()
     }
 
     #[test]
     fn had_state_needs_no_new_revision_and_is_never_reset() {
-        let board = Board::new(NodeId(1), 7);
+        let board = AssignmentPublisher::new(NodeId(1), 7);
         board.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
         assert!(!known(&board).had_state);
         board.merge([(PartitionId(0), Assignment { had_state: true, ..assignment(4, 40, 3, 1) })]);
@@ -159,27 +158,27 @@ mod tests {
 
     #[test]
     fn a_late_copy_of_an_older_order_changes_nothing() {
-        let board = Board::new(NodeId(1), 7);
+        let board = AssignmentPublisher::new(NodeId(1), 7);
         board.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
         board.merge([(PartitionId(0), assignment(4, 40, 3, 1))]);
         assert_eq!(known(&board).epoch, Epoch(5));
     }
 
     #[test]
-    fn a_removed_node_is_assigned_nothing_until_it_has_joined_anew() {
-        let board = Board::new(NodeId(1), 7);
+    fn a_removed_node_gets_no_assignments_until_it_rejoins() {
+        let board = AssignmentPublisher::new(NodeId(1), 7);
         board.merge([(PartitionId(0), assignment(5, 50, 1, 7))]);
         board.retire();
         board.merge([(PartitionId(0), assignment(6, 60, 1, 7))]);
         assert!(board.subscribe().borrow().by_partition.is_empty());
-        board.revive();
+        board.reset();
         board.merge([(PartitionId(0), assignment(2, 3, 2, 1))]);
         assert_eq!(known(&board).epoch, Epoch(2), "another cluster counts its own revisions");
     }
 
     #[test]
     fn a_new_process_never_resumes_as_active() {
-        let board = Board::new(NodeId(1), 7);
+        let board = AssignmentPublisher::new(NodeId(1), 7);
         board.merge([(PartitionId(0), assignment(5, 50, 1, 6))]);
         assert_eq!(known(&board).active, None);
         assert_eq!(known(&board).standbys, vec![NodeId(1)]);

@@ -1,14 +1,11 @@
-//! Whether nodes may be stopped now, from what one node sees. No clock, no sockets.
+//! Decides from one node's view whether a set of nodes can be stopped safely.
 
 use hotspare_types::{PartitionId, ReplicaReport, Role, Slot};
 
-use crate::judge::{follows, obstacle};
+use crate::judge::{counts_for_quorum, takeover_obstacle};
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
-/// What would break if these nodes stopped now; nothing: they may.
-///
-/// # Errors
-/// A node that does not exist.
+/// Lists the reasons not to stop these nodes now. An empty list means that stopping is safe. Fails for an unknown slot.
 pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     let mut leaving = Vec::new();
     for slot in slots {
@@ -19,7 +16,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     let stays = |node: &&NodeView| node.state == Liveness::Live && !node.stopping && !leaving.contains(&node.node_id);
     let mut objections = Vec::new();
     let voters: Vec<_> = view.nodes.iter().filter(stays).filter(|node| node.voter).collect();
-    let (voters, lacking): (Vec<_>, Vec<_>) = voters.into_iter().partition(|node| follows(view, node));
+    let (voters, lacking): (Vec<_>, Vec<_>) = voters.into_iter().partition(|node| counts_for_quorum(view, node));
     let voters = voters.len();
     let quorum = view.voters.len() / 2 + 1;
     if voters < quorum {
@@ -38,12 +35,13 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
             continue;
         }
         let left: Vec<_> = view.nodes.iter().filter(stays).collect();
-        let good = |node: &&NodeView| is_good(view, node, partition);
+        let good = |node: &&NodeView| can_serve(view, node, partition);
         if left.iter().copied().any(|node| good(&node)) {
             continue;
         }
         let others = left.iter().filter_map(|node| Some((node, replica(node, partition.partition)?)));
-        let others: Vec<_> = others.map(|(node, replica)| format!("{} {}", node.slot, state(node, replica))).collect();
+        let others: Vec<_> =
+            others.map(|(node, replica)| format!("{} {}", node.slot, describe_replica(node, replica))).collect();
         objections.push(match others.len() {
             0 => format!("there is no other copy of partition {}", partition.partition),
             1 => format!("the only other copy of partition {}: {}", partition.partition, others.join(", ")),
@@ -57,18 +55,18 @@ fn replica(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {
     node.report.as_ref()?.replica(partition)
 }
 
-/// Whether a node works on a partition, or could take it at once.
-fn is_good(view: &View, node: &NodeView, partition: &PartitionView) -> bool {
+/// Whether a node is the partition's active or could take over immediately.
+fn can_serve(view: &View, node: &NodeView, partition: &PartitionView) -> bool {
     let role = replica(node, partition.partition).map(|replica| replica.role);
     match role {
         Some(Role::Active) if partition.active == Some(node.node_id) => true,
-        // Its first commit is known to all, and its last heartbeat is older than that.
+        // The promotion may be confirmed in the replicated state before a heartbeat reports the new role.
         Some(Role::Promoting | Role::Standby) if partition.active == Some(node.node_id) => partition.confirmed,
-        _ => obstacle(view, partition, node).is_none(),
+        _ => takeover_obstacle(view, partition, node).is_none(),
     }
 }
 
-fn state(node: &NodeView, replica: &ReplicaReport) -> String {
+fn describe_replica(node: &NodeView, replica: &ReplicaReport) -> String {
     let ends = replica.lso.0.max(1);
     let percent = replica.applied.0.saturating_mul(100).checked_div(ends).unwrap_or(0).clamp(0, 100);
     match replica.role {

@@ -1,16 +1,15 @@
-//! The failure detector: from what was seen of the peers to a verdict. Pure; the time comes in.
+//! The failure detector: a pure state machine that turns observations of peers into verdicts.
 //!
-//! Two kinds of evidence depose a process: its held connection was reset *and* reconnecting was refused (nobody
-//! listens there any more), or it has been silent *and* another node has not heard of it either. A new process
-//! in the same slot proves that the old one is gone. A goodbye is no failure. If this node itself was held up,
-//! the silence of others proves nothing.
+//! A process is declared dead if its connection was reset and reconnecting was refused, if it is silent and another
+//! node confirms the silence, or if a new process appears in its slot. A goodbye is not a failure. Silence does not
+//! count while this node itself is stalled.
 //!
-//! How long a silence must be follows from how regularly a peer was heard, and is never longer than what is configured.
+//! The silence timeout adapts to the regularity of a peer's heartbeats and never exceeds `failover.suspect_after`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_types::{Longest, Slot};
+use hotspare_types::{RecentMax, Slot};
 
 use crate::history::{ACCEPTS_CONNECTIONS, Evidence};
 use crate::options::Settings;
@@ -19,76 +18,76 @@ use crate::view::Liveness;
 #[cfg(test)]
 mod tests;
 
-/// So many signs of life tell how regularly a peer is heard.
-const SIGNS_MIN: u32 = 200;
-/// Its longest pause counts for so long at least.
-const PAUSES_KEPT: Duration = Duration::from_secs(600);
+/// Heartbeats needed before a peer's timeout becomes adaptive.
+const SAMPLES_MIN: u32 = 200;
+/// The longest gap between a peer's heartbeats is remembered for at least this long.
+const GAP_WINDOW: Duration = Duration::from_secs(600);
 
-/// Time by one monotonic clock of this process, from its start.
+/// Monotonic time since the start of this process.
 pub(crate) type Moment = Duration;
 
-/// What was seen.
+/// An observation about a peer.
 #[derive(Clone, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum Observation {
     /// A handshake with this process succeeded.
     Connected { incarnation: u64 },
-    /// A message of this process arrived.
+    /// A message from this process arrived.
     Heard { incarnation: u64 },
-    /// The held connection to this process was reset or closed.
+    /// The connection to this process was reset or closed.
     Reset { incarnation: u64 },
     /// Connecting was refused.
     Refused,
-    /// While it was silent its host took a connection in.
+    /// The silent peer's host accepted a TCP connection.
     Accepts,
-    /// The process said that it stops.
+    /// The process announced its shutdown.
     Goodbye { incarnation: u64 },
-    /// Another node told its view of the peer.
-    ToldBy { teller: Slot, view: PeerView },
+    /// Another node reported its view of the peer.
+    Reported { teller: Slot, view: PeerView },
 }
 
-/// What one node can tell another of a peer.
+/// One node's view of a peer, used to confirm a suspicion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct PeerView {
-    /// Milliseconds since a message of it arrived.
+    /// Time since the peer's last message.
     pub(crate) age_ms: u64,
-    /// Whether the teller has proof that the process is gone.
+    /// Whether the reporting node has proof that the process is dead.
     pub(crate) proved: bool,
-    /// The process spoken of.
+    /// The peer process that this view describes.
     pub(crate) incarnation: u64,
 }
 
-/// What follows from it.
+/// An output of the detector that the agent must act on.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Finding {
-    /// Look whether the host of this peer, which is silent for a while, takes connections in.
+    /// Check whether this silent peer still accepts TCP connections.
     Probe(Slot),
     /// Ask the other nodes for their view of this peer.
-    Ask(Slot),
+    Confirm(Slot),
     /// The process is gone.
     Gone(Slot),
-    /// The process was heard of, for the first time or again. `falsely_deposed`: it had been taken for gone.
+    /// A process appeared or reappeared. `falsely_deposed` means that it had been declared dead.
     Back { slot: Slot, incarnation: u64, falsely_deposed: bool },
 }
 
-/// How a process went.
+/// Why a process is considered gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// Proof.
+    /// There is proof that the process has exited.
     ProcessDead,
-    /// Confirmed silence.
+    /// The process is silent, and another node confirmed the silence.
     Silent,
-    /// It said goodbye.
+    /// The process announced its shutdown.
     Stopped,
 }
 
-/// The verdict on one process.
+/// The conclusion that a process is gone, with the evidence.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Verdict {
     pub(crate) incarnation: u64,
     pub(crate) cause: Cause,
     /// The last sign of life.
     pub(crate) last_sign: Moment,
-    /// When the verdict stood.
+    /// When the verdict was reached.
     pub(crate) at: Moment,
     pub(crate) evidence: Vec<Evidence>,
 }
@@ -113,28 +112,28 @@ enum Status {
 struct Peer {
     incarnation: u64,
     last_heard: Moment,
-    /// From when silence counts: later than `last_heard` if this node was held up.
+    /// The start of the silence. Later than `last_heard` if this node was stalled.
     silent_from: Moment,
     reset_at: Option<Moment>,
-    /// Its host was looked at since it was heard last, and took a connection in then.
+    /// Whether a TCP probe was requested since the peer's last message.
     probed: bool,
     accepts_at: Option<Moment>,
-    /// Signs of life of this process, and the longest pause between them of late.
-    signs: u32,
-    pauses: Longest<Moment>,
+    /// The number of messages received from this process.
+    samples: u32,
+    gaps: RecentMax<Moment>,
     status: Status,
-    /// The verdict on the process before the present one.
-    before: Option<Verdict>,
+    /// The verdict on the previous process in this slot.
+    previous_verdict: Option<Verdict>,
 }
 
 impl Peer {
-    /// Silence after which it is suspected: well beyond its longest pause of late. At most what is configured, and that as long as
-    /// it was not heard for a while.
-    fn patience(&self, settings: &Settings, now: Moment) -> Duration {
-        if self.signs < SIGNS_MIN {
+    /// How long the peer may be silent before it is suspected: about twice its longest recent heartbeat gap. The
+    /// configured timeout is the upper limit, and applies until there are enough samples.
+    fn suspect_timeout(&self, settings: &Settings, now: Moment) -> Duration {
+        if self.samples < SAMPLES_MIN {
             return settings.suspect_after;
         }
-        let usual = 2 * self.pauses.get(now) + settings.heartbeat_interval;
+        let usual = 2 * self.gaps.get(now) + settings.heartbeat_interval;
         usual.max(4 * settings.heartbeat_interval).min(settings.suspect_after)
     }
 }
@@ -154,8 +153,8 @@ impl Detector {
         Self { me, settings, peers: BTreeMap::new(), ticked: None, suspicions: Suspicions::default() }
     }
 
-    /// Names a peer that should be there. One never heard of is suspected after a longer while.
-    pub(crate) fn expect(&mut self, slot: &Slot, now: Moment) {
+    /// Starts tracking a peer. A peer that has never connected gets an extra grace period.
+    pub(crate) fn track(&mut self, slot: &Slot, now: Moment) {
         if *slot == self.me || self.peers.contains_key(slot) {
             return;
         }
@@ -167,25 +166,25 @@ impl Detector {
             reset_at: None,
             probed: false,
             accepts_at: None,
-            signs: 0,
-            pauses: Longest::new(PAUSES_KEPT, now),
+            samples: 0,
+            gaps: RecentMax::new(GAP_WINDOW, now),
             status: Status::Unknown,
-            before: None,
+            previous_verdict: None,
         };
         self.peers.insert(slot.clone(), peer);
     }
 
-    /// Takes in what was seen of a peer.
+    /// Records an observation about a peer.
     #[must_use]
-    pub(crate) fn see(&mut self, slot: &Slot, seen: Seen, now: Moment) -> Vec<Finding> {
+    pub(crate) fn observe(&mut self, slot: &Slot, seen: Observation, now: Moment) -> Vec<Finding> {
         if *slot == self.me {
             return Vec::new();
         }
-        self.expect(slot, now);
+        self.track(slot, now);
         match seen {
-            Seen::Connected { incarnation } => self.heard(slot, incarnation, true, now),
-            Seen::Heard { incarnation } => self.heard(slot, incarnation, false, now),
-            Seen::Reset { incarnation } => {
+            Observation::Connected { incarnation } => self.on_message(slot, incarnation, true, now),
+            Observation::Heard { incarnation } => self.on_message(slot, incarnation, false, now),
+            Observation::Reset { incarnation } => {
                 if let Some(peer) = self.peers.get_mut(slot)
                     && peer.incarnation == incarnation
                     && !matches!(peer.status, Status::Gone(_))
@@ -194,19 +193,19 @@ impl Detector {
                 }
                 Vec::new()
             }
-            Seen::Refused => self.refused(slot, now),
-            Seen::Accepts => {
+            Observation::Refused => self.on_refused(slot, now),
+            Observation::Accepts => {
                 if let Some(peer) = self.peers.get_mut(slot).filter(|peer| peer.probed) {
                     peer.accepts_at = Some(now);
                 }
                 Vec::new()
             }
-            Seen::Goodbye { incarnation } => self.goodbye(slot, incarnation, now),
-            Seen::ToldBy { teller, view } => self.told(slot, &teller, view, now),
+            Observation::Goodbye { incarnation } => self.on_goodbye(slot, incarnation, now),
+            Observation::Reported { teller, view } => self.on_peer_view(slot, &teller, view, now),
         }
     }
 
-    fn heard(&mut self, slot: &Slot, incarnation: u64, handshake: bool, now: Moment) -> Vec<Finding> {
+    fn on_message(&mut self, slot: &Slot, incarnation: u64, handshake: bool, now: Moment) -> Vec<Finding> {
         let me = self.me.clone();
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
@@ -219,7 +218,7 @@ impl Detector {
         let mut falsely_deposed = false;
         let mut back = new_process;
         match &peer.status {
-            Status::Gone(verdict) if new_process => peer.before = Some(verdict.clone()),
+            Status::Gone(verdict) if new_process => peer.previous_verdict = Some(verdict.clone()),
             Status::Gone(verdict) if verdict.cause == Cause::Stopped && !handshake => {
                 return findings;
             }
@@ -235,17 +234,18 @@ impl Detector {
                 }
                 evidence.push(evidence_of(&me, "new_incarnation", last_sign, now));
                 let cause = Cause::ProcessDead;
-                peer.before = Some(Verdict { incarnation: peer.incarnation, cause, last_sign, at: now, evidence });
+                peer.previous_verdict =
+                    Some(Verdict { incarnation: peer.incarnation, cause, last_sign, at: now, evidence });
                 findings.push(Finding::Gone(slot.clone()));
             }
             Status::Suspect { refuted: false, .. } => self.suspicions.cleared += 1,
             _ => {}
         }
         if back {
-            (peer.signs, peer.pauses) = (0, Longest::new(PAUSES_KEPT, now));
+            (peer.samples, peer.gaps) = (0, RecentMax::new(GAP_WINDOW, now));
         } else {
-            peer.signs = peer.signs.saturating_add(1);
-            peer.pauses.note(now, now.saturating_sub(peer.last_heard));
+            peer.samples = peer.samples.saturating_add(1);
+            peer.gaps.record(now, now.saturating_sub(peer.last_heard));
         }
         peer.incarnation = incarnation;
         (peer.probed, peer.accepts_at) = (false, None);
@@ -261,7 +261,7 @@ impl Detector {
         findings
     }
 
-    fn refused(&mut self, slot: &Slot, now: Moment) -> Vec<Finding> {
+    fn on_refused(&mut self, slot: &Slot, now: Moment) -> Vec<Finding> {
         let me = self.me.clone();
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
@@ -282,7 +282,7 @@ impl Detector {
         vec![Finding::Gone(slot.clone())]
     }
 
-    fn goodbye(&mut self, slot: &Slot, incarnation: u64, now: Moment) -> Vec<Finding> {
+    fn on_goodbye(&mut self, slot: &Slot, incarnation: u64, now: Moment) -> Vec<Finding> {
         let me = self.me.clone();
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
@@ -296,17 +296,17 @@ impl Detector {
         vec![Finding::Gone(slot.clone())]
     }
 
-    fn told(&mut self, slot: &Slot, teller: &Slot, view: PeerView, now: Moment) -> Vec<Finding> {
+    fn on_peer_view(&mut self, slot: &Slot, teller: &Slot, view: PeerView, now: Moment) -> Vec<Finding> {
         let me = self.me.clone();
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
         };
-        // Heartbeats to different nodes differ in phase, so the teller may have heard one or two later ones.
-        let enough = peer.patience(&self.settings, now) * 2 / 3;
+        // Heartbeats reach different nodes at different times, so the reporting node may have received one or two more.
+        let enough = peer.suspect_timeout(&self.settings, now) * 2 / 3;
         let Status::Suspect { since, refuted, .. } = &mut peer.status else {
             return Vec::new();
         };
-        // 0: one of the two has never heard of it.
+        // Incarnation 0 means that the node has never heard from the peer.
         let same = view.incarnation == peer.incarnation || view.incarnation == 0 || peer.incarnation == 0;
         let confirms = same && (view.proved || Duration::from_millis(view.age_ms) >= enough);
         if !confirms {
@@ -328,7 +328,7 @@ impl Detector {
         vec![Finding::Gone(slot.clone())]
     }
 
-    /// Lets time pass.
+    /// Advances the time and checks all peers for silence.
     #[must_use]
     pub(crate) fn tick(&mut self, now: Moment) -> Vec<Finding> {
         let gap = self.ticked.map_or(Duration::ZERO, |t| now.saturating_sub(t));
@@ -340,7 +340,7 @@ impl Detector {
                 peer.silent_from = peer.silent_from.max(now);
             }
             let silence = now.saturating_sub(peer.silent_from);
-            let patience = peer.patience(&self.settings, now);
+            let patience = peer.suspect_timeout(&self.settings, now);
             match &mut peer.status {
                 Status::Live if !peer.probed && silence < patience && silence >= patience / 2 => {
                     peer.probed = true;
@@ -348,13 +348,13 @@ impl Detector {
                 }
                 Status::Unknown | Status::Live if silence >= patience => {
                     peer.status = Status::Suspect { since: now, asked: now, refuted: false };
-                    findings.push(Finding::Ask(slot.clone()));
+                    findings.push(Finding::Confirm(slot.clone()));
                 }
                 Status::Suspect { asked, .. }
                     if now.saturating_sub(*asked) >= self.settings.confirm_timeout && silence >= patience =>
                 {
                     *asked = now;
-                    findings.push(Finding::Ask(slot.clone()));
+                    findings.push(Finding::Confirm(slot.clone()));
                 }
                 _ => {}
             }
@@ -362,7 +362,6 @@ impl Detector {
         findings
     }
 
-    /// How a peer looks.
     pub(crate) fn liveness(&self, slot: &Slot) -> Liveness {
         if *slot == self.me {
             return Liveness::Live;
@@ -376,12 +375,12 @@ impl Detector {
         }
     }
 
-    /// The process last heard of in a slot; none if there was none yet.
+    /// The latest known process in a slot.
     pub(crate) fn incarnation(&self, slot: &Slot) -> Option<u64> {
         self.peers.get(slot).map(|p| p.incarnation).filter(|i| *i != 0)
     }
 
-    /// The verdict on a process, present or past; 0 asks for that on the present one.
+    /// The verdict on the slot's current or previous process. Incarnation 0 selects the current one.
     pub(crate) fn verdict(&self, slot: &Slot, incarnation: u64) -> Option<&Verdict> {
         let peer = self.peers.get(slot)?;
         let present = match &peer.status {
@@ -389,10 +388,10 @@ impl Detector {
             _ => None,
         };
         let of = |v: &&Verdict| v.incarnation == incarnation;
-        present.filter(|v| incarnation == 0 || of(v)).or_else(|| peer.before.as_ref().filter(of))
+        present.filter(|v| incarnation == 0 || of(v)).or_else(|| peer.previous_verdict.as_ref().filter(of))
     }
 
-    /// What can be told of a peer to another node.
+    /// This node's view of a peer, for another node that suspects it.
     pub(crate) fn view_of(&self, slot: &Slot, now: Moment) -> Option<PeerView> {
         let peer = self.peers.get(slot)?;
         let proved = matches!(&peer.status, Status::Gone(v) if v.cause == Cause::ProcessDead);
@@ -400,15 +399,15 @@ impl Detector {
         Some(PeerView { age_ms, proved, incarnation: peer.incarnation })
     }
 
-    /// Time since a peer was heard of; none if never.
+    /// Time since the peer's last message, or `None` if there was none.
     pub(crate) fn age(&self, slot: &Slot, now: Moment) -> Option<Duration> {
         let peer = self.peers.get(slot)?;
         (peer.incarnation != 0).then(|| now.saturating_sub(peer.last_heard))
     }
 
-    /// The silence after which a peer is suspected now.
-    pub(crate) fn patience(&self, slot: &Slot, now: Moment) -> Option<Duration> {
-        self.peers.get(slot).map(|peer| peer.patience(&self.settings, now))
+    /// How long the peer may currently be silent before it is suspected.
+    pub(crate) fn suspect_timeout(&self, slot: &Slot, now: Moment) -> Option<Duration> {
+        self.peers.get(slot).map(|peer| peer.suspect_timeout(&self.settings, now))
     }
 
     /// Suspicions so far, by outcome.
@@ -421,7 +420,7 @@ fn evidence_of(seen_by: &Slot, what: &str, last_sign: Moment, at: Moment) -> Evi
     Evidence { seen_by: seen_by.clone(), what: what.to_owned(), at_ms: ms_between(last_sign, at) }
 }
 
-/// Milliseconds from one moment to a later one, with microseconds behind the point.
+/// The milliseconds between two moments, rounded to microseconds.
 pub(crate) fn ms_between(from: Moment, to: Moment) -> f64 {
     (to.saturating_sub(from).as_secs_f64() * 1_000_000.0).round() / 1_000.0
 }

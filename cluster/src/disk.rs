@@ -1,10 +1,10 @@
-//! The one place that writes files atomically and frames records with a checksum.
+//! Frames records on disk with a length and a checksum.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Longest record that is believed; a longer length is damage.
+/// A longer record length is treated as corruption.
 pub(crate) const RECORD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Bytes before each record's payload: length and checksum.
@@ -42,14 +42,14 @@ pub(crate) fn frame(payload: &[u8], to: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// What stands at the beginning of some bytes.
+/// The result of reading one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Framed<'a> {
-    /// A whole record, and the bytes it takes with its header.
+    /// The payload of a valid record, and the record's size including the header.
     Record(&'a [u8], usize),
-    /// Nothing.
+    /// The input is empty.
     End,
-    /// The beginning of a record whose rest is missing, or whose checksum is wrong.
+    /// The record is truncated or has a wrong checksum.
     Torn,
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn unframe(bytes: &[u8]) -> Framed<'_> {
     if bytes.is_empty() {
         return Framed::End;
     }
-    let (Some(length), Some(crc)) = (word(bytes, 0), word(bytes, 4)) else {
+    let (Some(length), Some(crc)) = (read_u32(bytes, 0), read_u32(bytes, 4)) else {
         return Framed::Torn;
     };
     let length = length as usize;
@@ -71,7 +71,7 @@ pub(crate) fn unframe(bytes: &[u8]) -> Framed<'_> {
     }
 }
 
-fn word(bytes: &[u8], at: usize) -> Option<u32> {
+fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..at + 4)?.try_into().ok().map(u32::from_be_bytes)
 }
 

@@ -1,22 +1,22 @@
-//! Drills: failures that are made on purpose, one drill at a time.
+//! Drills inject faults on purpose. Only one drill runs at a time.
 
 use std::collections::BTreeMap;
 
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, WallTime};
 use serde::{Deserialize, Serialize};
 
-/// The longest time for which a drill is kept without a word of whoever runs it: a quarter of an hour.
+/// The longest lease of a drill. A drill ends if its runner does not renew the lease.
 pub const DRILL_MS_MAX: u64 = 15 * 60 * 1000;
 
-/// What a drill has shown.
+/// The result of a drill scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Every promise was kept.
+    /// All checks passed.
     Pass,
-    /// One was broken.
+    /// At least one check failed.
     Fail,
-    /// It could not be decided.
+    /// The result is inconclusive.
     Unknown,
 }
 
@@ -32,56 +32,47 @@ impl Verdict {
     }
 }
 
-/// What a node does to itself in a drill. Each fault ends by itself.
+/// A fault that a node injects into itself during a drill. Every fault ends automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Fault {
-    /// The process ends at once, as by SIGKILL.
+    /// Exits immediately, like SIGKILL.
     Exit,
-    /// The process ends as by SIGTERM.
+    /// Shuts down gracefully, like SIGTERM.
     Terminate,
-    /// The whole process stands still for so long, as by SIGSTOP.
-    Freeze {
-        /// In milliseconds.
-        for_ms: u64,
-    },
-    /// Nothing goes to Kafka, and nothing comes from there, for so long.
-    CutKafka {
-        /// In milliseconds.
-        for_ms: u64,
-    },
-    /// The process ends as by SIGKILL at this point of its promotion to this very tenure, if that comes within that time.
+    /// Suspends the whole process for `for_ms`, like SIGSTOP.
+    Freeze { for_ms: u64 },
+    /// Blocks all Kafka traffic for `for_ms`.
+    CutKafka { for_ms: u64 },
+    /// Exits like SIGKILL if the node reaches the given point of the given promotion within `within_ms`.
     ExitInPromotion {
-        /// Where.
         at: PromotionPoint,
-        /// The partition.
         partition: PartitionId,
-        /// The tenure; of several nodes that are told so only one can have it.
+        /// Only one node is promoted in an epoch, so at most one of several armed nodes exits.
         epoch: Epoch,
-        /// In milliseconds.
         within_ms: u64,
     },
-    /// Ends what can be ended before its time.
+    /// Ends the current faults early, where possible.
     Heal,
 }
 
-/// Results of all drills; they live on when operations are trimmed.
+/// Drill results. They are kept when old operations are trimmed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DrillTotals {
-    /// Ended ones by `scenario/verdict`.
+    /// The number of finished drills by `scenario/verdict`.
     pub ended: BTreeMap<String, u64>,
     /// When each scenario ended last.
     pub last: BTreeMap<String, WallTime>,
 }
 
 impl DrillTotals {
-    /// Whether there never was one: then nothing is written, as before there were drills.
+    /// Empty totals are not serialised, which keeps the format that predates drills.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ended.is_empty()
     }
 
-    pub(crate) fn ended(&mut self, verdicts: &BTreeMap<String, Verdict>, at: WallTime) {
+    pub(crate) fn record(&mut self, verdicts: &BTreeMap<String, Verdict>, at: WallTime) {
         for (scenario, verdict) in verdicts {
             *self.ended.entry(format!("{scenario}/{}", verdict.name())).or_default() += 1;
             self.last.insert(scenario.clone(), at);

@@ -1,8 +1,8 @@
-//! Which formats may be written: the level that an operator raised the cluster to, and what each node knows.
+//! Format levels and version compatibility, which make rolling upgrades and rollbacks safe.
 
 use hotspare_types::NodeId;
 
-use crate::operation::Act;
+use crate::operation::OperationKind;
 use crate::planner::{Facts, NodeFacts};
 use crate::state::State;
 use crate::view::Liveness;
@@ -13,20 +13,20 @@ pub(crate) const INCIDENTS_SINCE: u32 = 5;
 /// Programs record whether a partition had state since this level.
 pub(crate) const HAD_STATE_SINCE: u32 = 5;
 
-/// Since this level of the cluster, an operator's act that comes through a peer needs the operator's token.
+/// From this cluster level on, a forwarded operation must carry the operator's token.
 pub(crate) const TOKENS_SINCE: u32 = 4;
 
-/// A handshake tells levels since this one; a peer that tells none has at most the one before.
-const TOLD_SINCE: u32 = 3;
+/// The first level whose handshake includes the format level.
+const HANDSHAKE_LEVEL_SINCE: u32 = 3;
 
-/// The level of a node that told this number.
+/// Normalises a reported format level: 0 (not reported) means level 1.
 pub(crate) fn level(told: u32) -> u32 {
     told.max(1)
 }
 
-/// The highest level of a peer that told this number in its handshake.
+/// The highest level that a peer can support, given the level in its handshake (0 if absent).
 pub(crate) fn level_at_handshake(told: u32) -> u32 {
-    if told == 0 { TOLD_SINCE - 1 } else { told }
+    if told == 0 { HANDSHAKE_LEVEL_SINCE - 1 } else { told }
 }
 
 /// Whether what a level added may be written: the one question to ask before anything in a newer format leaves this node.
@@ -35,34 +35,35 @@ pub(crate) fn may_write(state: &State, needed: u32) -> bool {
 }
 
 /// The level that an act needs.
-pub(crate) fn needed(act: &Act) -> u32 {
+pub(crate) fn needed(act: &OperationKind) -> u32 {
     match act {
-        Act::Drill { .. }
-        | Act::FinishDrill { .. }
-        | Act::Configure { .. }
-        | Act::RestartInput { .. }
-        | Act::AdoptPartitions { .. } => 4,
-        Act::Remove { .. } | Act::Replace { .. } | Act::UnsafeRecover { .. } => 2,
+        OperationKind::Drill { .. }
+        | OperationKind::FinishDrill { .. }
+        | OperationKind::Configure { .. }
+        | OperationKind::RestartInput { .. }
+        | OperationKind::AdoptPartitions { .. } => 4,
+        OperationKind::Remove { .. } | OperationKind::Replace { .. } | OperationKind::UnsafeRecover { .. } => 2,
         // Finalize is what raises the level: its own check looks at every node.
-        Act::Finalize { .. }
-        | Act::Switchover { .. }
-        | Act::Failover { .. }
-        | Act::Pause { .. }
-        | Act::Resume { .. }
-        | Act::Drain { .. }
-        | Act::Undrain { .. } => 1,
+        OperationKind::Finalize { .. }
+        | OperationKind::Switchover { .. }
+        | OperationKind::Failover { .. }
+        | OperationKind::Pause { .. }
+        | OperationKind::Resume { .. }
+        | OperationKind::Drain { .. }
+        | OperationKind::Undrain { .. } => 1,
     }
 }
 
-fn told(told: u32) -> String {
+fn describe_level(told: u32) -> String {
     if told == 0 { "has not told its level yet".to_owned() } else { format!("has level {told}") }
 }
 
 /// Why an act may not be used yet: the nodes that would not understand it, or the level. `without` is on its way out.
-pub(crate) fn closed(state: &State, act: &Act, without: Option<NodeId>) -> Option<String> {
+pub(crate) fn closed(state: &State, act: &OperationKind, without: Option<NodeId>) -> Option<String> {
     let (needed, name) = (needed(act), act.name());
     let low = state.nodes.iter().filter(|(id, node)| Some(**id) != without && level(node.format_level) < needed);
-    let low: Vec<String> = low.map(|(_, node)| format!("{} {}", node.slot, told(node.format_level))).collect();
+    let low: Vec<String> =
+        low.map(|(_, node)| format!("{} {}", node.slot, describe_level(node.format_level))).collect();
     if !low.is_empty() {
         let low = low.join(", ");
         return Some(format!("{name} needs format level {needed} on every node, but {low}; upgrade them first"));
@@ -88,7 +89,8 @@ pub(crate) fn not_final(facts: &Facts<'_>, state: &State, wanted: u32) -> Option
     if state.nodes.keys().all(fits) {
         return None;
     }
-    let of = |(id, node): (&NodeId, &crate::state::Node)| format!("{} {}", node.slot, standing(facts.nodes.get(id)));
+    let of =
+        |(id, node): (&NodeId, &crate::state::Node)| format!("{} {}", node.slot, describe_node(facts.nodes.get(id)));
     let all: Vec<String> = state.nodes.iter().map(of).collect();
     Some(format!(
         "format level {wanted} must be known to every node, and all must live: {}. Upgrade the older ones, start those that \
@@ -97,7 +99,7 @@ pub(crate) fn not_final(facts: &Facts<'_>, state: &State, wanted: u32) -> Option
     ))
 }
 
-fn standing(seen: Option<&NodeFacts<'_>>) -> String {
+fn describe_node(seen: Option<&NodeFacts<'_>>) -> String {
     match seen {
         Some(seen) if seen.liveness == Liveness::Live && seen.report.is_some() => {
             format!("(version {}) knows level {}", seen.version, level(seen.format_level))
@@ -108,9 +110,9 @@ fn standing(seen: Option<&NodeFacts<'_>>) -> String {
     }
 }
 
-/// Whether two versions are further apart than works: they differ by two minor ones, or by a major one. Versions that cannot
-/// be read are let through.
-pub(crate) fn too_far_apart(one: &str, other: &str) -> bool {
+/// Whether two versions differ in the major number or by more than one minor number. Unparsable versions count as
+/// compatible.
+pub(crate) fn versions_incompatible(one: &str, other: &str) -> bool {
     match (major_and_minor(one), major_and_minor(other)) {
         (Some(one), Some(other)) => one.0 != other.0 || one.1.abs_diff(other.1) > 1,
         _ => false,
@@ -128,14 +130,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_work_together_and_others_do_not() {
+    fn only_adjacent_minor_versions_are_compatible() {
         for (one, other) in
             [("1.4.0", "1.4.9"), ("1.4.0", "1.3.2"), ("1.3.0", "1.4.0"), ("simulated", "1.0.0"), ("", "1.9.0")]
         {
-            assert!(!too_far_apart(one, other), "{one} {other}");
+            assert!(!versions_incompatible(one, other), "{one} {other}");
         }
         for (one, other) in [("1.4.0", "1.2.9"), ("1.2.0", "1.4.0"), ("1.0.0", "2.0.0")] {
-            assert!(too_far_apart(one, other), "{one} {other}");
+            assert!(versions_incompatible(one, other), "{one} {other}");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! What earlier versions wrote, and one of each message of this one: all of it must be read for ever.
+//! Checks that the files and messages of every format level can still be read.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hotspare_types::{
-    Epoch, FORMAT_LEVEL, IncidentKind, InputPlace, NodeId, Offset, OperationId, PartitionId, Piece, PieceAsk,
-    PromotionPhases, Slot, WallTime,
+    CheckpointChunk, ChunkRequest, Epoch, FORMAT_LEVEL, IncidentKind, InputPosition, NodeId, Offset, OperationId,
+    PartitionId, PromotionPhases, Slot, WallTime,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,9 +15,12 @@ use crate::drill::{Fault, Verdict};
 use crate::history::{EventKind, Evidence, NodeRef, Phases, Reason};
 use crate::identity;
 use crate::incident::Incident;
-use crate::operation::{Act, ActError, ActRequest, Acted, PassedOn, Preflight, TokenHash, Which};
+use crate::operation::{
+    ForwardedRequest, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector, Preflight,
+    TokenHash,
+};
 use crate::raft::offline;
-use crate::report::{HandoverStep, HandoverWord, PromotionOutcome, PromotionResult};
+use crate::report::{HandoverMessage, HandoverStep, PromotionOutcome, PromotionResult};
 use crate::state::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
 use crate::transport::{Hello, Notice, Request, Response};
 
@@ -25,7 +28,7 @@ fn folder(level: u32) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("golden/level-{level}"))
 }
 
-/// A data folder as a node of level 1 left it.
+/// A data folder written at format level 1.
 fn data_of_level_1() -> tempfile::TempDir {
     let data = tempfile::tempdir().unwrap();
     std::fs::create_dir(data.path().join("raft")).unwrap();
@@ -54,24 +57,24 @@ fn identity_log_and_snapshot_of_level_1_are_read() {
 }
 
 #[test]
-fn what_a_node_of_level_1_says_is_understood_and_it_is_known_for_one() {
-    fn said<T: DeserializeOwned>(name: &str) -> T {
+fn level_1_handshakes_and_heartbeats_are_decoded() {
+    fn decode<T: DeserializeOwned>(name: &str) -> T {
         let bytes = std::fs::read(folder(1).join(name)).unwrap();
         assert_eq!(bytes[0], 1, "the format of our own messages");
         serde_json::from_slice(&bytes[1..]).unwrap()
     }
-    let hello: Hello = said("hello");
+    let hello: Hello = decode("hello");
     assert_eq!((hello.cluster_name.as_str(), hello.protocol_highest), ("plant", 1));
     assert_eq!((hello.version.as_str(), hello.format_level, hello.cluster_level), ("", 0, 0));
-    let Notice::Heartbeat(heartbeat) = said("heartbeat") else { panic!("a heartbeat") };
+    let Notice::Heartbeat(heartbeat) = decode("heartbeat") else { panic!("a heartbeat") };
     assert_eq!((heartbeat.node_id, heartbeat.format_level), (NodeId(1), 0));
     assert_eq!(crate::features::level(heartbeat.format_level), 1);
     assert_eq!(heartbeat.report.replicas.len(), 2);
     assert_eq!(heartbeat.report.replicas[0].waiting_ms, 0);
 }
 
-/// Reads a line as what it is, and writes it again.
-fn again(kind: &str, message: Value) -> Value {
+/// Decodes a message of the given kind and encodes it again.
+fn round_trip(kind: &str, message: Value) -> Value {
     fn through<T: Serialize + DeserializeOwned>(message: Value) -> Value {
         let read: T = serde_json::from_value(message).unwrap();
         serde_json::to_value(read).unwrap()
@@ -85,7 +88,7 @@ fn again(kind: &str, message: Value) -> Value {
     }
 }
 
-/// Whether all that was written stands in what is written now; fields may have come.
+/// Whether `now` contains everything in `then`. Additional fields are allowed.
 fn contains(now: &Value, then: &Value) -> bool {
     match (now, then) {
         (Value::Object(now), Value::Object(then)) => {
@@ -98,7 +101,7 @@ fn contains(now: &Value, then: &Value) -> bool {
     }
 }
 
-/// One of each message that a level added or changed stands in its own file.
+/// The file with one sample of each message that a level added or changed.
 fn path(level: u32) -> PathBuf {
     folder(level).join("messages.jsonl")
 }
@@ -121,13 +124,13 @@ fn every_message_that_was_ever_written_is_read_and_means_the_same() {
     let lines = lines();
     assert!(lines.len() >= 40, "{} lines", lines.len());
     for (kind, then) in lines {
-        let now = again(&kind, then.clone());
+        let now = round_trip(&kind, then.clone());
         assert!(contains(&now, &then), "{kind}\nthen {then}\nnow  {now}");
     }
 }
 
 #[test]
-fn one_of_each_message_of_this_version_stands_among_the_golden_lines() {
+fn every_current_message_has_a_golden_line() {
     let known = lines();
     let missing: Vec<_> = samples().into_iter().filter(|sample| !known.contains(sample)).collect();
     if std::env::var_os("HOTSPARE_WRITE_GOLDEN").is_some() {
@@ -179,37 +182,42 @@ fn new_node() -> NewNode {
     }
 }
 
-fn acts() -> Vec<Act> {
-    let which = Which::Partitions(vec![P]);
+fn operations() -> Vec<OperationKind> {
+    let which = PartitionSelector::Partitions(vec![P]);
     vec![
-        Act::Switchover { which: which.clone(), to: Some(slot()), allow_cold: true },
-        Act::Failover { which: Which::Node(slot()), to: None, allow_cold: false, allow_nofailover: true },
-        Act::Switchover { which: Which::All, to: None, allow_cold: false },
-        Act::Pause { partition: Some(P), for_ms: 3_600_000 },
-        Act::Resume { partition: None },
-        Act::Drain { slot: slot(), evacuate: true },
-        Act::Undrain { slot: slot() },
-        Act::Remove { slot: slot() },
-        Act::Replace { slot: slot() },
-        Act::Finalize { level: 3 },
-        Act::Configure { settings: "{}".into(), before: Some("7f3c".into()) },
-        Act::RestartInput { which: which.clone(), from: InputPlace::Start },
-        Act::AdoptPartitions { count: 14 },
-        Act::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
-        Act::FinishDrill {
+        OperationKind::Switchover { which: which.clone(), to: Some(slot()), allow_cold: true },
+        OperationKind::Failover {
+            which: PartitionSelector::Node(slot()),
+            to: None,
+            allow_cold: false,
+            allow_nofailover: true,
+        },
+        OperationKind::Switchover { which: PartitionSelector::All, to: None, allow_cold: false },
+        OperationKind::Pause { partition: Some(P), for_ms: 3_600_000 },
+        OperationKind::Resume { partition: None },
+        OperationKind::Drain { slot: slot(), evacuate: true },
+        OperationKind::Undrain { slot: slot() },
+        OperationKind::Remove { slot: slot() },
+        OperationKind::Replace { slot: slot() },
+        OperationKind::Finalize { level: 3 },
+        OperationKind::Configure { settings: "{}".into(), before: Some("7f3c".into()) },
+        OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
+        OperationKind::AdoptPartitions { count: 14 },
+        OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
+        OperationKind::FinishDrill {
             drill: OperationId(812),
             verdicts: BTreeMap::from([("kill".into(), Verdict::Pass)]),
             detail: "pass".into(),
         },
-        Act::UnsafeRecover {
+        OperationKind::UnsafeRecover {
             lost: vec![NodeRef { slot: slot(), node_id: NodeId(4) }],
             cluster_id_before: "7f3c".into(),
         },
     ]
 }
 
-fn request(act: Act) -> ActRequest {
-    ActRequest { act, by: "alice".into(), reason: "rack 4".into(), request_id: Some("r1".into()), dry_run: false }
+fn request(act: OperationKind) -> OperationRequest {
+    OperationRequest { act, by: "alice".into(), reason: "rack 4".into(), request_id: Some("r1".into()), dry_run: false }
 }
 
 fn commands() -> Vec<Command> {
@@ -271,12 +279,12 @@ fn commands() -> Vec<Command> {
         },
     ];
     let begin = |act| Command::Begin { request: Box::new(request(act)), steps: vec![(P, Epoch(42))], at: AT };
-    all.extend(acts().into_iter().map(begin));
+    all.extend(operations().into_iter().map(begin));
     all
 }
 
 fn notices() -> Vec<Notice> {
-    let word = |step| Notice::Handover(HandoverWord { partition: P, epoch: Epoch(43), step });
+    let word = |step| Notice::Handover(HandoverMessage { partition: P, epoch: Epoch(43), step });
     let left = HandoverStep::Left { next_input: Some(Offset(912)), stopped_ms: 1.5, last_commit_ms: 3.5 };
     let assignment = crate::assignment::Assignment {
         epoch: Epoch(43),
@@ -292,10 +300,13 @@ fn notices() -> Vec<Notice> {
 }
 
 fn requests() -> Vec<Request> {
-    let asked = |token| Request::Act(Box::new(PassedOn { request: request(Act::Resume { partition: None }), token }));
+    let asked = |token| {
+        Request::Act(Box::new(ForwardedRequest { request: request(OperationKind::Resume { partition: None }), token }))
+    };
     let inject = |token| Request::Inject { drill: OperationId(812), fault: Fault::Freeze { for_ms: 5_000 }, token };
     let token = Some(TokenHash([7; 32]));
-    let ask = PieceAsk { partition: P, file: Some("00000000000000000007-9.ckpt".into()), at: 262_144, bytes_max: 9 };
+    let ask =
+        ChunkRequest { partition: P, file: Some("00000000000000000007-9.ckpt".into()), at: 262_144, bytes_max: 9 };
     vec![
         Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12 }] }),
         Request::Outcome(outcome()),
@@ -312,7 +323,7 @@ fn requests() -> Vec<Request> {
 }
 
 fn responses() -> Vec<Response> {
-    let piece = Piece {
+    let piece = CheckpointChunk {
         file: "00000000000000000007-9.ckpt".into(),
         changelog_offset: Offset(7),
         total: 3,
@@ -328,10 +339,10 @@ fn responses() -> Vec<Response> {
         Response::Proof { proved: true, node_id: NodeId(3), last_log_index: 812 },
         Response::Joined { cluster_id: "7f3c".into(), node_id: NodeId(57) },
         Response::Wait("why".into()),
-        Response::Acted(Ok(Acted::Begun(OperationId(812)))),
-        Response::Acted(Ok(Acted::WouldDo(refused.clone()))),
-        Response::Acted(Err(ActError::NoLeader)),
-        Response::Acted(Err(ActError::Refused(Box::new(refused)))),
+        Response::Acted(Ok(OperationResponse::Begun(OperationId(812)))),
+        Response::Acted(Ok(OperationResponse::WouldDo(refused.clone()))),
+        Response::Acted(Err(OperationError::NoLeader)),
+        Response::Acted(Err(OperationError::Refused(Box::new(refused)))),
         Response::Piece(Some(piece)),
         Response::Injected(Ok(100)),
         Response::Injected(Err("why".into())),
@@ -340,7 +351,7 @@ fn responses() -> Vec<Response> {
 
 #[test]
 fn the_state_survives_its_own_commands_of_every_kind() {
-    // A map of what applying gives, so that a new command is not forgotten here either.
+    // Count the command kinds, so that a missing sample is noticed.
     let mut state = crate::state::State::default();
     let mut applied = BTreeMap::new();
     for (index, command) in (1..).zip(commands()) {

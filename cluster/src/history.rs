@@ -16,7 +16,7 @@ pub enum EventKind {
     Initial,
     /// The active failed.
     Failover,
-    /// Somebody asked.
+    /// A planned handover from a working active.
     Switchover,
 }
 
@@ -42,22 +42,22 @@ pub enum Reason {
     ProcessDead,
     /// No sign of life, confirmed by another node.
     Silent,
-    /// The active's loop did not turn.
+    /// The active's processing loop stopped making progress.
     Stuck,
-    /// Kafka did not answer its node, though it answered a standby's.
+    /// The active could not reach Kafka or commit, although other nodes could.
     Stalled,
-    /// An operator asked.
+    /// An operator requested the change.
     Operator,
     /// The node is being drained.
     Drain,
     /// The node is shutting down.
     Shutdown,
-    /// To spread actives.
+    /// The planner moved the active to balance the load.
     Rebalance,
-    /// The promotion before had no outcome in time, or failed.
+    /// The previous promotion failed or timed out.
     PromotionFailed,
-    /// The newest tenure cannot go on under its epoch: a higher one stands in the changelog, or the broker refused its
-    /// writer though no other was ordered.
+    /// The active needs a new epoch: the changelog contains a higher one, or Kafka fenced the active although it has no
+    /// successor.
     EpochJump,
 }
 
@@ -85,15 +85,15 @@ impl Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventResult {
-    /// Not yet known.
+    /// The promotion is in progress.
     Pending,
     /// The new active has committed.
     Success,
-    /// It did not.
+    /// The promotion failed.
     Failed,
     /// A later epoch came first.
     Superseded,
-    /// It was decided, and not done; [`HistoryEvent::withheld`] says why.
+    /// The failover was needed but not carried out. The event's `withheld` field has the reason.
     Withheld,
 }
 
@@ -111,67 +111,62 @@ impl EventResult {
     }
 }
 
-/// A node as it was at the event.
+/// A node's slot and id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRef {
-    /// Its name.
     pub slot: Slot,
-    /// Its id.
     pub node_id: NodeId,
 }
 
-/// Evidence: the kernel of a silent process takes connections in, and the process says nothing on them.
+/// Evidence that a silent process still accepts TCP connections.
 pub(crate) const ACCEPTS_CONNECTIONS: &str = "accepts_connections";
-/// Evidence: commits of a silent active go on coming, told by a standby.
+/// Evidence from a standby that a silent active is still committing.
 pub(crate) const STILL_COMMITS: &str = "still_commits";
-/// Evidence: Kafka does not answer a node, told by itself, with the time.
+/// Evidence from a node that Kafka does not respond to it. A duration follows this prefix.
 pub(crate) const KAFKA_SILENT: &str = "kafka_silent";
 
-/// One thing that somebody saw.
+/// An observation that supports a failover decision.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// Who saw it.
+    /// The observing node.
     pub seen_by: Slot,
-    /// What: `connection_reset`, `reconnect_refused`, `new_incarnation`, `heartbeats_missed`, `accepts_connections`,
-    /// `still_commits`, `goodbye`, …
+    /// The observation, such as `connection_reset`, `reconnect_refused`, `new_incarnation`, `heartbeats_missed`,
+    /// `accepts_connections`, `still_commits` or `goodbye`.
     pub what: String,
-    /// When, in milliseconds after the last sign of life.
+    /// Milliseconds between the failed node's last sign of life and the observation.
     pub at_ms: f64,
 }
 
-/// Where the time went, in milliseconds.
+/// The duration of each phase of a failover or switchover, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Phases {
-    /// Of a switchover: from the order until the successor was ready and the old active had stopped reading.
+    /// Switchover only: from the order until the successor was ready and the old active had stopped reading.
     #[serde(default)]
     pub prepare: f64,
-    /// Of a switchover: the old active's last commit.
+    /// Switchover only: the old active's last commit.
     #[serde(default)]
     pub last_commit: f64,
-    /// From the last sign of life to the verdict.
+    /// From the last sign of life until the failure was detected.
     pub detect: f64,
-    /// Held back: anti-flap, no candidate.
+    /// Time during which the failover was withheld, for example by anti-flap or for lack of a candidate.
     pub held: f64,
     /// Waiting for a Raft leader.
     pub elect: f64,
-    /// From there until the order was committed.
+    /// Planning the order and committing it through Raft.
     pub decide: f64,
-    /// See [`crate::PromotionPhases`].
+    /// Fencing the old active.
     pub fence: f64,
-    /// See [`crate::PromotionPhases`].
+    /// Applying the rest of the changelog.
     pub catch_up: f64,
-    /// See [`crate::PromotionPhases`].
+    /// From the end of the catch-up to the first commit.
     pub first_output: f64,
 }
 
-/// Why a node was not chosen.
+/// A node that was not promoted, and the reason.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct PassedOver {
-    /// The node.
+pub struct RejectedCandidate {
     pub slot: Slot,
-    /// Its id.
     pub node_id: NodeId,
-    /// The reason, with its numbers.
     #[serde(flatten)]
     pub reason: CandidateReason,
 }
@@ -180,39 +175,39 @@ pub struct PassedOver {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum CandidateReason {
-    /// It does not answer, proven or confirmed.
+    /// The node is confirmed dead or has stopped.
     Dead,
-    /// It does not answer; not yet confirmed.
+    /// The node is silent, but its failure is not confirmed.
     Suspect,
-    /// Its replica is still being restored.
+    /// The replica is still being restored.
     Restoring,
-    /// Its state differs from the active's.
+    /// The replica's state differs from the active's.
     Divergent,
-    /// It is being drained.
+    /// The node is being drained.
     Draining,
-    /// It is shutting down.
+    /// The node is shutting down.
     Stopping,
-    /// It is configured so.
+    /// The node sets `node.nofailover`.
     Nofailover,
-    /// It aggregated by other rules: of programs before format level 4. Nodes follow those of the changelog since.
+    /// The node uses different aggregation settings. Only programs before format level 4 report this.
     SemanticsDiffer,
-    /// Its version is too old to read what the active's writes.
+    /// The node's version is too old to read the active's records.
     VersionTooOld,
-    /// It is too far behind for a planned change.
+    /// The replica lags too much for a planned change.
     Cold,
-    /// Its promotion met a higher epoch.
+    /// The replica still has its role from an older epoch.
     Overtaken,
-    /// It holds no replica of the partition.
+    /// The node has no replica of the partition.
     NoReplica,
-    /// Its promotion failed just now.
+    /// The node's last promotion failed.
     PromotionFailed,
-    /// Kafka does not answer it.
+    /// The node cannot reach Kafka.
     KafkaUnreachable,
-    /// Another is further.
+    /// Another replica has applied more of the changelog.
     Behind {
-        /// Next changelog offset it would apply.
+        /// The next changelog offset of this replica.
         applied: i64,
-        /// That of the one chosen.
+        /// The next changelog offset of the chosen replica.
         best: i64,
     },
 }
@@ -241,55 +236,51 @@ impl CandidateReason {
     }
 }
 
-/// One event of the history.
+/// A first assignment, failover or switchover of one partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HistoryEvent {
-    /// Number of the event, growing by one.
+    /// The sequence number, without gaps.
     pub seq: u64,
-    /// What kind of change.
     pub kind: EventKind,
-    /// Why.
     pub reason: Reason,
-    /// The partition.
     pub partition: PartitionId,
-    /// The epoch ordered.
+    /// The new active's epoch.
     pub epoch: Epoch,
-    /// How it ended.
     pub result: EventResult,
-    /// Who asked; none if automatic.
+    /// The requesting operator. Absent for an automatic change.
     pub by: Option<String>,
-    /// When it was decided, by the leader's wall clock.
+    /// The time of the decision, by the leader's wall clock.
     pub at: WallTime,
-    /// The active before.
+    /// The previous active.
     pub from: Option<NodeRef>,
     /// Incarnation of the process that was deposed; 0 if none.
     pub from_incarnation: u64,
-    /// The active after.
+    /// The new active.
     pub to: NodeRef,
-    /// What was seen.
+    /// The observations that led to the decision.
     pub evidence: Vec<Evidence>,
-    /// Where the time went.
+    /// The duration of each phase.
     pub phases_ms: Phases,
-    /// From the last sign of life to the arrival of the report of the first commit, by the leader's clock.
+    /// From the old active's last sign of life until the leader learned of the new active's first commit.
     pub total_ms: Option<f64>,
-    /// Of a switchover: from the end of the old active's reading to the successor's first commit, in milliseconds.
+    /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]
     pub pause_ms: Option<f64>,
-    /// See [`crate::PromotionOutcome`].
+    /// Changelog records that the new active applied during its promotion.
     pub records_caught_up: u64,
-    /// See [`crate::PromotionOutcome`].
+    /// Input records that were read again because the old active had not committed them.
     pub readings_replayed: u64,
     /// Candidates that were not chosen.
-    pub passed_over: Vec<PassedOver>,
-    /// Whether the deposed process, same incarnation, was heard again.
+    pub passed_over: Vec<RejectedCandidate>,
+    /// Whether the deposed process turned out to be alive.
     pub false_positive: bool,
-    /// Why it was not done: `no_candidate`, `antiflap`, `same_offset`, `paused` or `observe_only`; only with result `withheld`.
+    /// Why the failover was withheld: `no_candidate`, `antiflap`, `same_offset`, `paused` or `observe_only`.
     #[serde(default)]
     pub withheld: Option<String>,
-    /// The operation of which it is a part, or the drill during which it happened.
+    /// The operation that caused the event, or the drill that was running.
     #[serde(default)]
     pub operation: Option<OperationId>,
-    /// Whether automatic acts were paused for the partition when it was ordered; what operators ask for is done all the same.
+    /// Whether automatic changes were paused for the partition. A pause does not block operator requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
     /// Error of a failed promotion.
@@ -299,14 +290,13 @@ pub struct HistoryEvent {
 }
 
 impl HistoryEvent {
-    /// What was wrong, as far as the evidence tells more than [`HistoryEvent::reason`]: `cut_off_from_peers`, `frozen` or
-    /// `unreachable` (its host is lost, or cut off from all) of a silent node, `cut_off_from_kafka` or `stalled` of an active that
-    /// does not commit; else the name of the reason.
+    /// Refines [`HistoryEvent::reason`] using the evidence. A silent node is `frozen`, `cut_off_from_peers` or
+    /// `unreachable`. A stalled active may be `cut_off_from_kafka`. Otherwise returns the name of the reason.
     #[must_use]
     pub fn cause(&self) -> &'static str {
         let seen = |what: &str| self.evidence.iter().any(|evidence| evidence.what.starts_with(what));
         match self.reason {
-            // Before the commits: those of a frozen process may be seen late by a busy standby.
+            // Check for a freeze first: a busy standby may see a frozen process's commits late.
             Reason::Silent if seen(ACCEPTS_CONNECTIONS) => "frozen",
             Reason::Silent if seen(STILL_COMMITS) => "cut_off_from_peers",
             Reason::Silent => "unreachable",
@@ -315,17 +305,14 @@ impl HistoryEvent {
         }
     }
 
-    /// See [`invariants::nothing_automatic_while_paused`].
-    ///
-    /// # Errors
-    /// It does not hold.
+    /// Checks that this event is not an automatic change made during a pause.
     pub fn respects_pause(&self) -> Result<(), invariants::Violation> {
         let acts = self.result != EventResult::Withheld && is_automatic(self.kind, self.reason);
         invariants::nothing_automatic_while_paused(acts && self.paused, self.seq, self.partition)
     }
 }
 
-/// Whether a change is one that nobody asked for, neither an operator nor the end of a node, and that a pause keeps back.
+/// Whether the planner makes this change on its own initiative. A pause blocks only such changes.
 pub(crate) fn is_automatic(kind: EventKind, reason: Reason) -> bool {
     match kind {
         EventKind::Initial => false,
@@ -334,18 +321,17 @@ pub(crate) fn is_automatic(kind: EventKind, reason: Reason) -> bool {
     }
 }
 
-/// The events kept, and counters of all that ever were.
+/// The most recent events, and counters that also cover trimmed events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct History {
-    /// Number of the next event.
+    /// The last sequence number assigned.
     pub next_seq: u64,
     /// Events, newest last.
     pub events: VecDeque<HistoryEvent>,
-    /// Ended events by `kind/reason/result`; live on when events are trimmed.
+    /// The number of finished events by `kind/reason/result`.
     pub ended: BTreeMap<String, u64>,
-    /// Events found to be false positives; lives on too.
+    /// The number of failovers whose deposed process turned out to be alive.
     pub false_positives: u64,
-    /// More that lives on.
     #[serde(default)]
     pub totals: Totals,
     /// What Kafka lost, and what the replicas did about it.
@@ -368,12 +354,12 @@ impl History {
     }
 
     /// The event of a partition's epoch, if it is still kept.
-    pub(crate) fn of_epoch_mut(&mut self, partition: PartitionId, epoch: Epoch) -> Option<&mut HistoryEvent> {
+    pub(crate) fn find_mut(&mut self, partition: PartitionId, epoch: Epoch) -> Option<&mut HistoryEvent> {
         let done = |e: &&mut HistoryEvent| e.result != EventResult::Withheld;
         self.events.iter_mut().rev().filter(done).find(|e| e.partition == partition && e.epoch == epoch)
     }
 
-    /// Events by which the detector deposed this process, and that are not known to be false positives.
+    /// The failovers that declared this process dead and are not yet marked as false positives.
     pub(crate) fn falsely_deposed(&self, node: NodeId, incarnation: u64) -> impl Iterator<Item = &HistoryEvent> {
         self.events.iter().filter(move |event| {
             let by_detector = matches!(event.reason, Reason::ProcessDead | Reason::Silent);
@@ -382,12 +368,12 @@ impl History {
         })
     }
 
-    /// Counts the event of a partition's epoch, which has just ended.
-    pub(crate) fn count_end(&mut self, partition: PartitionId, epoch: Epoch) {
-        if let Some(event) = self.of_epoch_mut(partition, epoch).cloned() {
+    /// Adds a finished event to the counters.
+    pub(crate) fn count_finished(&mut self, partition: PartitionId, epoch: Epoch) {
+        if let Some(event) = self.find_mut(partition, epoch).cloned() {
             let key = format!("{}/{}/{}", event.kind.name(), event.reason.name(), event.result.name());
             *self.ended.entry(key).or_default() += 1;
-            self.totals.ended(&event);
+            self.totals.record(&event);
         }
     }
 }
@@ -419,8 +405,8 @@ mod tests {
     }
 
     #[test]
-    fn a_candidates_reason_is_flat_beside_its_slot() {
-        let passed = PassedOver {
+    fn a_rejection_reason_is_flattened_in_json() {
+        let passed = RejectedCandidate {
             slot: Slot("a".into()),
             node_id: NodeId(2),
             reason: CandidateReason::Behind { applied: 3, best: 9 },
@@ -428,6 +414,6 @@ mod tests {
         let json = serde_json::to_value(&passed).unwrap();
         assert_eq!(json["reason"], "behind");
         assert_eq!(json["best"], 9);
-        assert_eq!(serde_json::from_value::<PassedOver>(json).unwrap(), passed);
+        assert_eq!(serde_json::from_value::<RejectedCandidate>(json).unwrap(), passed);
     }
 }

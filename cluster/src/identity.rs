@@ -1,4 +1,4 @@
-//! Who this disk is: the identity file and the lock of the data folder.
+//! The identity file and the lock of the data folder.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -13,23 +13,21 @@ use crate::disk::{self, Framed};
 /// Format that this program writes, and the newest it reads.
 pub(crate) const FORMAT: u8 = 1;
 
-/// Who a node is. It stands on the node's volume and is checked at every connection between peers.
+/// A node's identity. It is stored in the data folder and checked in every peer handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Name of the cluster.
     pub cluster_name: String,
-    /// Drawn when the cluster was formed; empty until then.
+    /// A random id generated when the cluster is formed. Empty until then.
     pub cluster_id: String,
-    /// Name of the node.
     pub slot: Slot,
     /// Id of the node; 0 until it has joined.
     pub node_id: NodeId,
-    /// Drawn when this disk was first used.
+    /// A random id generated when the data folder is first used.
     pub store_uuid: String,
-    /// That id was removed from the cluster: nothing may be done under it any more.
+    /// The node id was removed from the cluster and must not be used again.
     #[serde(default)]
     pub removed: bool,
-    /// The format level of the cluster, as last seen: a program that knows less must not touch what stands beside this.
+    /// The last known format level of the cluster. A program that does not support it must not open the data folder.
     #[serde(default)]
     pub format_level: u32,
 }
@@ -40,58 +38,37 @@ pub enum IdentityError {
     /// Another process holds the lock.
     #[error("data folder {} is used by another process (pid {pid}); stop it first, or use another folder", folder.display())]
     Locked {
-        /// The folder.
         folder: PathBuf,
-        /// That process, as it wrote itself into the lock file; `unknown` if it did not.
+        /// The process id in the lock file, or `unknown`.
         pid: String,
     },
-    /// The folder belongs to somebody else.
+    /// The folder belongs to another cluster or node.
     #[error(
         "data folder {} belongs to {what} \"{found}\", but this node is configured as \"{wanted}\". \
          Repair: correct the configuration, or give this node an empty folder", folder.display()
     )]
     Foreign {
-        /// The folder.
         folder: PathBuf,
         /// `cluster` or `node`.
         what: &'static str,
-        /// What the folder says.
+        /// The name in the identity file.
         found: String,
-        /// What the configuration says.
+        /// The name in the configuration.
         wanted: String,
     },
     /// The identity was written by a newer program.
     #[error("{} has format {found}, this program reads up to {FORMAT}. Repair: run the newer program again", path.display())]
-    Newer {
-        /// The file.
-        path: PathBuf,
-        /// Its format.
-        found: u8,
-    },
-    /// The file is damaged.
+    Newer { path: PathBuf, found: u8 },
     #[error(
         "{} is damaged ({why}). Repair: restore it from a copy of this volume, or give this node an empty folder; \
          it then joins under a new id", path.display()
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What was wrong.
-        why: String,
-    },
-    /// The disk refused.
+    Damaged { path: PathBuf, why: String },
     #[error(
         "cannot {action} {}: {source}. Repair: free space, check disk and rights, or set another node.data_dir",
         path.display()
     )]
-    Io {
-        /// What was tried.
-        action: &'static str,
-        /// On which path.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
 }
 
 /// The lock of a data folder, held as long as this value lives.
@@ -127,8 +104,7 @@ pub(crate) fn lock(folder: &Path) -> Result<Lock, IdentityError> {
     Ok(Lock { _file: file })
 }
 
-/// Reads the identity of a data folder, or draws that of an empty one. Nothing but a folder of this cluster and
-/// slot is accepted.
+/// Loads the identity, or creates one in an empty folder. Rejects a folder of another cluster or slot.
 pub(crate) fn load(folder: &Path, cluster_name: &str, slot: &Slot) -> Result<Identity, IdentityError> {
     let path = folder.join("identity");
     let bytes = match fs::read(&path) {
@@ -202,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_survives_and_is_drawn_once() {
+    fn an_identity_is_generated_once_and_persists() {
         let folder = tempfile::tempdir().unwrap();
         let first = load(folder.path(), "plant", &slot("a")).unwrap();
         assert_eq!(load(folder.path(), "plant", &slot("a")).unwrap(), first);

@@ -18,9 +18,7 @@ pub struct Incident {
     pub at: WallTime,
     /// The node that reported the incident.
     pub node: Slot,
-    /// The input partition.
     pub partition: PartitionId,
-    /// What happened.
     pub kind: IncidentKind,
     /// A description for the operator.
     pub detail: String,
@@ -82,7 +80,6 @@ impl Incidents {
         self.0.retain(|known| known != incident);
     }
 
-    /// The newest incident of each kind.
     pub(crate) fn newest_of_each_kind(&self) -> Vec<Incident> {
         IncidentKind::ALL.iter().filter_map(|kind| self.iter().rfind(|known| known.kind == *kind)).cloned().collect()
     }

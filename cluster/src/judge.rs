@@ -1,5 +1,5 @@
-//! The one judge of a partition's replicas, asked by planner, preflight, `can-stop`, status and metrics: may this one take over, and why
-//! not; is the partition worked on, and what keeps it from that. Pure functions of what nodes tell.
+//! Decides from node reports whether a replica can take over and whether a partition is making progress. The planner,
+//! preflight checks, `can-stop`, status and metrics all use these pure functions.
 
 use hotspare_types::{Offset, PartitionId, ReplicaReport, Role};
 use serde::{Deserialize, Serialize};
@@ -9,14 +9,14 @@ use crate::history::CandidateReason;
 use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
-/// A standby this far behind is warm enough for a planned change, in milliseconds.
+/// The maximum lag of a standby that can take over in a planned change.
 pub(crate) const WARM_LAG_MS_MAX: i64 = 1_000;
-/// Input that waits for so long without a commit is an outage, in milliseconds. Kafka gives a partition another leader in less.
+/// Input that waits this long without a commit counts as an outage. A Kafka leader election takes less time.
 const STANDSTILL_MS: u64 = 10_000;
-/// A member of the Raft group that lacks more entries than these does not follow it.
-const FOLLOWS_ENTRIES: u64 = 1_000;
+/// A voter that lags by more log entries does not count towards a quorum.
+const RAFT_LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// What is known of a node that might take over.
+/// The facts that decide whether a node can take over a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Host<'a> {
     pub(crate) liveness: Liveness,
@@ -41,8 +41,7 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Whether it is there.
-    pub(crate) fn answers(&self) -> Result<(), CandidateReason> {
+    pub(crate) fn check_live(&self) -> Result<(), CandidateReason> {
         match self.liveness {
             Liveness::Live => Ok(()),
             Liveness::Unknown | Liveness::Suspect => Err(CandidateReason::Suspect),
@@ -50,9 +49,13 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// Whether it may follow an active of this version, whatever its replica is like. An operator may allow what the configuration does not.
-    pub(crate) fn may_follow(&self, active: &str, allow_nofailover: bool) -> Result<&'a NodeReport, CandidateReason> {
-        self.answers()?;
+    /// Checks that the node can succeed an active of the given version. Does not check its replica.
+    pub(crate) fn check_eligible(
+        &self,
+        active: &str,
+        allow_nofailover: bool,
+    ) -> Result<&'a NodeReport, CandidateReason> {
+        self.check_live()?;
         let report = self.report.ok_or(CandidateReason::NoReplica)?;
         if self.stopping || report.stopping {
             return Err(CandidateReason::Stopping);
@@ -73,7 +76,7 @@ impl<'a> Host<'a> {
     }
 }
 
-/// Whether a version is two minor ones or more before that of the active, whose records it may not be able to read.
+/// Whether `version` is at least two minor versions behind the active, and so may be unable to read its records.
 fn is_too_old(version: &str, active: &str) -> bool {
     match (major_and_minor(active), major_and_minor(version)) {
         (Some(active), Some(here)) => here.0 < active.0 || (here.0 == active.0 && here.1 + 1 < active.1),
@@ -81,8 +84,8 @@ fn is_too_old(version: &str, active: &str) -> bool {
     }
 }
 
-/// Whether a replica could be promoted: perhaps after it has read on, for lag keeps nobody out.
-pub(crate) fn may_begin(replica: &ReplicaReport) -> Result<(), CandidateReason> {
+/// Checks that a replica can be promoted. Lag does not matter, because a promotion catches up first.
+pub(crate) fn check_promotable(replica: &ReplicaReport) -> Result<(), CandidateReason> {
     if replica.digest_equal == Some(false) {
         return Err(CandidateReason::Divergent);
     }
@@ -93,55 +96,55 @@ pub(crate) fn may_begin(replica: &ReplicaReport) -> Result<(), CandidateReason> 
         Role::Standby => Ok(()),
         Role::Divergent => Err(CandidateReason::Divergent),
         Role::Restoring => Err(CandidateReason::Restoring),
-        // It does not know yet that it was deposed; it follows the changelog again in a moment.
+        // The replica has not noticed yet that it was deposed. It will become a standby shortly.
         Role::Promoting | Role::Active | Role::Fenced => Err(CandidateReason::Overtaken),
     }
 }
 
-/// Whether a replica could take over without having to read on first.
+/// Whether a replica is promotable and nearly caught up.
 pub(crate) fn is_warm(replica: &ReplicaReport) -> bool {
-    may_begin(replica).is_ok() && replica.lag_ms <= WARM_LAG_MS_MAX
+    check_promotable(replica).is_ok() && replica.lag_ms <= WARM_LAG_MS_MAX
 }
 
-/// Why a node could not take a partition over now, warm, if an operator asked for it; none: it could.
+/// Why a switchover to this node would be refused now, or `None` if the node is ready.
 #[must_use]
-pub fn obstacle(view: &View, partition: &PartitionView, node: &NodeView) -> Option<CandidateReason> {
+pub fn takeover_obstacle(view: &View, partition: &PartitionView, node: &NodeView) -> Option<CandidateReason> {
     let active = partition.active.and_then(|id| view.nodes.iter().find(|node| node.node_id == id));
     let version = active.and_then(|node| node.version.as_deref()).unwrap_or_default();
-    let judged = Host::of(node).may_follow(version, false).and_then(|report| {
+    let judged = Host::of(node).check_eligible(version, false).and_then(|report| {
         let replica = report.replica(partition.partition).ok_or(CandidateReason::NoReplica)?;
-        may_begin(replica)?;
+        check_promotable(replica)?;
         if is_warm(replica) { Ok(()) } else { Err(CandidateReason::Cold) }
     });
     judged.err()
 }
 
-/// Whether a voter runs Raft and has the log, so that it counts for a quorum: one that lives and lacks it would not save a cluster.
+/// Whether a voter is running Raft and its log is nearly up to date.
 #[must_use]
-pub fn follows(view: &View, node: &NodeView) -> bool {
+pub fn counts_for_quorum(view: &View, node: &NodeView) -> bool {
     let committed = view.committed_index.unwrap_or(0);
-    !node.raft_stopped() && node.last_log_index.is_none_or(|last| last.saturating_add(FOLLOWS_ENTRIES) >= committed)
+    !node.raft_stopped()
+        && node.last_log_index.is_none_or(|last| last.saturating_add(RAFT_LAG_ENTRIES_MAX) >= committed)
 }
 
-/// Whether a partition is worked on.
+/// Whether a partition is being processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionState {
-    /// Its active works.
+    /// The active is running.
     Active,
     /// A replica is becoming active.
     Promoting,
-    /// Nobody works on it.
+    /// No node is processing the partition.
     NoActive,
-    /// Its active was not heard of yet since this process started.
+    /// This process has no report from the active yet.
     Unknown,
 }
 
-/// Whether a partition is worked on, as far as this view tells.
 #[must_use]
 pub fn partition_state(view: &View, partition: &PartitionView) -> PartitionState {
     let find = |id| view.nodes.iter().find(|node| node.node_id == id);
-    // At a switchover the old active works on until its successor is ready.
+    // During a switchover, the old active keeps working until its successor is ready.
     let old = partition.handover_from.and_then(find);
     if old.is_some_and(|old| state_on(old, partition.partition) == PartitionState::Active) {
         return PartitionState::Active;
@@ -149,7 +152,7 @@ pub fn partition_state(view: &View, partition: &PartitionView) -> PartitionState
     partition.active.and_then(find).map_or(PartitionState::NoActive, |node| state_on(node, partition.partition))
 }
 
-/// A suspect node is not proven dead, and its active works on until it is fenced.
+/// Treats a suspect node as live, because its active keeps working until it is fenced.
 fn state_on(node: &NodeView, partition: PartitionId) -> PartitionState {
     match node.state {
         Liveness::Unknown => PartitionState::Unknown,
@@ -178,46 +181,44 @@ pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&
     replica_on(active, partition.partition)?.reseeding.then_some(active)
 }
 
-/// What is wrong with a partition, in the words of those who hold a replica: of its active first.
+/// The first problem that a replica of the partition reports, starting with the active.
 #[must_use]
-pub fn trouble(view: &View, partition: &PartitionView) -> Option<String> {
+pub fn partition_problem(view: &View, partition: &PartitionView) -> Option<String> {
     let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());
     let mut nodes = holders.filter_map(|id| view.nodes.iter().find(|node| node.node_id == id));
     nodes.find_map(|node| replica_on(node, partition.partition)?.problem.clone())
 }
 
-/// What keeps the active of a partition from its input.
+/// Why an active is not making progress on its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Waits {
-    /// Input is there, and for so long nothing was committed.
+pub enum InputStall {
+    /// Input is waiting, but nothing has been committed for `for_ms`.
     Standstill {
-        /// In milliseconds.
         for_ms: u64,
-        /// What the active says of it, or else its node.
+        /// The problem that the active or its node reports.
         cause: Option<String>,
     },
-    /// A producer has not ended a transaction, and nothing behind its first record can be read.
+    /// An input producer has an open transaction, which blocks all later records.
     OpenTransaction {
-        /// That offset.
+        /// The first offset of the transaction.
         offset: Offset,
-        /// In milliseconds.
         for_ms: u64,
     },
 }
 
-/// What the active of a partition waits for, if it does for long.
+/// Returns the partition's stall if it has lasted long enough to count as an outage.
 #[must_use]
-pub fn waits(view: &View, partition: &PartitionView) -> Option<Waits> {
+pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall> {
     let active = partition.active.and_then(|id| view.nodes.iter().find(|node| node.node_id == id))?;
     let replica =
         replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active && !replica.reseeding)?;
-    // The ages in a report are as old as the report.
+    // Add the age of the report to the durations in it.
     let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
     if now(replica.waiting_ms) >= STANDSTILL_MS && replica.waiting_ms > 0 {
         let of_kafka = || active.report.as_ref()?.kafka_problem.clone();
         let cause = replica.problem.clone().or_else(of_kafka);
-        return Some(Waits::Standstill { for_ms: now(replica.waiting_ms), cause });
+        return Some(InputStall::Standstill { for_ms: now(replica.waiting_ms), cause });
     }
     let open = replica.open_transaction.as_ref().filter(|open| now(open.for_ms) >= STANDSTILL_MS)?;
-    Some(Waits::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })
+    Some(InputStall::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })
 }

@@ -1,9 +1,8 @@
 //! The control plane of hotspare: replicated state, planner, failure detector, Raft and peer transport.
 //!
-//! A small Raft group decides which node is the active of each partition and which nodes stand by. The pure
-//! rooms (`state`, `planner`, `detector`) know no clock, no socket and no task: facts and the time come
-//! in, commands and verdicts go out. `raft/` is the only place that names openraft, `transport/` the only one
-//! with sockets, and `agent/` wires them together behind the handle [`Cluster`].
+//! A Raft group decides which node is the active of each partition and which nodes are standbys. `state`, `planner` and
+//! `detector` are pure: they take facts and the time, and return commands and verdicts. Only `raft` uses openraft, and
+//! only `transport` opens sockets. `agent` connects them behind the [`Cluster`] handle.
 
 mod agent;
 mod assignment;
@@ -30,22 +29,25 @@ mod totals;
 mod transport;
 mod view;
 
-pub use agent::{Cluster, HandOver, JoinError, StartError};
+pub use agent::{Cluster, HandoverSummary, JoinError, StartError};
 pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use history::{
-    CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, NodeRef, PassedOver, Phases, Reason,
+    CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, NodeRef, Phases, Reason, RejectedCandidate,
 };
 pub use identity::{Identity, IdentityError};
 pub use incident::{INCIDENT_SHOWN_HOURS, Incident};
-pub use judge::{PartitionState, Waits, follows, obstacle, partition_state, reseeding_node, trouble, waits};
+pub use judge::{
+    InputStall, PartitionState, counts_for_quorum, input_stall, partition_problem, partition_state, reseeding_node,
+    takeover_obstacle,
+};
 pub use operation::{
-    Act, ActError, ActRequest, Acted, Candidate, Drain, Operation, OperationState, PAUSE_MS_MAX, PartitionPreflight,
-    Pause, Preflight, Step, StepState, Task, TokenHash, Which,
+    Candidate, Drain, Operation, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState,
+    PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Pause, Preflight, Step, StepState, Task, TokenHash,
 };
 pub use options::{Options, Settings};
-pub use recover::{RecoverError, Recovered, Survivor};
-pub use report::{HandoverStep, HandoverWord, NodeReport, PromotionOutcome, PromotionResult, Replicas};
+pub use recover::{RecoverError, RecoveryResult, Survivor};
+pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
 pub use totals::{LastChange, Totals, phases_by_name};
-pub use view::{Liveness, Meters, NodeView, PartitionView, View, WithheldView};
+pub use view::{ControlPlaneMetrics, Liveness, NodeView, PartitionView, View, WithheldView};

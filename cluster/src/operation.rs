@@ -1,149 +1,131 @@
-//! What operators ask for: who, what, why, and how far it has come.
+//! Operations that operators request, and their progress.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use hotspare_types::{Epoch, InputPlace, NodeId, OperationId, PartitionId, Slot, WallTime};
+use hotspare_types::{Epoch, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::drill::Verdict;
 use crate::history::{NodeRef, Phases};
 
-/// The partitions that an act is about.
+/// Selects the partitions of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Which {
-    /// These.
+pub enum PartitionSelector {
+    /// The listed partitions.
     Partitions(Vec<PartitionId>),
-    /// All whose active is on this node.
+    /// All partitions whose active is on this node.
     Node(Slot),
-    /// All.
+    /// All partitions.
     All,
 }
 
-/// What an operator asks for.
+/// The kind of an operation, with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Act {
-    /// Gives partitions to other nodes as planned: the old active works until its successor is ready.
+pub enum OperationKind {
+    /// Moves actives to other nodes. Each old active keeps working until its successor is ready.
     Switchover {
-        /// Which.
-        which: Which,
-        /// The node that takes them; none: the best one.
+        which: PartitionSelector,
+        /// The target node. By default the planner chooses the best candidate.
         to: Option<Slot>,
-        /// Takes a successor that is far behind, too.
+        /// Accepts a successor that is not caught up.
         allow_cold: bool,
     },
-    /// Gives partitions to other nodes at once, without the old active, in spite of pause and anti-flap.
+    /// Moves actives immediately, without the old active's cooperation. Ignores pauses and anti-flap.
     Failover {
-        /// Which.
-        which: Which,
-        /// The node that takes them; none: the best one.
+        which: PartitionSelector,
+        /// The target node. By default the planner chooses the best candidate.
         to: Option<Slot>,
-        /// Takes a successor that is far behind, too.
+        /// Accepts a successor that is not caught up.
         allow_cold: bool,
-        /// Takes a node with `nofailover`, too.
+        /// Accepts a node that sets `nofailover`.
         allow_nofailover: bool,
     },
-    /// No automatic failover, move or replacement.
+    /// Suspends automatic failovers, rebalancing and standby replacement.
     Pause {
-        /// Only of this partition; none: of all.
+        /// The partition to pause. By default the whole cluster is paused.
         partition: Option<PartitionId>,
-        /// For so long, in milliseconds; at most [`PAUSE_MS_MAX`].
+        /// The duration of the pause, at most 24 hours.
         for_ms: u64,
     },
     /// Ends a pause.
     Resume {
-        /// That of this partition; none: that of all.
+        /// The partition to resume. By default the cluster-wide pause ends.
         partition: Option<PartitionId>,
     },
-    /// Takes the actives off a node, which is no candidate then; its replicas keep tailing.
+    /// Moves all actives off a node and excludes it from promotion. Its replicas keep following the changelog.
     Drain {
-        /// The node.
         slot: Slot,
-        /// Its replicas leave too.
+        /// Also moves the node's standbys.
         evacuate: bool,
     },
-    /// Ends that.
-    Undrain {
-        /// The node.
-        slot: Slot,
-    },
-    /// Takes a dead or evacuated node out of the cluster for good; its id is never used again.
-    Remove {
-        /// The node.
-        slot: Slot,
-    },
-    /// Made one survivor of a lost majority the only voter; done offline, never asked of a running node.
+    /// Ends the drain of a node.
+    Undrain { slot: Slot },
+    /// Permanently removes a dead or evacuated node. Its id is never reused.
+    Remove { slot: Slot },
+    /// Records an offline recovery that made one surviving node the only voter. A running node refuses this operation.
     UnsafeRecover {
-        /// The nodes that were said to be lost.
+        /// The nodes that the operator declared lost.
         lost: Vec<NodeRef>,
-        /// The cluster id before.
+        /// The cluster id before the recovery.
         cluster_id_before: String,
     },
-    /// Raises the format level of the cluster; there is no way back to programs that do not know it.
-    Finalize {
-        /// The level.
-        level: u32,
-    },
-    /// Declares the disk of a node lost: an empty one takes its slot over at once.
-    Replace {
-        /// The node.
-        slot: Slot,
-    },
-    /// Keeps all other drills away. The same request, asked again, keeps them away for so long again.
+    /// Raises the cluster's format level. Programs that do not support the level can no longer start.
+    Finalize { level: u32 },
+    /// Declares a node's disk lost, so that an empty disk can take over its slot immediately.
+    Replace { slot: Slot },
+    /// Takes the exclusive lease for a drill. Repeating the request renews the lease.
     Drill {
-        /// What is to be shown.
+        /// The scenarios that the drill runs.
         scenarios: Vec<String>,
-        /// For so long, in milliseconds; at most [`DRILL_MS_MAX`](crate::DRILL_MS_MAX).
+        /// The duration of the lease, at most 15 minutes.
         for_ms: u64,
     },
-    /// Ends a drill; it is no operation of its own.
+    /// Ends a drill. This updates the drill's operation instead of creating a new one.
     FinishDrill {
-        /// Which.
         drill: OperationId,
-        /// What it has shown, by scenario.
+        /// The result of each scenario.
         verdicts: BTreeMap<String, Verdict>,
-        /// The same in a sentence.
+        /// A one-sentence summary.
         detail: String,
     },
-    /// Has the actives go on by other settings.
+    /// Switches all actives to new settings.
     Configure {
-        /// As the data plane writes them.
+        /// The new settings, as serialised by the data plane.
         settings: String,
-        /// The data plane's name for those that they replace; none: whichever count.
+        /// Identifies the settings to replace. If absent, any current settings are replaced.
         before: Option<String>,
     },
-    /// Has actives read on where the input is not there any more that they were to read.
+    /// Resumes partitions whose next input offset no longer exists.
     RestartInput {
-        /// Which partitions; of all only those that stand still for it.
-        which: Which,
-        /// Where they go on.
-        from: InputPlace,
+        /// Selecting all partitions restarts only the blocked ones.
+        which: PartitionSelector,
+        /// Where reading resumes.
+        from: InputPosition,
     },
-    /// Takes in the partitions that the input has got since the cluster was made.
+    /// Starts consuming partitions that were added to the input topic.
     AdoptPartitions {
-        /// How many there are with them.
+        /// The new total number of partitions.
         count: u32,
     },
 }
 
-/// What an operation asks of the active of a partition.
+/// Work that an operation assigns to the active of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
-    /// The operation.
     pub operation: OperationId,
-    /// Who asked for it.
+    /// The requesting operator.
     pub by: String,
-    /// What.
-    pub act: Act,
+    pub act: OperationKind,
 }
 
 /// The longest pause: a day.
 pub const PAUSE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-impl Act {
-    /// Its name in commands, paths and documents.
+impl OperationKind {
+    /// The name used in commands, routes and documents.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -165,35 +147,35 @@ impl Act {
         }
     }
 
-    /// Whether it changes settings or partitions. Of these one goes on at a time, for the next one rests on it.
-    pub(crate) fn goes_on_alone(&self) -> bool {
+    /// Whether the operation changes settings or partitions. Only one such operation runs at a time, because each
+    /// builds on the last.
+    pub(crate) fn is_exclusive(&self) -> bool {
         matches!(self, Self::Configure { .. } | Self::AdoptPartitions { .. })
     }
 
-    /// Whether the active of each partition does it, whichever node that is.
+    /// Whether each partition's active carries out the operation as a [`Task`].
     #[must_use]
-    pub fn is_of_actives(&self) -> bool {
+    pub fn runs_on_actives(&self) -> bool {
         matches!(self, Self::Configure { .. } | Self::RestartInput { .. })
     }
 }
 
-/// A request for an act.
+/// A request to start an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ActRequest {
-    /// What.
+pub struct OperationRequest {
     #[serde(flatten)]
-    pub act: Act,
-    /// Who asks: the name of a token or certificate.
+    pub act: OperationKind,
+    /// The name of the operator's token or certificate.
     pub by: String,
-    /// Why; empty: not said.
+    /// The operator's reason. May be empty.
     pub reason: String,
-    /// The same request id gives the same operation.
+    /// An idempotency key: repeating it returns the same operation.
     pub request_id: Option<String>,
-    /// Only say what would happen.
+    /// Checks the request without starting the operation.
     pub dry_run: bool,
 }
 
-/// The SHA-256 of an operator's token: so a node shows another one that the operator has shown a token. HTTP asks for the token itself.
+/// The SHA-256 hash of an operator's token. Peers forward the hash, while the HTTP API requires the token itself.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenHash(pub [u8; 32]);
 
@@ -203,214 +185,200 @@ impl fmt::Debug for TokenHash {
     }
 }
 
-/// What a peer passes on from an operator.
+/// An operation request that a peer forwards to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PassedOn {
+pub(crate) struct ForwardedRequest {
     #[serde(flatten)]
-    pub(crate) request: ActRequest,
-    /// Of the operator; none: of a dry run, or the peer has format level 3.
+    pub(crate) request: OperationRequest,
+    /// `None` for a dry run, or if the peer's format level is below 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<TokenHash>,
 }
 
-/// What became of a request.
+/// The response to an accepted operation request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Acted {
-    /// It goes on, or is done already, under this number.
+pub enum OperationResponse {
+    /// The operation has started, and may already be finished.
     Begun(OperationId),
-    /// Of a dry run: it would be done.
+    /// The dry run passed.
     WouldDo(Preflight),
 }
 
-/// Why a request was not taken.
+/// Why an operation request was not accepted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-pub enum ActError {
-    /// Nobody can decide.
+pub enum OperationError {
     #[error("no raft leader is known: nothing can be changed until a quorum of voters is back")]
     NoLeader,
-    /// It names what does not exist.
+    /// The request names an unknown node, partition or drill.
     #[error("{0}")]
     NotFound(String),
-    /// It cannot be done now.
+    /// The preflight check failed.
     #[error("{}", .0.detail)]
     Refused(Box<Preflight>),
-    /// It is not known whether it was taken: the same request id asks again.
+    /// The request may or may not have been committed. Retry with the same request id.
     #[error("it is not known whether this was taken: {0}. Ask again with the same request id")]
     Unknown(String),
 }
 
-impl ActError {
-    /// Refused for this reason.
+impl OperationError {
     pub(crate) fn refused(detail: String) -> Self {
         Self::Refused(Box::new(Preflight { allowed: false, detail, partitions: Vec::new() }))
     }
 }
 
-/// Whether an act would be allowed, and with whom.
+/// The result of checking an operation before it starts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Preflight {
-    /// Whether it is allowed.
     pub allowed: bool,
-    /// Why not; else what would be done.
+    /// What the operation would do, or why it is refused.
     pub detail: String,
-    /// The partitions concerned.
+    /// The affected partitions.
     pub partitions: Vec<PartitionPreflight>,
 }
 
-/// What would become of one partition.
+/// How an operation would affect one partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PartitionPreflight {
-    /// The partition.
     pub partition: PartitionId,
-    /// Its active.
+    /// The current active.
     pub from: Option<NodeRef>,
-    /// Who would take it; none: nobody can.
+    /// The successor. Absent if no node is eligible.
     pub to: Option<NodeRef>,
-    /// Median pause of earlier switchovers, in milliseconds; none where there were none.
+    /// The median pause of earlier switchovers, if there were any.
     pub predicted_ms: Option<f64>,
-    /// Every candidate.
+    /// All other nodes, with their eligibility.
     pub candidates: Vec<Candidate>,
 }
 
-/// A node as candidate for a partition.
+/// A node's eligibility to take over a partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Candidate {
-    /// Its name.
     pub slot: Slot,
-    /// Its id.
     pub node_id: NodeId,
-    /// Why it cannot take the partition; none: it can.
+    /// Why the node is not eligible. Absent if it is eligible.
     pub reason: Option<String>,
-    /// The numbers behind that.
+    /// Supporting details, such as the replica's lag.
     pub detail: String,
 }
 
-/// How far an operation has come.
+/// The progress of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationState {
-    /// Not at its end.
     #[default]
     Running,
-    /// All was done.
+    /// All steps succeeded.
     Done,
-    /// Something was not done.
+    /// The operation or one of its steps failed.
     Failed,
 }
 
-/// How far the change of one partition has come.
+/// The progress of an operation on one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepState {
-    /// Not ordered yet.
+    /// The step has not started.
     #[default]
     Waiting,
-    /// The successor has the order.
+    /// The successor has been ordered to take over.
     Ordered,
     /// The successor has committed.
     Done,
-    /// It will not be done.
+    /// The step failed or was abandoned.
     Failed,
 }
 
-/// The part of an operation that is about one partition.
+/// The part of an operation that affects one partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Step {
-    /// The partition.
     pub partition: PartitionId,
-    /// The active before.
+    /// The previous active.
     pub from: Option<NodeRef>,
-    /// The active after, once it is ordered.
+    /// The new active, once it has been chosen.
     pub to: Option<NodeRef>,
-    /// The epoch before.
+    /// The partition's epoch when the operation started.
     pub epoch_before: Epoch,
-    /// The epoch ordered.
+    /// The new active's epoch.
     pub epoch: Option<Epoch>,
-    /// How far it has come.
     pub state: StepState,
-    /// Where the time went.
+    /// The duration of each phase.
     pub phases_ms: Phases,
-    /// From the end of the old active's reading to the successor's first commit, in milliseconds.
+    /// From the old active's last read to the successor's first commit.
     pub pause_ms: Option<f64>,
-    /// Why it failed.
+    /// The step's result or error message.
     pub detail: Option<String>,
 }
 
-/// What an operator asked for, and what became of it.
+/// An accepted operator request and its progress.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Its number.
     pub id: OperationId,
-    /// What.
     #[serde(flatten)]
-    pub act: Act,
-    /// Who.
+    pub act: OperationKind,
+    /// The requesting operator.
     pub by: String,
-    /// Why; empty: not said.
+    /// The operator's reason. May be empty.
     pub reason: String,
-    /// The request that it came from.
+    /// The idempotency key of the request.
     pub request_id: Option<String>,
-    /// When it was taken, by the leader's clock.
+    /// When the operation was accepted, by the leader's clock.
     pub at: WallTime,
-    /// When it ended.
+    /// When the operation finished.
     pub ended_at: Option<WallTime>,
-    /// How far it has come.
     pub state: OperationState,
-    /// What it waits for, or how it ended.
+    /// What the operation is waiting for, or its result.
     pub detail: Option<String>,
-    /// Until when a drill is kept without a word of whoever runs it.
+    /// When the lease of a drill expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<WallTime>,
-    /// The partitions whose active changes.
+    /// One step for each affected partition.
     pub steps: Vec<Step>,
 }
 
 impl Operation {
-    /// Whether its step for a partition was not ordered yet.
+    /// Whether the step for this partition is still waiting.
     pub(crate) fn awaits(&self, partition: PartitionId) -> bool {
         self.steps.iter().any(|step| step.partition == partition && step.state == StepState::Waiting)
     }
 
-    /// Whether it is a drill that goes on.
     #[must_use]
     pub fn is_running_drill(&self) -> bool {
-        self.is_running() && matches!(self.act, Act::Drill { .. })
+        self.is_running() && matches!(self.act, OperationKind::Drill { .. })
     }
 
-    /// Whether it goes on.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.state == OperationState::Running
     }
 }
 
-/// No automatic act until then.
+/// A temporary suspension of automatic changes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Pause {
-    /// Who.
+    /// The requesting operator.
     pub by: String,
-    /// Why.
+    /// The operator's reason.
     pub reason: String,
-    /// Since when.
+    /// When the pause started.
     pub at: WallTime,
-    /// Until when, by the leader's clock.
+    /// When the pause expires, by the leader's clock.
     pub until: WallTime,
 }
 
-/// A node that is being drained.
+/// The drain of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Drain {
-    /// Who asked.
+    /// The requesting operator.
     pub by: String,
-    /// Why.
+    /// The operator's reason.
     pub reason: String,
-    /// Since when.
+    /// When the drain started.
     pub at: WallTime,
-    /// Whether its replicas leave too.
+    /// Whether the node's standbys move too.
     pub evacuate: bool,
-    /// The operation.
+    /// The operation that started the drain.
     pub operation: OperationId,
 }
 
@@ -427,10 +395,12 @@ mod tests {
 
     #[test]
     fn an_operation_survives_its_encoding() {
-        let act = Act::Switchover { which: Which::Node(Slot("a".into())), to: None, allow_cold: false };
-        let request = ActRequest { act, by: "alice".into(), reason: "rack 4".into(), request_id: None, dry_run: true };
+        let act =
+            OperationKind::Switchover { which: PartitionSelector::Node(Slot("a".into())), to: None, allow_cold: false };
+        let request =
+            OperationRequest { act, by: "alice".into(), reason: "rack 4".into(), request_id: None, dry_run: true };
         let json = serde_json::to_value(&request).unwrap();
         assert_eq!((&json["kind"], &json["which"]["node"]), (&"switchover".into(), &"a".into()));
-        assert_eq!(serde_json::from_value::<ActRequest>(json).unwrap(), request);
+        assert_eq!(serde_json::from_value::<OperationRequest>(json).unwrap(), request);
     }
 }

@@ -1,4 +1,4 @@
-//! What a node is told about itself and its cluster, and all timers of the control plane.
+//! The options and timeouts of the control plane.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,52 +27,51 @@ pub struct Options {
     pub advertise: String,
     /// Folder of identity, lock and Raft log; used by one process at a time.
     pub data_dir: PathBuf,
-    /// Wanted standbys of each partition.
+    /// The desired number of standbys for each partition.
     pub standbys: u32,
-    /// Timers and bounds.
     pub settings: Settings,
-    /// Whether this node holds replicas. A node without only votes and confirms.
+    /// Whether this node hosts replicas. Otherwise it only votes and confirms failures.
     pub replicas_here: bool,
     /// Whether this node is never promoted automatically.
     pub nofailover: bool,
-    /// Whether actives are to live on this node where they can.
+    /// Whether the planner prefers this node for actives.
     pub preferred: bool,
-    /// TLS towards peers, mutual; none: plaintext.
+    /// Mutual TLS for peer connections, or `None` for plaintext.
     pub tls: Option<Arc<PeerTls>>,
     /// Version of the program; peers that are two minor versions away are refused.
     pub version: String,
-    /// The newest level of formats that is known here: [`FORMAT_LEVEL`](crate::FORMAT_LEVEL), but in tests.
+    /// The highest supported format level. Only tests use a value other than [`FORMAT_LEVEL`](crate::FORMAT_LEVEL).
     pub format_level: u32,
 }
 
-/// Timers and bounds of the control plane; the defaults are those of the operations guide.
+/// Timeouts and limits of the control plane.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// `failover.heartbeat_interval`: between heartbeats to each peer.
+    /// `failover.heartbeat_interval`: time between heartbeats to each peer.
     pub heartbeat_interval: Duration,
-    /// `failover.probe_timeout`: how long reconnecting after a reset may take before it proves nothing.
+    /// `failover.probe_timeout`: how long to retry rapidly after a connection reset.
     pub probe_timeout: Duration,
-    /// `failover.confirm_timeout`: how long another node may take to tell its view of a suspect.
+    /// `failover.confirm_timeout`: how long to wait for another node to confirm a suspicion.
     pub confirm_timeout: Duration,
-    /// `failover.suspect_after`: silence after which a peer is suspected at the latest; sooner where it was heard regularly.
+    /// `failover.suspect_after`: the longest silence before a peer is suspected. Regular heartbeats shorten it.
     pub suspect_after: Duration,
-    /// Delay of this node's own clock tick beyond which silence of others proves nothing.
+    /// If this node's own tick is delayed for longer, it restarts the silence timers of all peers.
     pub own_stall_max: Duration,
-    /// `failover.promote_timeout`: a promotion without outcome for so long is given to the next candidate.
+    /// `failover.promote_timeout`: how long a promotion may take before the next candidate is tried.
     pub promote_timeout: Duration,
-    /// Pause before the same node is ordered again after a failed promotion.
+    /// Delay before a failed promotion is retried on the same node.
     pub promote_retry_after: Duration,
-    /// `failover.antiflap_base`: first pause between automatic failovers of a partition.
+    /// `failover.antiflap_base`: the initial backoff between automatic failovers of a partition.
     pub antiflap_base: Duration,
-    /// `failover.antiflap_max`: longest such pause.
+    /// `failover.antiflap_max`: the maximum backoff between automatic failovers.
     pub antiflap_max: Duration,
-    /// `failover.stuck_after`: the loop of an active did not turn for so long, outside a Kafka call.
+    /// `failover.stuck_after`: how long an active's loop may make no progress, excluding Kafka calls.
     pub stuck_after: Duration,
-    /// `failover.stalled_after`: Kafka does not answer the active's node for so long, though it answers a standby's.
+    /// `failover.stalled_after`: how long the active's node may be cut off from Kafka while a standby is not.
     pub stalled_after: Duration,
-    /// `failover.antiflap_window`: how long a failover counts for the pause.
+    /// `failover.antiflap_window`: how long a failover counts towards the backoff.
     pub antiflap_window: Duration,
-    /// `failover.observe_only`: nothing automatic is done; what would have been is recorded.
+    /// `failover.observe_only`: record automatic decisions without carrying them out.
     pub observe_only: bool,
     /// `raft.heartbeat_interval`.
     pub raft_heartbeat_interval: Duration,
@@ -80,9 +79,9 @@ pub struct Settings {
     pub raft_election_timeout_min: Duration,
     /// `raft.election_timeout_max`.
     pub raft_election_timeout_max: Duration,
-    /// `raft.proof_election`: vote at once on proven and confirmed death of the Raft leader.
+    /// `raft.proof_election`: start an election immediately when the leader's death is proven and confirmed.
     pub proof_election: bool,
-    /// `raft.proof_election_gap`: at most one such vote in this time.
+    /// `raft.proof_election_gap`: the minimum time between proof elections.
     pub proof_election_gap: Duration,
     /// `raft.quorum_loss_probe_interval`: at least twice the maximum election timeout.
     pub quorum_loss_probe_interval: Duration,
@@ -90,25 +89,25 @@ pub struct Settings {
     pub snapshot_entries: u64,
     /// `raft.fsync_warn`: a longer fsync of the Raft log is logged.
     pub fsync_warn: Duration,
-    /// `peers.rpc_timeout`: for requests between peers.
+    /// `peers.rpc_timeout`: the timeout of requests between peers.
     pub rpc_timeout: Duration,
     /// `peers.frame_bytes_max`: longest message between peers.
     pub frame_bytes_max: usize,
-    /// `planner.rebalance`: whether actives are moved to spread them.
+    /// `planner.rebalance`: whether actives are moved to balance the load.
     pub rebalance: bool,
-    /// `planner.rebalance_after`: calm before an active is moved or a surplus standby dropped.
+    /// `planner.rebalance_after`: the quiet period before an active is moved or a surplus standby is dropped.
     pub rebalance_after: Duration,
-    /// `planner.moves_max`: switchovers at a time.
+    /// `planner.moves_max`: the maximum number of concurrent switchovers.
     pub moves_max: usize,
-    /// `planner.replace_after`: a node silent for so long is no longer counted on as standby.
+    /// `planner.replace_after`: how long a dead node keeps its standby assignments.
     pub replace_after: Duration,
     /// How long a new leader waits for missing nodes before it places the partitions of a new cluster.
     pub placement_wait: Duration,
-    /// `cluster.voters`: learners become voters until there are so many.
+    /// `cluster.voters`: the desired number of Raft voters.
     pub voters: usize,
-    /// `cluster.history_events_max`: events kept; counters live on.
+    /// `cluster.history_events_max`: the number of history events to retain.
     pub history_events_max: usize,
-    /// `cluster.slot_takeover_after`: silence of a slot's old holder before an empty disk takes the slot over.
+    /// `cluster.slot_takeover_after`: how long a node must be silent before an empty disk may take over its slot.
     pub slot_takeover_after: Duration,
 }
 

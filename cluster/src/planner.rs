@@ -1,7 +1,7 @@
-//! What is to be done: a pure function of facts, replicated state and time.
+//! The planner: a pure function from facts, replicated state and time to commands.
 //!
-//! Only the Raft leader asks. All orders that follow from one death come in one plan, so that they are committed
-//! together. Lag never makes a replica ineligible: promotion applies the changelog to its end first.
+//! Only the Raft leader runs it. All failovers for one dead node go into one plan and are committed together. Lag never
+//! disqualifies a replica from an automatic failover, because a promotion applies the whole changelog first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Role, WallTime};
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
-use crate::history::{EventKind, Evidence, PassedOver, Phases, Reason};
+use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
 use crate::options::Settings;
 use crate::report::NodeReport;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
@@ -26,11 +26,11 @@ mod unwell;
 mod withhold;
 
 use candidates::{Choice, choose};
-pub(crate) use members::{Change, next_change};
-pub(crate) use preflight::{Resolved, preflight};
-pub(crate) use withhold::flap;
+pub(crate) use members::{MembershipChange, next_change};
+pub(crate) use preflight::{Approval, preflight};
+pub(crate) use withhold::failover_backoff;
 
-/// Commands in one plan; what is left follows in the next.
+/// The maximum number of commands in a plan. The rest go into the next plan.
 const COMMANDS_MAX: usize = 2_000;
 
 /// What the leader knows at this moment.
@@ -41,7 +41,7 @@ pub(crate) struct Facts<'a> {
     /// The leader.
     pub(crate) me: NodeId,
     pub(crate) leader_since: Moment,
-    /// Since when nothing failed and nothing was missing.
+    /// When a node last appeared or failed.
     pub(crate) calm_since: Moment,
     pub(crate) partitions_of_input: Option<u32>,
     pub(crate) standbys: u32,
@@ -55,7 +55,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) nodes: BTreeMap<NodeId, NodeFacts<'a>>,
     /// When this leader first saw the newest order of a partition.
     pub(crate) ordered_at: &'a BTreeMap<PartitionId, (Epoch, Moment)>,
-    /// Since when a decision is withheld.
+    /// When each currently withheld decision was first withheld.
     pub(crate) withheld_since: &'a BTreeMap<PartitionId, Moment>,
 }
 
@@ -66,7 +66,6 @@ impl Facts<'_> {
         replica.is_some_and(|replica| replica.reseeding)
     }
 
-    /// Whether actives are to live on a node.
     fn is_preferred(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|seen| seen.preferred)
     }
@@ -76,56 +75,57 @@ impl Facts<'_> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeFacts<'a> {
     pub(crate) liveness: Liveness,
-    /// The process last heard of.
+    /// The node's latest known process.
     pub(crate) incarnation: Option<u64>,
     pub(crate) report: Option<&'a NodeReport>,
     pub(crate) replicas_here: bool,
     pub(crate) nofailover: bool,
-    /// Actives are to live here.
+    /// Whether the node is preferred for actives.
     pub(crate) preferred: bool,
     pub(crate) version: String,
-    /// Milliseconds since it was heard of; none if never.
+    /// Time since the node's last message, if there was one.
     pub(crate) last_heard_ms: Option<u64>,
     pub(crate) address: String,
     pub(crate) zone: String,
     /// See [`crate::features::FORMAT_LEVEL`].
     pub(crate) format_level: u32,
-    /// Verdicts on its processes, present and past.
+    /// The failure detector's verdicts on the node's current and previous processes.
     pub(crate) verdicts: Vec<&'a Verdict>,
 }
 
 impl NodeFacts<'_> {
-    /// How long Kafka has not answered it; none while unknown.
+    /// Time since Kafka last responded to the node, if known.
     fn kafka_age(&self) -> Option<Duration> {
         self.report.map(|report| Duration::from_millis(report.kafka_age_ms))
     }
 
-    /// Whether Kafka answers it, and did so for this long: when Kafka comes back, some hear it sooner than others.
-    fn hears_kafka(&self, stalled_after: Duration) -> bool {
+    /// Whether Kafka has been responding to the node for at least `stalled_after`. The delay matters because nodes
+    /// reconnect at different times after an outage.
+    fn reaches_kafka(&self, stalled_after: Duration) -> bool {
         let heard = self.report.map_or(Duration::ZERO, |report| Duration::from_millis(report.kafka_heard_ms));
         let answers = self.kafka_age().is_some_and(|age| age <= stalled_after / 2);
         self.liveness == Liveness::Live && answers && heard >= stalled_after
     }
 }
 
-/// What is to be done.
+/// The result of one planning round.
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub(crate) struct Plan {
-    /// To be committed together.
+    /// Commands to commit in one log entry.
     pub(crate) commands: Vec<Command>,
-    /// From when the time of each order counts.
+    /// The moment from which each order's failover time is measured.
     pub(crate) last_signs: BTreeMap<(PartitionId, Epoch), Moment>,
-    /// What would be done, but for a reason.
+    /// Changes that are needed but blocked.
     pub(crate) withheld: Vec<Withheld>,
-    /// What an operator must look at.
+    /// Problems that need an operator's attention.
     pub(crate) problems: Vec<String>,
     /// Partitions whose promotion timeout is suspended.
     pub(crate) reseeding: Vec<PartitionId>,
 }
 
 impl Plan {
-    /// The same plan when nothing can be committed: every order is withheld.
+    /// Turns every order into a withheld decision, because nothing can be committed without a quorum.
     pub(crate) fn without_quorum(mut self) -> Self {
         for command in std::mem::take(&mut self.commands) {
             if let Command::Order(order) = command {
@@ -143,46 +143,45 @@ impl Plan {
     }
 }
 
-/// A decision that is withheld.
+/// A change of active that is needed but blocked.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Withheld {
     pub(crate) partition: PartitionId,
     /// `no_candidate`, `antiflap`, `same_offset`, `paused`, `observe_only` or `no_quorum`.
     pub(crate) reason: &'static str,
     pub(crate) remaining: Option<Duration>,
-    /// Where tenures end again and again.
+    /// The input offset at which successive actives die.
     pub(crate) input_offset: Option<Offset>,
-    pub(crate) candidates: Vec<PassedOver>,
+    pub(crate) candidates: Vec<RejectedCandidate>,
 }
 
-/// Why a partition needs a new order.
+/// Why a partition needs a new active or a new epoch.
 #[derive(Clone, Debug)]
-pub(crate) struct Need {
+pub(crate) struct Trigger {
     pub(crate) kind: EventKind,
     pub(crate) reason: Reason,
-    /// The verdict on the active, if that is why.
+    /// The failure detector's verdict, if the active's process is gone.
     verdict: Option<Verdict>,
-    /// Death is proved, not only believed.
+    /// Whether the active's death is proven rather than inferred from silence.
     proved: bool,
-    /// What was seen of it beside that, and when it last worked, if it lives and does not work.
+    /// Evidence in addition to the verdict.
     evidence: Vec<Evidence>,
     last_sign: Option<Moment>,
-    /// What an operator wants of it.
-    pub(crate) wish: Wish,
+    pub(crate) intent: OperatorIntent,
 }
 
-/// What an operator wants of a change; nothing for one that nobody asked for.
+/// An operator's constraints on a change. Automatic changes use the default.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wish {
+pub(crate) struct OperatorIntent {
     pub(crate) operation: Option<OperationId>,
     pub(crate) by: Option<String>,
-    /// The only node that may take it.
+    /// The required successor.
     pub(crate) to: Option<NodeId>,
     pub(crate) allow_cold: bool,
     pub(crate) allow_nofailover: bool,
 }
 
-impl Need {
+impl Trigger {
     fn new(kind: EventKind, reason: Reason) -> Self {
         Self {
             kind,
@@ -191,24 +190,24 @@ impl Need {
             proved: false,
             evidence: Vec::new(),
             last_sign: None,
-            wish: Wish::default(),
+            intent: OperatorIntent::default(),
         }
     }
 }
 
-/// Decides. The same facts and state give the same plan always.
+/// Computes the next commands. The result is deterministic.
 pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Plan {
     let mut plan = Plan::default();
-    register(facts, state, &mut plan);
-    count_partitions(facts, state, settings, &mut plan);
-    let mut moves = moving(state);
+    register_nodes(facts, state, &mut plan);
+    place_new_partitions(facts, state, settings, &mut plan);
+    let mut moves = switchovers_in_progress(state);
     let mut loads = Loads::of(state);
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
         if facts.is_reseeding(*partition, entry) {
             plan.reseeding.push(*partition);
         }
-        let Some(need) = need(facts, state, *partition, entry, settings) else {
-            withhold::forget(*partition, entry, &mut plan);
+        let Some(need) = find_trigger(facts, state, *partition, entry, settings) else {
+            withhold::clear(*partition, entry, &mut plan);
             continue;
         };
         if need.kind == EventKind::Switchover && matches!(need.reason, Reason::Drain | Reason::Operator) {
@@ -218,19 +217,19 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
             moves += 1;
         }
         let choice = choose(facts, state, *partition, entry, &need, &loads);
-        match withhold::why(facts, state, *partition, &need, &choice, settings) {
+        match withhold::check(facts, state, *partition, &need, &choice, settings) {
             Some(withheld) => {
-                operate::give_up(facts, state, &need, &withheld, &mut plan);
+                operate::expire_step(facts, state, &need, &withheld, &mut plan);
                 withhold::record(facts, state, &need, &choice, &withheld, settings, &mut plan);
                 plan.withheld.push(withheld);
             }
             None => order(facts, *partition, entry, need, choice, settings, &mut loads, &mut plan),
         }
     }
-    operate::drained(facts, state, &mut plan);
-    operate::forsaken(facts, state, &mut plan);
+    operate::finish_drains(facts, state, &mut plan);
+    operate::expire_drill(facts, state, &mut plan);
     let busy = plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
-    let paused = settings.observe_only || state.holds_back(None, facts.wall).is_some();
+    let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
     if !busy && !paused {
         placement::standbys(facts, state, settings, &mut loads, &mut plan);
     }
@@ -241,14 +240,13 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     plan
 }
 
-/// Switchovers that are under way.
-fn moving(state: &State) -> usize {
+fn switchovers_in_progress(state: &State) -> usize {
     let of = |p: &&Partition| p.order.as_ref().is_some_and(|o| o.kind == EventKind::Switchover);
     let under_way = state.partitions.values().filter(|p| p.stage == Stage::Ordered);
     under_way.filter(of).count()
 }
 
-/// How many replicas each node has, counting what this plan has ordered.
+/// The replica counts of each node, including the changes in the current plan.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Loads {
     actives: BTreeMap<NodeId, usize>,
@@ -273,24 +271,24 @@ impl Loads {
         self.actives.get(&node).copied().unwrap_or(0)
     }
 
-    fn all(&self, node: NodeId) -> usize {
+    fn replicas(&self, node: NodeId) -> usize {
         self.actives(node) + self.standbys.get(&node).copied().unwrap_or(0)
     }
 
-    fn moved(&mut self, from: Option<NodeId>, to: NodeId) {
+    fn move_active(&mut self, from: Option<NodeId>, to: NodeId) {
         if let Some(count) = from.and_then(|node| self.actives.get_mut(&node)) {
             *count = count.saturating_sub(1);
         }
         *self.actives.entry(to).or_default() += 1;
     }
 
-    fn added(&mut self, standby: NodeId) {
+    fn add_standby(&mut self, standby: NodeId) {
         *self.standbys.entry(standby).or_default() += 1;
     }
 }
 
-/// New processes, addresses and zones become known to all.
-fn register(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
+/// Records changed incarnations, addresses, zones and format levels in the replicated state.
+fn register_nodes(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
     for (id, node) in &state.nodes {
         let Some(seen) = facts.nodes.get(id) else {
             continue;
@@ -298,7 +296,7 @@ fn register(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
         let (Liveness::Live, Some(incarnation)) = (seen.liveness, seen.incarnation) else {
             continue;
         };
-        // A process that has only connected has not told whose disk it has: perhaps another one holds the slot now.
+        // Wait for a heartbeat: until then, the connected process may belong to a different disk in the same slot.
         if seen.report.is_none() {
             continue;
         }
@@ -311,8 +309,8 @@ fn register(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
     }
 }
 
-/// The partitions of a new cluster are created and given to nodes at once, those of a grown input as soon as they are adopted.
-fn count_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
+/// Creates and assigns the partitions of a new cluster, and assigns newly adopted partitions.
+fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
     let Some(count) = facts.partitions_of_input else {
         return;
     };
@@ -334,22 +332,22 @@ fn count_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, plan:
     placement::initial(facts, state, (0..count).map(PartitionId), settings, plan);
 }
 
-/// Whether a partition needs a new order, and why.
-fn need(
+/// Returns the reason why a partition needs a new promotion order, if it does.
+fn find_trigger(
     facts: &Facts<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
     settings: &Settings,
-) -> Option<Need> {
+) -> Option<Trigger> {
     if let Some(wish) = operate::failover(state, partition) {
-        return Some(Need { proved: true, wish, ..Need::new(EventKind::Failover, Reason::Operator) });
+        return Some(Trigger { proved: true, intent: wish, ..Trigger::new(EventKind::Failover, Reason::Operator) });
     }
     let Some(active) = entry.active else {
         let first = entry.epoch == Epoch(0);
         let (kind, reason) =
             if first { (EventKind::Initial, Reason::Initial) } else { (EventKind::Failover, Reason::ProcessDead) };
-        return Some(Need { proved: true, ..Need::new(kind, reason) });
+        return Some(Trigger { proved: true, ..Trigger::new(kind, reason) });
     };
     let seen = facts.nodes.get(&active)?;
     let verdict = |incarnation: u64| {
@@ -364,17 +362,17 @@ fn need(
             let last_sign = verdict.as_ref().filter(|_| silent).map(|verdict| verdict.last_sign);
             let evidence = last_sign.map(|at| unwell::still_commits(facts, state, partition, entry, at, settings));
             let evidence = evidence.unwrap_or_default();
-            return Some(Need { verdict, proved: !silent, evidence, ..Need::new(EventKind::Failover, reason) });
+            return Some(Trigger { verdict, proved: !silent, evidence, ..Trigger::new(EventKind::Failover, reason) });
         }
         Liveness::Unknown | Liveness::Suspect => return None,
         Liveness::Live => {}
     }
     if seen.incarnation.is_some_and(|i| i != entry.active_incarnation) {
         let verdict = verdict(entry.active_incarnation);
-        return Some(Need { verdict, proved: true, ..Need::new(EventKind::Failover, Reason::ProcessDead) });
+        return Some(Trigger { verdict, proved: true, ..Trigger::new(EventKind::Failover, Reason::ProcessDead) });
     }
     if entry.floor >= entry.epoch || entry.stage == Stage::Superseded {
-        return Some(Need::new(EventKind::Failover, Reason::EpochJump));
+        return Some(Trigger::new(EventKind::Failover, Reason::EpochJump));
     }
     let failed = match entry.stage {
         Stage::Failed { .. } => true,
@@ -387,20 +385,20 @@ fn need(
         Stage::Confirmed | Stage::Superseded => false,
     };
     if failed {
-        return Some(Need::new(EventKind::Failover, Reason::PromotionFailed));
+        return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
     }
-    if let Some(need) = unwell::need(facts, state, partition, entry) {
+    if let Some(need) = unwell::find_trigger(facts, state, partition, entry) {
         return Some(need);
     }
     if let Some(wish) = operate::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {
-        return Some(Need { wish, ..Need::new(EventKind::Switchover, Reason::Operator) });
+        return Some(Trigger { intent: wish, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
     }
     let node = state.nodes.get(&active)?;
     if node.stopping || seen.report.is_some_and(|r| r.stopping) {
-        return Some(Need::new(EventKind::Switchover, Reason::Shutdown));
+        return Some(Trigger::new(EventKind::Switchover, Reason::Shutdown));
     }
     if node.drain.is_some() && entry.stage == Stage::Confirmed {
-        return Some(Need::new(EventKind::Switchover, Reason::Drain));
+        return Some(Trigger::new(EventKind::Switchover, Reason::Drain));
     }
     None
 }
@@ -409,13 +407,13 @@ fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Turns a choice into an order.
+/// Adds the promotion order for the chosen node to the plan.
 #[allow(clippy::too_many_arguments)] // one call, and a struct for it would only repeat these names
 fn order(
     facts: &Facts<'_>,
     partition: PartitionId,
     entry: &Partition,
-    need: Need,
+    need: Trigger,
     choice: Choice,
     settings: &Settings,
     loads: &mut Loads,
@@ -428,7 +426,7 @@ fn order(
     standbys.extend(entry.active.filter(|a| !entry.standbys.contains(a)));
     standbys.retain(|s| *s != target);
     let (evidence, phases_ms, last_sign) = timing(facts, partition, &need);
-    loads.moved(entry.active, target);
+    loads.move_active(entry.active, target);
     plan.last_signs.insert((partition, epoch), last_sign);
     plan.commands.push(Command::Order(Box::new(OrderCommand {
         partition,
@@ -439,18 +437,18 @@ fn order(
         standbys,
         kind: need.kind,
         reason: need.reason,
-        by: need.wish.by,
+        by: need.intent.by,
         at: facts.wall,
         evidence,
         phases_ms,
         passed_over: choice.passed_over,
         antiflap_window_ms: millis(settings.antiflap_window),
-        operation: need.wish.operation,
+        operation: need.intent.operation,
     })));
 }
 
-/// What was seen, the phases up to now, and the moment from which they count.
-fn timing(facts: &Facts<'_>, partition: PartitionId, need: &Need) -> (Vec<Evidence>, Phases, Moment) {
+/// Returns the evidence, the phase durations so far and the moment at which the failover started.
+fn timing(facts: &Facts<'_>, partition: PartitionId, need: &Trigger) -> (Vec<Evidence>, Phases, Moment) {
     let held = facts.withheld_since.get(&partition).map_or(0.0, |since| ms_between(*since, facts.now));
     let Some(verdict) = &need.verdict else {
         let last_sign = need.last_sign.unwrap_or(facts.now);

@@ -1,7 +1,7 @@
-//! `unsafe-recover`: after the loss of a majority of disks one survivor goes on alone, under a new cluster id.
+//! `unsafe-recover`: after a majority of disks is lost, one surviving node continues alone under a new cluster id.
 //!
-//! Unsafe, for what the lost majority had committed and this disk has not is forgotten: acts of operators, histories,
-//! ids. Not the data: epochs go on above those in the changelogs, and the broker itself refuses whoever is deposed.
+//! This is unsafe because Raft entries that never reached the survivor are lost: operations, history and node ids. The
+//! data stays safe, because new epochs start above those in the changelogs and Kafka fences deposed actives.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,60 +12,47 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use crate::history::NodeRef;
 use crate::identity::{self, Identity, IdentityError, Lock};
 use crate::raft::Member;
-use crate::raft::offline::{self, Offline};
+use crate::raft::offline::{self, OfflineState};
 use crate::state::Recovery;
 use crate::tls::PeerTls;
-use crate::transport::{self, Found};
+use crate::transport::{self, ProbeResult};
 
-/// A lost node is dialled for so long.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for a response from a node that was declared lost.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why nothing was recovered.
+/// Why a recovery failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The data folder.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// It must not be done.
+    /// A precondition of the recovery is not met.
     #[error("{0}")]
     Refused(String),
-    /// A file.
     #[error("{what}: {source}")]
-    Io {
-        /// What was tried.
-        what: String,
-        /// What the system said.
-        source: std::io::Error,
-    },
+    Io { what: String, source: std::io::Error },
 }
 
-/// A node that does not run, and what it knows; its data folder is locked as long as this value lives.
+/// The stored state of a stopped node. Its data folder stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct Survivor {
     folder: PathBuf,
     identity: Identity,
-    offline: Offline,
+    offline: OfflineState,
     _lock: Lock,
 }
 
-/// What was done.
 #[derive(Clone, Debug)]
-pub struct Recovered {
-    /// The cluster id before.
+pub struct RecoveryResult {
     pub cluster_id_before: String,
-    /// The cluster id now.
     pub cluster_id: String,
-    /// Nodes whose ids are never used again.
+    /// The removed nodes. Their ids are never reused.
     pub gone: Vec<NodeRef>,
-    /// Where the Raft files before are.
+    /// The folder that holds the old Raft files.
     pub aside: PathBuf,
 }
 
 impl Survivor {
-    /// Opens a data folder.
-    ///
-    /// # Errors
-    /// The folder is in use, foreign or damaged, or this node never belonged to a cluster.
+    /// Locks and reads a data folder. Fails if the node is not a member of a cluster.
     pub fn open(folder: PathBuf, cluster_name: &str, slot: &Slot, events_max: usize) -> Result<Self, RecoverError> {
         let refused = |why: String| Err(RecoverError::Refused(why));
         if !folder.join("identity").exists() {
@@ -79,7 +66,7 @@ impl Survivor {
         let (raft, fresh) = (folder.join("raft"), folder.join("raft.new"));
         let io = |what: String| move |source| RecoverError::Io { what, source };
         if !raft.exists() && fresh.exists() {
-            // A recovery before was cut off between its last steps.
+            // An earlier recovery was interrupted between its two renames.
             std::fs::rename(&fresh, &raft)
                 .map_err(io(format!("cannot finish the recovery in {}", folder.display())))?;
         }
@@ -87,35 +74,29 @@ impl Survivor {
         Ok(Self { folder, identity, offline, _lock: lock })
     }
 
-    /// Who survives.
     #[must_use]
     pub fn node(&self) -> NodeRef {
         NodeRef { slot: self.identity.slot.clone(), node_id: self.identity.node_id }
     }
 
-    /// The partitions it knows of.
     #[must_use]
     pub fn partitions(&self) -> Vec<PartitionId> {
         self.offline.state.partitions.keys().copied().collect()
     }
 
-    /// All nodes it knows of.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeRef> {
         let nodes = self.offline.state.nodes.iter();
         nodes.map(|(id, node)| NodeRef { slot: node.slot.clone(), node_id: *id }).collect()
     }
 
-    /// What is to be typed: the names of what is lost.
+    /// The text that the operator must type to confirm the lost nodes.
     #[must_use]
     pub fn confirmation(lost: &[NodeRef]) -> String {
         lost.iter().map(|node| format!("{}={}", node.slot, node.node_id)).collect::<Vec<_>>().join(",")
     }
 
-    /// Whether these nodes are what this node knows, and a majority without which nothing goes on.
-    ///
-    /// # Errors
-    /// They are not, with the names and the numbers.
+    /// Checks that the lost nodes are members and that the remaining voters cannot form a quorum.
     pub fn check(&self, lost: &[NodeRef]) -> Result<(), RecoverError> {
         let refused = |why: String| Err(RecoverError::Refused(why));
         let known = self.nodes();
@@ -142,29 +123,26 @@ impl Survivor {
         Ok(())
     }
 
-    /// The nodes among these that answer, and are not lost.
-    pub async fn answering(&self, lost: &[NodeRef], tls: Option<&PeerTls>) -> Vec<String> {
+    /// Probes the nodes that were declared lost and describes those that still respond.
+    pub async fn reachable_nodes(&self, lost: &[NodeRef], tls: Option<&PeerTls>) -> Vec<String> {
         let mut found = Vec::new();
         for node in lost {
             let Some(known) = self.offline.state.nodes.get(&node.node_id) else { continue };
-            match transport::who_is(&known.address, &self.identity, tls, ANSWER_WITHIN).await {
-                Found::Nobody => {}
-                // Another disk in its slot, which waits to join: the one that is lost does not answer.
-                Found::Node(id, store) if id == NodeId(0) && store != known.store_uuid => {}
-                Found::Node(id, _) => {
+            match transport::probe(&known.address, &self.identity, tls, PROBE_TIMEOUT).await {
+                ProbeResult::Unreachable => {}
+                // An empty replacement disk is waiting to join in this slot, so the old disk really is lost.
+                ProbeResult::Node(id, store) if id == NodeId(0) && store != known.store_uuid => {}
+                ProbeResult::Node(id, _) => {
                     found.push(format!("{} answers at {} with node id {id}", node.slot, known.address))
                 }
-                Found::Refuses(why) => found.push(format!("{} answers at {}: {why}", node.slot, known.address)),
+                ProbeResult::Refused(why) => found.push(format!("{} answers at {}: {why}", node.slot, known.address)),
             }
         }
         found
     }
 
-    /// Makes this node the only voter, under a new cluster id. `highest` is the highest epoch in the changelog of each
-    /// partition.
-    ///
-    /// # Errors
-    /// See [`Survivor::check`]; or the disk refuses, and then the same can be done again.
+    /// Makes this node the only voter under a new cluster id. `highest` is the highest epoch in each partition's
+    /// changelog. Safe to repeat after an IO error.
     pub fn recover(
         self,
         lost: Vec<NodeRef>,
@@ -172,7 +150,7 @@ impl Survivor {
         by: String,
         reason: String,
         at: WallTime,
-    ) -> Result<Recovered, RecoverError> {
+    ) -> Result<RecoveryResult, RecoverError> {
         self.check(&lost)?;
         let me = self.identity.node_id;
         let gone = self.nodes().into_iter().filter(|node| node.node_id != me).collect();
@@ -191,13 +169,15 @@ impl Survivor {
         if fresh.exists() {
             std::fs::remove_dir_all(&fresh).map_err(io("remove what an earlier try left"))?;
         }
-        offline::write_sole(&fresh, me, member, state, &self.offline).map_err(io("write the new raft files"))?;
-        // The identity first: with it the old raft files find no peer that takes them, and this can be done again.
+        offline::write_single_voter(&fresh, me, member, state, &self.offline)
+            .map_err(io("write the new raft files"))?;
+        // Save the identity first. After a crash, peers then reject the old Raft files, and the recovery can be
+        // repeated.
         let identity = Identity { cluster_id: cluster_id.clone(), ..self.identity.clone() };
         identity::save(&self.folder, &identity)?;
         std::fs::rename(&raft, &aside).map_err(io("set the old raft files aside"))?;
         std::fs::rename(&fresh, &raft).map_err(io("put the new raft files in place"))?;
         crate::disk::sync_folder(&self.folder).map_err(io("sync"))?;
-        Ok(Recovered { cluster_id_before: self.identity.cluster_id.clone(), cluster_id, gone, aside })
+        Ok(RecoveryResult { cluster_id_before: self.identity.cluster_id.clone(), cluster_id, gone, aside })
     }
 }

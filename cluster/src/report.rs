@@ -1,6 +1,8 @@
-//! What the data plane tells about itself, and what it tells about a promotion.
+//! Reports from the data plane to the control plane.
 
-use hotspare_types::{Epoch, IncidentReport, Offset, PartitionId, Piece, PieceAsk, PromotionPhases, ReplicaReport};
+use hotspare_types::{
+    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, Offset, PartitionId, PromotionPhases, ReplicaReport,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::drill::Fault;
@@ -11,7 +13,7 @@ pub(crate) const RAFT_STOPPED: &str = "raft has stopped there";
 
 /// The data plane of this node, as the control plane sees it.
 pub trait Replicas: Send + Sync + 'static {
-    /// The state of all replicas here. Asked at each heartbeat; must not block.
+    /// Returns the state of all local replicas. Called at each heartbeat; must not block.
     fn report(&self) -> NodeReport;
 
     /// Removes and returns the incidents since the last call. Called at each heartbeat; must not block.
@@ -24,23 +26,22 @@ pub trait Replicas: Send + Sync + 'static {
         let _ = level;
     }
 
-    /// A piece of a checkpoint of this node, for a peer that has none; none if it is not there. May block on the disk, and
-    /// for as long as the allowed rate asks for.
-    fn checkpoint_piece(&self, ask: &PieceAsk) -> Option<Piece> {
+    /// Reads a chunk of a local checkpoint for a peer, or returns `None` if there is no such file. May block on disk IO
+    /// and rate limiting.
+    fn checkpoint_chunk(&self, ask: &ChunkRequest) -> Option<CheckpointChunk> {
         let _ = ask;
         None
     }
 
-    /// Has this node do something to itself, a moment after the answer: the milliseconds until then. The error says why it
-    /// does not.
+    /// Schedules a fault on this node. Returns the delay in milliseconds, or the reason for refusing.
     fn inject(&self, fault: &Fault) -> Result<u64, String> {
         let _ = fault;
         Err("this node takes part in no drills".to_owned())
     }
 
-    /// The name of the operator with this token, if the token allows the act of this name (`inject` for a fault of a drill). The error
-    /// says why not, and the repair.
-    fn operator(&self, token: TokenHash, act: &str) -> Result<String, String> {
+    /// Returns the operator's name if the token permits the named operation (`inject` for a drill fault). The error
+    /// explains the refusal.
+    fn authorize(&self, token: TokenHash, act: &str) -> Result<String, String> {
         let _ = token;
         Err(format!("this node knows no tokens, so nobody may {act}"))
     }
@@ -49,40 +50,40 @@ pub trait Replicas: Send + Sync + 'static {
 /// Short report of a node, carried in each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Partitions of the input topic by Kafka's metadata; none until known.
+    /// The partition count of the input topic, once it is known.
     pub partitions_of_input: Option<u32>,
     /// Whether Kafka answers this node.
     pub kafka_ok: bool,
     /// Milliseconds since Kafka last answered this node.
     pub kafka_age_ms: u64,
-    /// Milliseconds for which Kafka has answered this node, by then, without a longer gap than a second.
+    /// How long Kafka had been responding without a gap of more than a second, as of its last response.
     #[serde(default)]
     pub kafka_heard_ms: u64,
-    /// The longest time between two answers of Kafka in the last ten to twenty seconds, in milliseconds; 0: not told.
+    /// The longest gap between Kafka responses in the last 10 to 20 seconds, or 0 if not reported.
     #[serde(default)]
     pub kafka_gap_ms: u64,
     /// One report for each replica here.
     pub replicas: Vec<ReplicaReport>,
     /// Whether this node is shutting down.
     pub stopping: bool,
-    /// Hash of the rules of aggregation that are in force here.
+    /// The hash of the aggregation settings in effect on this node.
     pub semantics_hash: u64,
     /// The versions of the rules that this program knows; empty for a program before format level 5.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub rules: String,
-    /// Whether the node's configuration has others, which do not count.
+    /// Whether the node's configuration file differs from the settings in effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settings_differ: bool,
-    /// Hash of the settings that must be the same on all nodes; 0: not told.
+    /// The hash of the settings that must match on all nodes, or 0 if not reported.
     #[serde(default)]
     pub config_hash: u64,
-    /// What Kafka lacks for this node, such as a login, or that it slows the node down.
+    /// A problem with this node's Kafka access, such as a failed login or throttling.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_problem: Option<String>,
-    /// What this node could not write to its disk, and why.
+    /// The node's disk write error, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_failed: Option<String>,
-    /// Where the other nodes' hosts reach its HTTP server, such as `http://hotspare-1:7401`; none if only its own host does.
+    /// The URL of the node's HTTP server, such as `http://hotspare-1:7401`. Absent if other hosts cannot reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_address: Option<String>,
 }
@@ -101,53 +102,44 @@ impl NodeReport {
     }
 }
 
-/// How a promotion ended, told by the promoted node.
+/// The promoted node's report of a finished promotion.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PromotionOutcome {
-    /// The partition.
     pub partition: PartitionId,
     /// The epoch that was ordered.
     pub epoch: Epoch,
-    /// The end.
     pub result: PromotionResult,
-    /// Where the time went on the promoted node.
+    /// Phase durations measured on the promoted node.
     pub phases_ms: PromotionPhases,
     /// Changelog records applied between the order and the end of catching up.
     pub records_caught_up: u64,
     /// Input records read again because the old active had not committed them.
     pub readings_replayed: u64,
-    /// Of a switchover: from the end of the old active's reading to the first commit, in milliseconds.
+    /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]
     pub pause_ms: Option<f64>,
 }
 
-/// The end of a promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PromotionResult {
     /// The first transaction of the epoch is committed.
     Ok,
-    /// It did not succeed.
     Failed {
         /// What went wrong, for the operator.
         error: String,
     },
-    /// An epoch at or above the ordered one stands in the changelog.
-    Superseded {
-        /// That epoch.
-        seen: Epoch,
-    },
+    /// The changelog already contains the ordered epoch or a higher one.
+    Superseded { seen: Epoch },
 }
 
-/// What the old active and its successor tell each other at a switchover. Either may be lost, so each is repeated until it
-/// is answered; nothing rests on them but how short the pause is, for the successor fences in any case.
+/// A message between the old active and its successor during a switchover. Messages are repeated until answered. The
+/// successor always fences, so a lost message can only lengthen the pause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct HandoverWord {
-    /// The partition.
+pub struct HandoverMessage {
     pub partition: PartitionId,
     /// The successor's epoch.
     pub epoch: Epoch,
-    /// What is told.
     pub step: HandoverStep,
 }
 
@@ -155,15 +147,15 @@ pub struct HandoverWord {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HandoverStep {
-    /// The successor is connected and caught up: stop.
+    /// The successor is connected and caught up, so the old active should stop.
     Ready,
-    /// The old active has stopped, or is not there any more.
+    /// The old active has stopped or no longer exists.
     Left {
-        /// Where the input goes on; none if it is not known.
+        /// The next input offset, if known.
         next_input: Option<Offset>,
-        /// Milliseconds since it stopped reading.
+        /// Time since the old active stopped reading.
         stopped_ms: f64,
-        /// Milliseconds of its last commit.
+        /// The duration of the old active's last commit.
         last_commit_ms: f64,
     },
 }

@@ -23,32 +23,30 @@ pub(crate) use command::{Batch, Command, NewNode, OrderCommand, Timing, Withheld
 pub(crate) use members::Recovery;
 pub(crate) use operations::Operations;
 
-/// Failovers of a partition that are remembered for the anti-flap pause.
+/// The number of failovers per partition that are remembered for the anti-flap backoff.
 const FAILOVERS_MAX: usize = 64;
 
-/// Most partitions that are believed; more is a broken report.
+/// A higher partition count is treated as an invalid report.
 pub(crate) const PARTITIONS_MAX: u32 = 100_000;
 
-/// All that Raft replicates.
+/// The state that Raft replicates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
-    /// Drawn when the cluster was formed.
+    /// A random id generated when the cluster is formed.
     pub(crate) cluster_id: String,
     /// All nodes that belong to the cluster.
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    /// Ids that are never used again.
+    /// Removed nodes. Their ids are never reused.
     pub(crate) tombstones: BTreeMap<NodeId, Slot>,
     /// All partitions; empty until their number is known.
     pub(crate) partitions: BTreeMap<PartitionId, Partition>,
-    /// The level of the formats that may be written, see [`crate::features::FORMAT_LEVEL`]; 0: never set, which is 1.
+    /// The cluster's format level. 0 (never set) means level 1.
     #[serde(default)]
     pub(crate) format_level: u32,
-    /// What happened.
     pub(crate) history: History,
-    /// What operators asked for.
     #[serde(default)]
     pub(crate) operations: Operations,
-    /// No automatic act in the whole cluster.
+    /// The cluster-wide pause of automatic changes.
     #[serde(default)]
     pub(crate) pause: Option<Pause>,
 }
@@ -62,32 +60,30 @@ pub(crate) struct Node {
     pub(crate) store_uuid: String,
     /// The process last registered; 0 before the first.
     pub(crate) incarnation: u64,
-    /// That process said that it is shutting down.
+    /// Whether the registered process is shutting down.
     pub(crate) stopping: bool,
-    /// An operator drains it.
     #[serde(default)]
     pub(crate) drain: Option<Drain>,
-    /// The operation that takes it out of the cluster.
+    /// The operation that is removing this node.
     #[serde(default)]
     pub(crate) leaving: Option<OperationId>,
-    /// An operator says that its disk is lost.
+    /// Whether an operator has declared the node's disk lost.
     #[serde(default)]
     pub(crate) lost: bool,
-    /// See [`crate::features::FORMAT_LEVEL`]; 0: not told, which is 1.
+    /// The highest format level that the node supports. 0 (not reported) means level 1.
     #[serde(default)]
     pub(crate) format_level: u32,
-    /// The node whose slot this one took over and whose place it has not yet taken.
+    /// The previous holder of this slot, until it has left the Raft group.
     pub(crate) replaces: Option<NodeId>,
 }
 
-/// A partition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) epoch: Epoch,
     /// Highest epoch seen in the changelog; the next order is above it.
     pub(crate) floor: Epoch,
     pub(crate) active: Option<NodeId>,
-    /// The process of the active that was ordered; another one of the same node is not active.
+    /// The process that was promoted. A restarted process on the same node is not the active.
     pub(crate) active_incarnation: u64,
     pub(crate) standbys: Vec<NodeId>,
     pub(crate) since: WallTime,
@@ -97,13 +93,13 @@ pub(crate) struct Partition {
     pub(crate) failovers: Vec<WallTime>,
     /// Log index of the newest change.
     pub(crate) revision: u64,
-    /// No automatic act.
+    /// The partition's own pause of automatic changes.
     #[serde(default)]
     pub(crate) pause: Option<Pause>,
-    /// Why a decision is withheld, as the history says.
+    /// The recorded reason why a failover is currently withheld.
     #[serde(default)]
     pub(crate) withheld: Option<String>,
-    /// The input got it after the cluster was made.
+    /// Whether the partition was added after the cluster was formed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) adopted: bool,
     /// See [`Assignment::had_state`].
@@ -111,7 +107,7 @@ pub(crate) struct Partition {
     pub(crate) had_state: bool,
 }
 
-/// How far the newest order of a partition has come.
+/// The progress of a partition's latest promotion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Stage {
@@ -122,35 +118,33 @@ pub(crate) enum Stage {
     Confirmed,
     /// The promotion failed.
     Failed {
-        /// When the leader heard of it.
+        /// When the leader learned of the failure.
         at: WallTime,
     },
-    /// It cannot go on under its epoch: the changelog holds a higher one, or the broker refuses its writer.
+    /// The active needs a new epoch: the changelog contains a higher one, or Kafka has fenced the active.
     Superseded,
 }
 
 /// What a command changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub(crate) enum Effect {
     /// A partition has a new assignment.
     Assigned(PartitionId),
     /// A new node has this id.
     Allotted(NodeId),
-    /// A request is this operation.
+    /// The request started or matched this operation.
     Begun(OperationId),
     /// The command did not fit the state and changed nothing.
     Ignored(&'static str),
 }
 
 impl Stage {
-    /// Whether the newest order came to nothing.
     pub(crate) fn is_failed(self) -> bool {
         matches!(self, Self::Failed { .. })
     }
 }
 
 impl Partition {
-    /// What the data plane is told.
     pub(crate) fn assignment(&self) -> Assignment {
         Assignment {
             epoch: self.epoch,
@@ -164,7 +158,7 @@ impl Partition {
         }
     }
 
-    /// Whether nobody was ever given it.
+    /// Whether the partition has never been assigned.
     pub(crate) fn is_new(&self) -> bool {
         self.epoch == Epoch(0) && self.active.is_none() && self.standbys.is_empty()
     }
@@ -172,15 +166,15 @@ impl Partition {
 
 impl State {
     /// Applies the command at `index` of the log.
-    pub(crate) fn apply(&mut self, index: u64, command: Command, events_max: usize) -> Vec<Event> {
-        let ignored = |why| vec![Event::Ignored(why)];
+    pub(crate) fn apply(&mut self, index: u64, command: Command, events_max: usize) -> Vec<Effect> {
+        let ignored = |why| vec![Effect::Ignored(why)];
         match command {
             Command::Form { cluster_id, nodes, format_level } => self.form(cluster_id, nodes, format_level),
-            Command::Allot { node, replaces } => self.allot(NodeId(index), node, replaces),
+            Command::Allot { node, replaces } => self.admit(NodeId(index), node, replaces),
             Command::NodeUp { node, incarnation, address, zone, format_level } => match self.nodes.get_mut(&node) {
                 Some(known) => {
                     if known.incarnation != incarnation {
-                        // A disk that was declared lost, and is not.
+                        // A restart under the same node id proves that the disk was not lost.
                         (known.stopping, known.lost) = (false, false);
                     }
                     (known.incarnation, known.address, known.zone) = (incarnation, address, zone);
@@ -202,19 +196,20 @@ impl State {
                 self.task_ended(operation, partition, is_done, detail, at)
             }
             Command::Drained { node, at } => self.drained(node, at),
-            Command::Withheld(withheld) => self.withheld(*withheld, events_max),
+            Command::Withheld(withheld) => self.record_withheld(*withheld, events_max),
             Command::Tombstone { node, at } => self.tombstone(index, node, at),
-            Command::CreatePartitions { count } => self.create(count),
-            Command::Order(order) => self.order(index, *order, events_max),
+            Command::CreatePartitions { count } => self.create_partitions(count),
+            Command::Order(order) => self.apply_order(index, *order, events_max),
             Command::SetStandbys { partition, revision, standbys } => {
                 self.set_standbys(index, partition, revision, standbys)
             }
             Command::Outcome { outcome, timing, at } => {
                 let first_commit = self.note_first_commit(&outcome);
-                self.outcome(outcome, timing, at).into_iter().chain(first_commit).collect()
+                self.record_outcome(outcome, timing, at).into_iter().chain(first_commit).collect()
             }
             Command::EpochSeen { partition, seen } => match self.partitions.get_mut(&partition) {
-                // The newest epoch itself is that of the newest tenure. Who has it tells by its outcome if it is not its own.
+                // The current epoch is expected in the changelog. If another writer used it, the active reports that in
+                // its outcome.
                 Some(known) if seen > known.floor.max(known.epoch) => {
                     known.floor = seen;
                     Vec::new()
@@ -228,7 +223,7 @@ impl State {
                 }
                 _ => ignored("another tenure was ordered since"),
             },
-            Command::FalsePositive { node, incarnation } => self.false_positive(node, incarnation),
+            Command::FalsePositive { node, incarnation } => self.record_false_positive(node, incarnation),
             Command::Note { incident: Some(incident), .. } => {
                 self.history.incidents.insert(incident);
                 Vec::new()
@@ -243,7 +238,7 @@ impl State {
         }
     }
 
-    /// The name of a node, also of one that is gone.
+    /// The slot of a current or removed node.
     pub(crate) fn slot_of(&self, node: NodeId) -> Slot {
         let live = self.nodes.get(&node).map(|n| &n.slot);
         let slot = live.or_else(|| self.tombstones.get(&node));
@@ -254,9 +249,9 @@ impl State {
         NodeRef { slot: self.slot_of(node), node_id: node }
     }
 
-    fn form(&mut self, cluster_id: String, nodes: Vec<NewNode>, format_level: u32) -> Vec<Event> {
+    fn form(&mut self, cluster_id: String, nodes: Vec<NewNode>, format_level: u32) -> Vec<Effect> {
         if !self.cluster_id.is_empty() {
-            return vec![Event::Ignored("the cluster is formed already")];
+            return vec![Effect::Ignored("the cluster is formed already")];
         }
         (self.cluster_id, self.format_level) = (cluster_id, format_level);
         for new in nodes {
@@ -266,28 +261,28 @@ impl State {
         Vec::new()
     }
 
-    fn create(&mut self, count: u32) -> Vec<Event> {
+    fn create_partitions(&mut self, count: u32) -> Vec<Effect> {
         if !self.partitions.is_empty() || count > PARTITIONS_MAX {
-            return vec![Event::Ignored("the partitions exist already, or are too many")];
+            return vec![Effect::Ignored("the partitions exist already, or are too many")];
         }
         self.partitions = (0..count).map(|p| (PartitionId(p), Partition::default())).collect();
         Vec::new()
     }
 
-    fn order(&mut self, index: u64, order: OrderCommand, events_max: usize) -> Vec<Event> {
+    fn apply_order(&mut self, index: u64, order: OrderCommand, events_max: usize) -> Vec<Effect> {
         if !self.nodes.contains_key(&order.target) {
-            return vec![Event::Ignored("the target is gone")];
+            return vec![Effect::Ignored("the target is gone")];
         }
         let to = self.node_ref(order.target);
         let Some(entry) = self.partitions.get(&order.partition) else {
-            return vec![Event::Ignored("no such partition")];
+            return vec![Effect::Ignored("no such partition")];
         };
-        // Decided on an older state: a later epoch was ordered in between, or the changelog has a higher one.
+        // The order is stale if another epoch was ordered since it was planned, or if the changelog has a higher one.
         if entry.epoch != order.expected || order.epoch <= entry.epoch || order.epoch <= entry.floor {
-            return vec![Event::Ignored("the order is outdated")];
+            return vec![Effect::Ignored("the order is outdated")];
         }
-        if self.keeps_back(&order) {
-            return vec![Event::Ignored("automatic acts are paused")];
+        if self.is_blocked_by_pause(&order) {
+            return vec![Effect::Ignored("automatic acts are paused")];
         }
         let paused = self.paused(Some(order.partition), order.at).is_some();
         let from_incarnation = if entry.active.is_some() { entry.active_incarnation } else { 0 };
@@ -315,7 +310,7 @@ impl State {
             passed_over: order.passed_over,
             false_positive: false,
             withheld: None,
-            operation: order.operation.or_else(|| self.drill().map(|drill| drill.id)),
+            operation: order.operation.or_else(|| self.running_drill().map(|drill| drill.id)),
             paused,
             error: None,
             note: None,
@@ -324,8 +319,8 @@ impl State {
             invariants::uphold(event.respects_pause(), Some(order.partition));
         }
         let seq = self.history.push(event, events_max);
-        // What a drill does on purpose is no flapping.
-        let drilled = self.drill().is_some();
+        // Failovers during a drill do not count towards the anti-flap backoff.
+        let drilled = self.running_drill().is_some();
         let Some(entry) = self.partitions.get_mut(&order.partition) else {
             return Vec::new();
         };
@@ -353,21 +348,21 @@ impl State {
                 .and_then(|()| invariants::active_is_no_standby(entry.active, &entry.standbys)),
             Some(order.partition),
         );
-        vec![Event::Assigned(order.partition)]
+        vec![Effect::Assigned(order.partition)]
     }
 
-    /// Whether an order is one that nobody asked for while a pause holds: decided just before the pause was committed. Nodes that
-    /// know level 2 only would give it, and all must do the same.
-    fn keeps_back(&self, order: &OrderCommand) -> bool {
-        let paused = self.holds_back(Some(order.partition), order.at).is_some();
+    /// Whether an automatic order was planned just before a pause was committed. The check starts at format level 3,
+    /// because older nodes would apply the order and all nodes must agree.
+    fn is_blocked_by_pause(&self, order: &OrderCommand) -> bool {
+        let paused = self.blocking_pause(Some(order.partition), order.at).is_some();
         paused && is_automatic(order.kind, order.reason) && features::may_write(self, 3)
     }
 
-    /// Puts a decision that is withheld into the history, or forgets that one was.
-    fn withheld(&mut self, command: WithheldCommand, events_max: usize) -> Vec<Event> {
+    /// Records a withheld decision in the history, or clears the partition's withheld marker.
+    fn record_withheld(&mut self, command: WithheldCommand, events_max: usize) -> Vec<Effect> {
         let WithheldCommand { partition, why, event } = command;
         let Some(entry) = self.partitions.get_mut(&partition).filter(|entry| entry.withheld != why) else {
-            return vec![Event::Ignored("no such partition, or known")];
+            return vec![Effect::Ignored("no such partition, or known")];
         };
         entry.withheld.clone_from(&why);
         if let (Some(why), Some(event)) = (why, event) {
@@ -377,9 +372,9 @@ impl State {
         Vec::new()
     }
 
-    /// An order without outcome ends when the next one is given.
+    /// Closes the history event of an unfinished promotion when a new order replaces it.
     fn end_pending(&mut self, partition: PartitionId, epoch: Epoch, next: Reason) {
-        let Some(event) = self.history.of_epoch_mut(partition, epoch) else {
+        let Some(event) = self.history.find_mut(partition, epoch) else {
             return;
         };
         if event.result != EventResult::Pending {
@@ -390,36 +385,42 @@ impl State {
             _ => EventResult::Failed,
         };
         event.error.get_or_insert_with(|| "no outcome before the next order".into());
-        self.history.count_end(partition, epoch);
+        self.history.count_finished(partition, epoch);
     }
 
-    fn set_standbys(&mut self, index: u64, partition: PartitionId, revision: u64, standbys: Vec<NodeId>) -> Vec<Event> {
+    fn set_standbys(
+        &mut self,
+        index: u64,
+        partition: PartitionId,
+        revision: u64,
+        standbys: Vec<NodeId>,
+    ) -> Vec<Effect> {
         let known = standbys.iter().all(|s| self.nodes.contains_key(s));
         match self.partitions.get_mut(&partition) {
             Some(entry) if entry.revision == revision && known => {
                 entry.standbys = standbys.into_iter().filter(|s| Some(*s) != entry.active).collect();
                 entry.revision = index;
                 invariants::uphold(invariants::active_is_no_standby(entry.active, &entry.standbys), Some(partition));
-                vec![Event::Assigned(partition)]
+                vec![Effect::Assigned(partition)]
             }
-            _ => vec![Event::Ignored("decided on an older state")],
+            _ => vec![Effect::Ignored("decided on an older state")],
         }
     }
 
     /// The first successful promotion sets `had_state`, even if its event is no longer in the history.
-    fn note_first_commit(&mut self, outcome: &PromotionOutcome) -> Option<Event> {
+    fn note_first_commit(&mut self, outcome: &PromotionOutcome) -> Option<Effect> {
         let entry = self.partitions.get_mut(&outcome.partition)?;
         let is_first = outcome.result == PromotionResult::Ok && !entry.had_state;
         entry.had_state |= is_first;
-        is_first.then_some(Event::Assigned(outcome.partition))
+        is_first.then_some(Effect::Assigned(outcome.partition))
     }
 
-    fn outcome(&mut self, outcome: PromotionOutcome, timing: Option<Timing>, at: WallTime) -> Vec<Event> {
-        let Some(event) = self.history.of_epoch_mut(outcome.partition, outcome.epoch) else {
-            return vec![Event::Ignored("no such event")];
+    fn record_outcome(&mut self, outcome: PromotionOutcome, timing: Option<Timing>, at: WallTime) -> Vec<Effect> {
+        let Some(event) = self.history.find_mut(outcome.partition, outcome.epoch) else {
+            return vec![Effect::Ignored("no such event")];
         };
         if event.result == EventResult::Success {
-            return vec![Event::Ignored("reported before")];
+            return vec![Effect::Ignored("reported before")];
         }
         let first = event.result == EventResult::Pending;
         let here = timing.as_ref().map_or(event.phases_ms, |t| t.phases_ms);
@@ -441,11 +442,11 @@ impl State {
         let result = event.result;
         let event = event.clone();
         if first {
-            self.history.count_end(outcome.partition, outcome.epoch);
+            self.history.count_finished(outcome.partition, outcome.epoch);
         }
         self.step_ended(&event, at);
         if let Some(entry) = self.partitions.get_mut(&outcome.partition) {
-            // An outdated promotion meets the epoch of the present tenure: that is no reason to end it.
+            // An outdated promotion that sees the current epoch must not depose the current active.
             let above = seen_above.filter(|seen| entry.epoch == outcome.epoch || *seen > entry.epoch);
             entry.floor = entry.floor.max(above.unwrap_or_default());
             if entry.epoch == outcome.epoch {
@@ -459,7 +460,7 @@ impl State {
         Vec::new()
     }
 
-    fn false_positive(&mut self, node: NodeId, incarnation: u64) -> Vec<Event> {
+    fn record_false_positive(&mut self, node: NodeId, incarnation: u64) -> Vec<Effect> {
         let mut found = 0;
         let falsely: Vec<_> = self.history.falsely_deposed(node, incarnation).map(|event| event.seq).collect();
         for event in self.history.events.iter_mut().filter(|event| falsely.contains(&event.seq)) {
@@ -468,6 +469,6 @@ impl State {
             *self.history.totals.false_failovers.entry(event.reason.name().to_owned()).or_default() += 1;
         }
         self.history.false_positives += found;
-        if found == 0 { vec![Event::Ignored("no such event")] } else { Vec::new() }
+        if found == 0 { vec![Effect::Ignored("no such event")] } else { Vec::new() }
     }
 }

@@ -1,4 +1,4 @@
-//! Counters over the whole history. They live on when its events are trimmed, so they never go back.
+//! Counters over the whole history. Trimming events does not affect them, so they never decrease.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,15 @@ use crate::history::{EventResult, HistoryEvent, Phases};
 /// Replicated counters; names of kinds, reasons and phases are those of the history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Whole times of successful changes by `kind/reason`; bounds: [`TOTAL_BOUNDS_S`].
+    /// Total durations of successful changes by `kind/reason`, with [`TOTAL_BOUNDS_S`].
     pub durations: BTreeMap<String, Histogram>,
-    /// Times of their phases by `kind/phase`; bounds: [`PHASE_BOUNDS_S`].
+    /// Phase durations of successful changes by `kind/phase`, with [`PHASE_BOUNDS_S`].
     pub phases: BTreeMap<String, Histogram>,
     /// The newest successful change by `kind`.
     pub last: BTreeMap<String, LastChange>,
     /// Failovers after which the deposed process was heard again, by reason.
     pub false_failovers: BTreeMap<String, u64>,
-    /// Decisions withheld by reason, each once while it lasts.
+    /// The number of withheld decisions by reason. A decision counts once, however long it lasts.
     pub withheld: BTreeMap<String, u64>,
     /// Results of drills.
     #[serde(default, skip_serializing_if = "DrillTotals::is_empty")]
@@ -30,13 +30,12 @@ pub struct Totals {
 /// When the newest successful change of a kind was decided, and how long it took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LastChange {
-    /// When it was decided.
     pub at: WallTime,
     /// From the last sign of life to the report of the first commit, in milliseconds.
     pub total_ms: f64,
 }
 
-/// The phases by the names that they have in the history, in their order.
+/// Lists the phases in order, with their names in the history.
 #[must_use]
 pub fn phases_by_name(phases: &Phases) -> [(&'static str, f64); 9] {
     let Phases { prepare, last_commit, detect, held, elect, decide, fence, catch_up, first_output } = *phases;
@@ -54,8 +53,8 @@ pub fn phases_by_name(phases: &Phases) -> [(&'static str, f64); 9] {
 }
 
 impl Totals {
-    /// Takes in a change that has just ended.
-    pub(crate) fn ended(&mut self, event: &HistoryEvent) {
+    /// Records the durations of a finished event if it succeeded.
+    pub(crate) fn record(&mut self, event: &HistoryEvent) {
         if event.result != EventResult::Success {
             return;
         }

@@ -1,4 +1,4 @@
-//! What a node shows of the cluster, from its own memory.
+//! A snapshot of the cluster, built from one node's memory.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use hotspare_types::metrics::Histogram;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::history::PassedOver;
+use crate::history::RejectedCandidate;
 use crate::incident::Incident;
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;
@@ -15,7 +15,6 @@ use crate::totals::Totals;
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct View {
-    /// Name of the cluster.
     pub cluster: String,
     /// Id of the cluster; empty until it was formed.
     pub cluster_id: String,
@@ -23,7 +22,7 @@ pub struct View {
     pub slot: String,
     /// This node's id; 0 until it has joined.
     pub node_id: NodeId,
-    /// Number of this process, drawn at its start.
+    /// The random id of this process.
     pub incarnation: u64,
     /// The Raft leader, if one is known.
     pub leader: Option<NodeId>,
@@ -37,28 +36,26 @@ pub struct View {
     pub applied_index: Option<u64>,
     /// Index of the newest log entry known to be committed.
     pub committed_index: Option<u64>,
-    /// What the present leader told this process of it, where that leader has committed in its own term: no entry that any
-    /// node ever applied before lies beyond it.
+    /// The current leader's commit index, once it has committed in its own term. It covers every entry of earlier terms
+    /// that any node has applied.
     pub led_index: Option<u64>,
     /// The level of the formats that may be written; see [`FORMAT_LEVEL`](crate::FORMAT_LEVEL).
     pub format_level: u32,
-    /// Voters by id.
     pub voters: Vec<NodeId>,
-    /// All nodes of the cluster.
     pub nodes: Vec<NodeView>,
-    /// All partitions.
     pub partitions: Vec<PartitionView>,
-    /// Partitions of the input, as far as any node knows. Those that were added since the cluster was made are read by nobody.
+    /// The highest input partition count that any node reports. Added partitions are not consumed until they are
+    /// adopted.
     pub partitions_of_input: Option<u32>,
-    /// Decisions that were withheld and are still; on the leader only.
+    /// Decisions that are currently withheld. Only the leader knows them.
     pub withheld: Vec<WithheldView>,
-    /// No automatic act in the whole cluster.
+    /// The cluster-wide pause of automatic changes, if any.
     pub pause: Option<Pause>,
-    /// Operators' acts that go on, oldest first.
+    /// Running operations, oldest first.
     pub operations: Vec<Operation>,
-    /// Why Raft has stopped on this node, if it has: it takes no part until its disk accepts writes again.
+    /// The error that stopped Raft on this node. Raft resumes when the disk accepts writes again.
     pub raft_failed: Option<String>,
-    /// What is not as it should be, one sentence each.
+    /// Problems that need an operator's attention.
     pub problems: Vec<String>,
     /// The incidents of the last [`crate::INCIDENT_SHOWN_HOURS`] hours, oldest first.
     pub recent_incidents: Vec<Incident>,
@@ -66,13 +63,13 @@ pub struct View {
     pub suspicions: BTreeMap<String, u64>,
     /// Refused peer connections by reason.
     pub refused_connections: BTreeMap<String, u64>,
-    /// Ended events by `kind/reason/result`, of the whole history.
+    /// The total number of finished events by `kind/reason/result`.
     pub events_total: BTreeMap<String, u64>,
-    /// False positives of the whole history.
+    /// The total number of failovers whose deposed process turned out to be alive.
     pub false_positives_total: u64,
-    /// Whether the id of this node is one of those: it does nothing any more.
+    /// Whether this node has been removed from the cluster.
     pub removed: bool,
-    /// Ids that are never used again.
+    /// The ids of removed nodes. They are never reused.
     pub tombstones: Vec<NodeId>,
     /// Longest fsync of the Raft log in this process, in microseconds.
     pub raft_fsync_us_max: u64,
@@ -80,97 +77,91 @@ pub struct View {
     pub store_uuid: String,
     /// Counters over the whole history.
     pub totals: Totals,
-    /// What this process counted of its own control plane.
-    pub meters: Meters,
+    pub meters: ControlPlaneMetrics,
 }
 
-/// What a process counts of its own control plane since its start. Bounds: [`crate::SHORT_BOUNDS_S`].
+/// Control plane metrics since the start of this process. The histograms use [`crate::SHORT_BOUNDS_S`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Meters {
-    /// Writes of the Raft log to the disk.
+pub struct ControlPlaneMetrics {
+    /// Fsync latency of the Raft log.
     pub raft_fsync: Histogram,
-    /// From a proposal of this node, while it leads, until it is committed.
+    /// Commit latency of the proposals that this node made as leader.
     pub raft_commit: Histogram,
-    /// From a request to the peer's answer, by the peer's slot.
+    /// Request round-trip times by peer slot.
     pub peer_rtt: BTreeMap<String, Histogram>,
     /// How often another node became the Raft leader.
     pub leader_changes: u64,
     /// This node's candidacies by `cause/result`: `timeout`, `proof` or `transfer`; `won` or `lost`.
     pub elections: BTreeMap<String, u64>,
-    /// Actives that died while no quorum lived that could replace them.
+    /// The number of actives that died while there was no quorum to replace them.
     pub blocked_no_quorum: u64,
 }
 
-/// How a node looks from here.
+/// A node's state according to the local failure detector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Liveness {
-    /// Never heard of since this process started.
+    /// No message has arrived from the node since this process started.
     #[default]
     Unknown,
-    /// Heard of lately.
+    /// The node sent a message recently.
     Live,
-    /// Silent; not confirmed by another node.
+    /// The node is silent, but no other node has confirmed the silence.
     Suspect,
-    /// Proven or confirmed to be gone.
+    /// The node's failure is proven or confirmed.
     Dead,
-    /// Said goodbye.
+    /// The node shut down gracefully.
     Stopped,
 }
 
 /// A node of the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Its id.
     pub node_id: NodeId,
-    /// Its name.
     pub slot: Slot,
-    /// Where peers reach it.
+    /// The address for peer connections.
     pub address: String,
-    /// Its failure zone.
     pub zone: String,
-    /// How it looks from here.
+    /// The node's state according to the local failure detector.
     pub state: Liveness,
-    /// Milliseconds since it was heard of; none if never.
+    /// Time since the node's last message, if there was one.
     pub last_heard_ms: Option<u64>,
-    /// Its process, as last heard of.
+    /// The id of the node's latest known process.
     pub incarnation: Option<u64>,
-    /// Whether it is a voter.
     pub voter: bool,
-    /// Whether it is being drained.
     pub draining: bool,
-    /// Who drains it, and why.
+    /// The current drain of the node, if any.
     #[serde(default)]
     pub drain: Option<Drain>,
-    /// Id of its disk.
+    /// The random id of the node's data folder.
     #[serde(default)]
     pub store_uuid: String,
-    /// Newest entry of its Raft log, as it told last.
+    /// The last Raft log index that the node reported.
     #[serde(default)]
     pub last_log_index: Option<u64>,
-    /// Whether it is never promoted automatically.
+    /// Whether the node is excluded from automatic promotion.
     #[serde(default)]
     pub nofailover: bool,
-    /// Whether actives are to live there.
+    /// Whether the planner prefers the node for actives.
     #[serde(default)]
     pub preferred: bool,
-    /// Silence after which it is suspected now, in milliseconds: less than configured where its heartbeats came regularly; none of
-    /// this node itself.
+    /// How long the node may currently be silent before it is suspected. Regular heartbeats shorten this. Absent for
+    /// the local node.
     #[serde(default)]
     pub suspect_after_ms: Option<u64>,
-    /// How far its wall clock is ahead of the middle one of all, in milliseconds; none if it did not tell.
+    /// How far the node's wall clock is ahead of the cluster's median, if known.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
-    /// Whether it is shutting down.
+    /// Whether the node is shutting down.
     pub stopping: bool,
-    /// Its version, if heard of.
+    /// The node's program version, if known.
     pub version: Option<String>,
-    /// The newest level of formats that it knows, if heard of.
+    /// The highest format level that the node supports, if known.
     #[serde(default)]
     pub format_level: Option<u32>,
-    /// Whom it takes for the Raft leader.
+    /// The Raft leader according to the node.
     pub leader: Option<NodeId>,
-    /// Its newest report.
+    /// The node's latest report.
     #[serde(skip)]
     pub report: Option<NodeReport>,
 }
@@ -183,46 +174,40 @@ impl NodeView {
     }
 }
 
-/// A partition.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PartitionView {
-    /// The partition.
     pub partition: PartitionId,
-    /// Its epoch.
     pub epoch: Epoch,
-    /// Its active.
     pub active: Option<NodeId>,
-    /// Its standbys.
     pub standbys: Vec<NodeId>,
-    /// Since when the active is in charge.
+    /// When the current active was assigned.
     pub since: WallTime,
-    /// Whether the promotion of the active has ended well.
+    /// Whether the active's promotion has succeeded.
     pub confirmed: bool,
-    /// The active before, which works on until its successor is ready.
+    /// During a switchover: the old active, which keeps working until its successor is ready.
     pub handover_from: Option<NodeId>,
-    /// No automatic act.
+    /// The partition's own pause of automatic changes, if any.
     pub pause: Option<Pause>,
     /// Automatic failovers in the anti-flap window.
     pub failovers_recent: u32,
-    /// So long, in milliseconds from now, anti-flap would hold the next automatic failover back.
+    /// How long anti-flap would delay an automatic failover that became necessary now.
     pub next_failover_held_ms: u64,
 }
 
-/// A decision that was withheld.
+/// A change of active that is needed but currently blocked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WithheldView {
-    /// The partition.
     pub partition: PartitionId,
-    /// `no_candidate`, `antiflap`, `same_offset` (one active after the other died there before its first commit), `paused`,
-    /// `observe_only` or `no_quorum`.
+    /// `no_candidate`, `antiflap`, `paused`, `observe_only`, `no_quorum`, or `same_offset` (successive actives died
+    /// before their first commit).
     pub reason: String,
-    /// For how long, in milliseconds.
+    /// How long the change has been withheld.
     pub for_ms: u64,
-    /// Until the anti-flap pause ends, in milliseconds.
+    /// Time until the pause or the anti-flap backoff ends.
     pub remaining_ms: Option<u64>,
-    /// The input offset at which the tenures end; only with `same_offset`.
+    /// With reason `same_offset`: the input offset at which the actives die.
     #[serde(default)]
     pub input_offset: Option<Offset>,
-    /// The candidates, each with its reason.
-    pub candidates: Vec<PassedOver>,
+    /// The rejected candidates.
+    pub candidates: Vec<RejectedCandidate>,
 }

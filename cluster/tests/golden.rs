@@ -1,16 +1,16 @@
-//! A node of this version goes on from the data folder of the version before.
+//! A node starts from the data folder of an older version.
 
 mod common;
 
 use std::path::Path;
 
-use common::{Node, Place, wait};
+use common::{ClusterSpec, Node, wait};
 use hotspare_types::{NodeId, PartitionId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_goes_on_from_the_files_of_the_first_release_under_its_id_and_above_its_epochs() {
+async fn a_node_resumes_from_the_files_of_the_first_release() {
     let folder = tempfile::tempdir().unwrap();
-    let mut place = Place::new(folder.path(), &["hotspare-0"], 2);
+    let mut place = ClusterSpec::new(folder.path(), &["hotspare-0"], 2);
     place.standbys = 0;
     let data = place.data_dir("hotspare-0");
     std::fs::create_dir_all(data.join("raft")).unwrap();

@@ -1,16 +1,16 @@
-//! Three agents in this process, on loopback, with a data plane that only pretends.
+//! Three agents in this process, on loopback, with a fake data plane.
 
 mod common;
 
 use std::time::Duration;
 
-use common::{Node, Place, settled, wait};
+use common::{ClusterSpec, Node, settled, wait};
 use hotspare_cluster::{EventKind, EventResult, Liveness, Reason, StartError};
 use hotspare_types::PartitionId;
 
 const SLOTS: [&str; 3] = ["a", "b", "c"];
 
-async fn start_all(place: &Place) -> Vec<Node> {
+async fn start_all(place: &ClusterSpec) -> Vec<Node> {
     let mut nodes = Vec::new();
     for slot in place.addresses.keys() {
         nodes.push(place.start(slot).await.unwrap());
@@ -18,7 +18,7 @@ async fn start_all(place: &Place) -> Vec<Node> {
     nodes
 }
 
-async fn all_settled(nodes: &[Node], place: &Place) {
+async fn all_settled(nodes: &[Node], place: &ClusterSpec) {
     wait("all partitions have an active and standbys everywhere", || {
         let standbys = place.standbys as usize;
         nodes.iter().all(|n| settled(&n.view(), place.partitions, standbys)).then_some(())
@@ -29,7 +29,7 @@ async fn all_settled(nodes: &[Node], place: &Place) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_spreads_its_partitions_and_all_nodes_agree() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &SLOTS, 6);
+    let place = ClusterSpec::new(folder.path(), &SLOTS, 6);
     let nodes = start_all(&place).await;
     all_settled(&nodes, &place).await;
     let actives: Vec<usize> = nodes.iter().map(|n| n.actives().len()).collect();
@@ -48,7 +48,7 @@ async fn a_new_cluster_spreads_its_partitions_and_all_nodes_agree() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_works_and_resumes_after_a_restart_with_higher_epochs() {
     let folder = tempfile::tempdir().unwrap();
-    let mut place = Place::new(folder.path(), &["a"], 2);
+    let mut place = ClusterSpec::new(folder.path(), &["a"], 2);
     place.standbys = 0;
     let node = place.start("a").await.unwrap();
     wait("both partitions are active", || (node.actives().len() == 2).then_some(())).await;
@@ -63,7 +63,7 @@ async fn a_single_node_works_and_resumes_after_a_restart_with_higher_epochs() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handed_over_node_leaves_nothing_behind_and_comes_back_as_standby() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &SLOTS, 6);
+    let place = ClusterSpec::new(folder.path(), &SLOTS, 6);
     let mut nodes = start_all(&place).await;
     all_settled(&nodes, &place).await;
     let leader = nodes.iter().position(|n| n.view().is_leader).unwrap();
@@ -96,7 +96,7 @@ async fn a_handed_over_node_leaves_nothing_behind_and_comes_back_as_standby() {
     })
     .await;
     assert!(nodes[2].actives().is_empty());
-    // Nor was a failover thought of by the next leader, which knew of the goodbye before it knew of the moves.
+    // The next leader must not plan a failover, even if it sees the goodbye before it has applied the switchovers.
     let moved = moved(&nodes[0]);
     assert_eq!(moved.len(), 2, "{moved:?}");
     assert!(moved.iter().all(|e| e.kind == EventKind::Switchover && e.reason == Reason::Shutdown), "{moved:?}");
@@ -108,7 +108,7 @@ async fn a_handed_over_node_leaves_nothing_behind_and_comes_back_as_standby() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn epochs_survive_a_restart_of_all_nodes_and_only_grow() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &SLOTS, 4);
+    let place = ClusterSpec::new(folder.path(), &SLOTS, 4);
     let nodes = start_all(&place).await;
     all_settled(&nodes, &place).await;
     let ids: Vec<_> = nodes.iter().map(Node::id).collect();
@@ -135,8 +135,8 @@ async fn epochs_survive_a_restart_of_all_nodes_and_only_grow() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_foreign_cluster_is_refused_and_counted_on_both_sides() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "z"], 1);
-    let foreign = Place { cluster: "mill".into(), ..place.clone() };
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "z"], 1);
+    let foreign = ClusterSpec { cluster: "mill".into(), ..place.clone() };
     let a = place.start("a").await.unwrap();
     let z = foreign.start("z").await.unwrap();
     for node in [&a, &z] {
@@ -153,14 +153,14 @@ async fn a_foreign_cluster_is_refused_and_counted_on_both_sides() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_data_folder_is_used_by_one_process_and_one_cluster_only() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a"], 1);
     let node = place.start("a").await.unwrap();
     wait("it leads", || node.view().leader).await;
     let error = place.start("a").await.err().unwrap();
     assert!(matches!(error, StartError::Identity(_)), "{error}");
     assert!(error.to_string().contains("is used by another process"), "{error}");
     node.stop().await;
-    let foreign = Place { cluster: "mill".into(), ..place.clone() };
+    let foreign = ClusterSpec { cluster: "mill".into(), ..place.clone() };
     let error = foreign.start("a").await.err().unwrap().to_string();
     assert!(error.contains("\"plant\"") && error.contains("\"mill\""), "{error}");
     std::fs::remove_dir_all(place.data_dir("a").join("raft")).unwrap();
@@ -171,7 +171,7 @@ async fn a_data_folder_is_used_by_one_process_and_one_cluster_only() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_disk_joins_under_a_new_id_and_the_old_one_is_tombstoned() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &SLOTS, 3);
+    let place = ClusterSpec::new(folder.path(), &SLOTS, 3);
     let mut nodes = start_all(&place).await;
     all_settled(&nodes, &place).await;
     let lost = nodes.remove(2);
@@ -209,7 +209,7 @@ async fn an_empty_disk_joins_under_a_new_id_and_the_old_one_is_tombstoned() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_epoch_seen_in_the_changelog_is_jumped_over() {
     let folder = tempfile::tempdir().unwrap();
-    let mut place = Place::new(folder.path(), &["a"], 1);
+    let mut place = ClusterSpec::new(folder.path(), &["a"], 1);
     place.standbys = 0;
     let node = place.start("a").await.unwrap();
     wait("it is active", || (node.actives().len() == 1).then_some(())).await;

@@ -2,11 +2,11 @@
 
 mod common;
 
-use common::{Node, Place, settled, wait};
+use common::{ClusterSpec, Node, settled, wait};
 use hotspare_cluster::Options;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId};
 
-async fn start(place: &Place, slot: &str, format_level: u32) -> Node {
+async fn start(place: &ClusterSpec, slot: &str, format_level: u32) -> Node {
     Node::start(Options { format_level, ..place.options(slot) }, place.partitions).await.unwrap()
 }
 
@@ -22,7 +22,7 @@ async fn wait_shown(node: &Node, details: &[&str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incident_during_a_rolling_upgrade_is_shown_at_once_and_recorded_when_the_last_node_is_upgraded() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let (a, b) = (start(&place, "a", FORMAT_LEVEL).await, start(&place, "b", FORMAT_LEVEL).await);
     let c = start(&place, "c", 4).await;
     wait("the cluster is settled", || settled(&b.view(), 1, 1).then_some(())).await;

@@ -1,22 +1,22 @@
-//! Nodes come, leave and lose their disks: agents in this process, on loopback, with a data plane that only pretends.
+//! Nodes join, leave and lose their disks. The agents run in this process with a fake data plane.
 
 mod common;
 
 use std::collections::BTreeSet;
 
-use common::{ALICE, Node, Place, settled, wait};
-use hotspare_cluster::{Act, ActError, ActRequest, Acted, Liveness, OperationState};
+use common::{ALICE, ClusterSpec, Node, settled, wait};
+use hotspare_cluster::{Liveness, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState};
 use hotspare_types::{NodeId, Slot};
 
-/// `a`, `b`, `c` form the cluster, whoever else there is joins it.
-async fn start(place: &Place, slot: &str, voters: usize) -> Node {
+/// Starts a node. `a`, `b` and `c` form the cluster, and other nodes join it.
+async fn start(place: &ClusterSpec, slot: &str, voters: usize) -> Node {
     let mut options = place.options(slot);
     options.expected_slots.truncate(3);
     options.settings.voters = voters;
     Node::start(options, place.partitions).await.unwrap()
 }
 
-async fn start_all(place: &Place, voters: usize) -> Vec<Node> {
+async fn start_all(place: &ClusterSpec, voters: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
     for slot in place.addresses.keys() {
         nodes.push(start(place, slot, voters).await);
@@ -35,12 +35,12 @@ fn voters(node: &Node) -> BTreeSet<NodeId> {
     node.view().voters.into_iter().collect()
 }
 
-async fn act(node: &Node, act: Act) -> Result<(), String> {
-    let request = ActRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
-    let id = match node.cluster.act(request, Some(ALICE)).await {
-        Ok(Acted::Begun(id)) => id,
+async fn act(node: &Node, act: OperationKind) -> Result<(), String> {
+    let request = OperationRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+    let id = match node.cluster.submit(request, Some(ALICE)).await {
+        Ok(OperationResponse::Begun(id)) => id,
         Ok(other) => panic!("{other:?}"),
-        Err(ActError::Refused(preflight)) => return Err(preflight.detail),
+        Err(OperationError::Refused(preflight)) => return Err(preflight.detail),
         Err(error) => return Err(error.to_string()),
     };
     wait("the operation has ended", || {
@@ -57,18 +57,18 @@ async fn stop_all(nodes: Vec<Node>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn from_three_to_five_voters_and_back_and_who_was_removed_joins_only_when_told() {
+async fn voters_grow_and_shrink_and_a_removed_node_rejoins_only_on_request() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c", "d", "e"], 5);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c", "d", "e"], 5);
     let mut nodes = start_all(&place, 5).await;
     wait("all five vote", || (voters(&nodes[0]).len() == 5).then_some(())).await;
     for slot in ["e", "d"] {
         let gone = nodes.pop().unwrap();
         let (id, left) = (gone.id(), nodes.len());
-        let refused = act(&nodes[0], Act::Remove { slot: Slot(slot.into()) }).await.unwrap_err();
+        let refused = act(&nodes[0], OperationKind::Remove { slot: Slot(slot.into()) }).await.unwrap_err();
         assert!(refused.contains("is live"), "{refused}");
-        act(&nodes[0], Act::Drain { slot: Slot(slot.into()), evacuate: true }).await.unwrap();
-        act(&nodes[0], Act::Remove { slot: Slot(slot.into()) }).await.unwrap();
+        act(&nodes[0], OperationKind::Drain { slot: Slot(slot.into()), evacuate: true }).await.unwrap();
+        act(&nodes[0], OperationKind::Remove { slot: Slot(slot.into()) }).await.unwrap();
         wait("it is out, and knows", || {
             let view = nodes[0].view();
             let out = view.tombstones.contains(&id) && view.nodes.len() == left && voters(&nodes[0]).len() == left;
@@ -78,7 +78,7 @@ async fn from_three_to_five_voters_and_back_and_who_was_removed_joins_only_when_
         .await;
         assert!(gone.cluster.assignments().borrow().by_partition.is_empty());
         if slot == "e" {
-            // It stops working at once, and writes down why a moment later.
+            // A removed node stops working first and persists the removal shortly afterwards.
             wait("its disk says that it was removed", || {
                 let identity = std::fs::read(place.data_dir(slot).join("identity")).ok()?;
                 String::from_utf8_lossy(&identity).contains("\"removed\":true").then_some(())
@@ -87,7 +87,7 @@ async fn from_three_to_five_voters_and_back_and_who_was_removed_joins_only_when_
             gone.stop().await;
             let back = start(&place, slot, 3).await;
             assert!(back.view().removed, "also after a restart");
-            let aside = back.cluster.join_anew().await.unwrap();
+            let aside = back.cluster.rejoin().await.unwrap();
             assert!(aside.join("identity").exists() && aside.join("raft/log").exists());
             wait("it is a node again, under a new id", || {
                 let view = nodes[0].view();
@@ -95,7 +95,7 @@ async fn from_three_to_five_voters_and_back_and_who_was_removed_joins_only_when_
                 (back != NodeId(0) && back != id && view.nodes.iter().any(|n| n.node_id == back)).then_some(())
             })
             .await;
-            let again = back.cluster.join_anew().await.unwrap_err().to_string();
+            let again = back.cluster.rejoin().await.unwrap_err().to_string();
             assert!(again.contains("was not removed"), "{again}");
             let id = back.id();
             back.stop().await;
@@ -104,7 +104,7 @@ async fn from_three_to_five_voters_and_back_and_who_was_removed_joins_only_when_
                 matches!(state, Some(Liveness::Stopped | Liveness::Dead)).then_some(())
             })
             .await;
-            act(&nodes[0], Act::Remove { slot: Slot(slot.into()) }).await.unwrap();
+            act(&nodes[0], OperationKind::Remove { slot: Slot(slot.into()) }).await.unwrap();
         } else {
             gone.stop().await;
         }
@@ -115,7 +115,7 @@ async fn from_three_to_five_voters_and_back_and_who_was_removed_joins_only_when_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_voter_that_is_removed_leaves_its_vote_to_a_learner_and_fences_itself_when_it_comes_back() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c", "d"], 4);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c", "d"], 4);
     let mut nodes = start_all(&place, 3).await;
     let learner = nodes[3].id();
     assert!(!voters(&nodes[0]).contains(&learner));
@@ -127,8 +127,8 @@ async fn a_dead_voter_that_is_removed_leaves_its_vote_to_a_learner_and_fences_it
         matches!(state, Some(Liveness::Stopped | Liveness::Dead)).then_some(())
     })
     .await;
-    // Whoever leads may hear of the death a little later.
-    while let Err(why) = act(&nodes[0], Act::Remove { slot: Slot("c".into()) }).await {
+    // The leader may detect the death slightly later.
+    while let Err(why) = act(&nodes[0], OperationKind::Remove { slot: Slot("c".into()) }).await {
         assert!(why.contains("certain") || why.contains("is live") || why.contains("level"), "{why}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
@@ -145,7 +145,7 @@ async fn a_dead_voter_that_is_removed_leaves_its_vote_to_a_learner_and_fences_it
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_declared_lost_is_replaced_without_waiting() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c"], 3);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
     let mut nodes = Vec::new();
     let patient = |slot: &str| {
         let mut options = place.options(slot);
@@ -161,7 +161,7 @@ async fn a_disk_declared_lost_is_replaced_without_waiting() {
     lost.stop().await;
     std::fs::remove_dir_all(place.data_dir("c")).unwrap();
     let empty = Node::start(patient("c"), place.partitions).await.unwrap();
-    while let Err(why) = act(&nodes[0], Act::Replace { slot: Slot("c".into()) }).await {
+    while let Err(why) = act(&nodes[0], OperationKind::Replace { slot: Slot("c".into()) }).await {
         assert!(why.contains("certain") || why.contains("answers") || why.contains("level"), "{why}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }

@@ -1,17 +1,17 @@
-//! What operators ask for through a node that does not lead: the leader finds out itself who that is.
+//! The leader authenticates the operations that followers forward.
 
 mod common;
 
-use common::{ALICE, Node, Place, wait};
-use hotspare_cluster::{Act, ActError, ActRequest, Acted, Options, TokenHash};
+use common::{ALICE, ClusterSpec, Node, wait};
+use hotspare_cluster::{OperationError, OperationKind, OperationRequest, OperationResponse, Options, TokenHash};
 
-fn pause(dry_run: bool) -> ActRequest {
-    let act = Act::Pause { partition: None, for_ms: 60_000 };
-    ActRequest { act, by: "whoever".into(), reason: "test".into(), request_id: None, dry_run }
+fn pause(dry_run: bool) -> OperationRequest {
+    let act = OperationKind::Pause { partition: None, for_ms: 60_000 };
+    OperationRequest { act, by: "whoever".into(), reason: "test".into(), request_id: None, dry_run }
 }
 
-/// Three nodes of this format level, one that follows first.
-async fn nodes(place: &Place, format_level: u32) -> Vec<Node> {
+/// Starts three nodes at this format level. The first node returned is a follower.
+async fn nodes(place: &ClusterSpec, format_level: u32) -> Vec<Node> {
     let mut nodes = Vec::new();
     for slot in ["a", "b", "c"] {
         let options = Options { format_level, ..place.options(slot) };
@@ -26,23 +26,28 @@ async fn nodes(place: &Place, format_level: u32) -> Vec<Node> {
     nodes
 }
 
-fn refusal(answer: Result<Acted, ActError>) -> String {
+fn refusal(answer: Result<OperationResponse, OperationError>) -> String {
     match answer {
-        Err(ActError::Refused(preflight)) => preflight.detail,
+        Err(OperationError::Refused(preflight)) => preflight.detail,
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_takes_the_name_from_its_own_tokens_and_refuses_who_has_none() {
+async fn the_leader_verifies_forwarded_tokens() {
     let folder = tempfile::tempdir().unwrap();
-    let nodes = nodes(&Place::new(folder.path(), &["a", "b", "c"], 1), hotspare_types::FORMAT_LEVEL).await;
+    let nodes = nodes(&ClusterSpec::new(folder.path(), &["a", "b", "c"], 1), hotspare_types::FORMAT_LEVEL).await;
     let follower = &nodes[0].cluster;
-    assert!(refusal(follower.act(pause(false), None).await).contains("needs the token of an operator"));
+    assert!(refusal(follower.submit(pause(false), None).await).contains("needs the token of an operator"));
     let unknown = Some(TokenHash([2; 32]));
-    assert!(refusal(follower.act(pause(false), unknown).await).contains("the token is not known here"));
-    assert!(matches!(follower.act(pause(true), None).await, Ok(Acted::WouldDo(_))), "a dry run needs none");
-    let Ok(Acted::Begun(id)) = follower.act(pause(false), Some(ALICE)).await else { panic!("it is taken") };
+    assert!(refusal(follower.submit(pause(false), unknown).await).contains("the token is not known here"));
+    assert!(
+        matches!(follower.submit(pause(true), None).await, Ok(OperationResponse::WouldDo(_))),
+        "a dry run needs none"
+    );
+    let Ok(OperationResponse::Begun(id)) = follower.submit(pause(false), Some(ALICE)).await else {
+        panic!("it is taken")
+    };
     let operation = wait("the operation is known here", || follower.operation(id)).await;
     assert_eq!(operation.by, "alice");
     for node in nodes {
@@ -53,9 +58,9 @@ async fn the_leader_takes_the_name_from_its_own_tokens_and_refuses_who_has_none(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn before_the_level_is_raised_no_token_is_asked_for() {
     let folder = tempfile::tempdir().unwrap();
-    let nodes = nodes(&Place::new(folder.path(), &["a", "b", "c"], 1), 3).await;
-    let taken = nodes[0].cluster.act(pause(false), None).await;
-    assert!(matches!(taken, Ok(Acted::Begun(_))), "{taken:?}");
+    let nodes = nodes(&ClusterSpec::new(folder.path(), &["a", "b", "c"], 1), 3).await;
+    let taken = nodes[0].cluster.submit(pause(false), None).await;
+    assert!(matches!(taken, Ok(OperationResponse::Begun(_))), "{taken:?}");
     for node in nodes {
         node.stop().await;
     }

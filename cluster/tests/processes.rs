@@ -2,7 +2,7 @@
 
 mod common;
 
-use common::{Place, Process, wait};
+use common::{ClusterSpec, Process, wait};
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent, Reason};
 
 const AS_CHILD: [&str; 3] = ["--exact", "child", "--nocapture"];
@@ -10,7 +10,7 @@ const AS_CHILD: [&str; 3] = ["--exact", "child", "--nocapture"];
 /// Not a test: what a child process runs.
 #[test]
 fn child() {
-    common::be_child_if_asked();
+    common::run_if_child();
 }
 
 async fn settled(nodes: &[Process], live: usize) {
@@ -23,7 +23,7 @@ async fn settled(nodes: &[Process], live: usize) {
 
 async fn killed(leader: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c"], 6);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 6);
     let mut nodes: Vec<_> = place.addresses.keys().map(|slot| Process::start(&place, slot, &AS_CHILD)).collect();
     settled(&nodes, 3).await;
     let at = nodes.iter().position(|n| n.last().unwrap().is_leader == leader).unwrap();
@@ -71,7 +71,7 @@ async fn a_killed_raft_leader_is_replaced_together_with_its_partitions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_restarts_faster_than_the_failover_does_not_resume() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c"], 3);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
     let mut nodes: Vec<_> = place.addresses.keys().map(|slot| Process::start(&place, slot, &AS_CHILD)).collect();
     settled(&nodes, 3).await;
     let at = nodes.iter().position(|n| !n.last().unwrap().is_leader).unwrap();
@@ -90,7 +90,7 @@ async fn a_process_that_restarts_faster_than_the_failover_does_not_resume() {
 
 async fn frozen(leader: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c"], 3);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
     let start = |slot| Process::start(&place, slot, &AS_CHILD);
     let mut nodes: Vec<_> = place.addresses.keys().map(|slot| start(slot)).collect();
     settled(&nodes, 3).await;

@@ -2,19 +2,19 @@
 
 mod common;
 
-use common::{ALICE, Node, Place, settled, wait};
-use hotspare_cluster::{Act, ActRequest};
+use common::{ALICE, ClusterSpec, Node, settled, wait};
+use hotspare_cluster::{OperationKind, OperationRequest};
 
 async fn pause(node: &Node) -> bool {
-    let act = Act::Pause { partition: None, for_ms: 600_000 };
-    let request = ActRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
-    node.cluster.act(request, Some(ALICE)).await.is_ok()
+    let act = OperationKind::Pause { partition: None, for_ms: 600_000 };
+    let request = OperationRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+    node.cluster.submit(request, Some(ALICE)).await.is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_peers() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let mut nodes = Vec::new();
     for slot in ["a", "b", "c"] {
         let mut options = place.options(slot);

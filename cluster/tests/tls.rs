@@ -1,4 +1,4 @@
-//! Peers that speak TLS, over real sockets: who has a certificate of the authority comes in, under its own name only.
+//! Mutual TLS over real sockets. A peer needs a certificate that a trusted CA issued for its slot.
 
 mod common;
 
@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{Node, Place, wait};
+use common::{ClusterSpec, Node, wait};
 use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls};
 use hotspare_cluster::{Liveness, Options};
 use hotspare_types::Slot;
@@ -42,13 +42,13 @@ fn tls(folder: &Path, slot: &str) -> Arc<PeerTls> {
 }
 
 /// Options of a node with a certificate that has its name.
-fn secured(place: &Place, ca: &Authority, slot: &str) -> Options {
+fn secured(place: &ClusterSpec, ca: &Authority, slot: &str) -> Options {
     let folder = place.folder.join(format!("tls-{slot}"));
     write(&folder, ca, &[slot]);
     Options { tls: Some(tls(&folder, slot)), ..place.options(slot) }
 }
 
-async fn two_of_three(place: &Place, ca: &Authority) -> Vec<Node> {
+async fn two_of_three(place: &ClusterSpec, ca: &Authority) -> Vec<Node> {
     let mut nodes = Vec::new();
     for slot in ["a", "b"] {
         nodes.push(Node::start(secured(place, ca, slot), place.partitions).await.unwrap());
@@ -63,7 +63,7 @@ fn refused(node: &Node) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn nodes_with_certificates_form_a_cluster_and_take_over() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = Place::new(folder.path(), &["a", "b", "c"], 3);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
     let mut nodes = two_of_three(&place, &ca).await;
     nodes.push(Node::start(secured(&place, &ca, "c"), place.partitions).await.unwrap());
     wait("all partitions have an active", || {
@@ -86,11 +86,11 @@ async fn nodes_with_certificates_form_a_cluster_and_take_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_shows_the_certificate_of_another_slot_is_refused() {
+async fn a_certificate_for_another_slot_is_refused() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let nodes = two_of_three(&place, &ca).await;
-    // It has the certificate of d, and says it is c.
+    // The node claims to be c but presents d's certificate.
     let stolen = folder.path().join("stolen");
     write(&stolen, &ca, &["d"]);
     let options = Options { tls: Some(tls(&stolen, "d")), ..place.options("c") };
@@ -107,9 +107,9 @@ async fn who_shows_the_certificate_of_another_slot_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_has_a_certificate_of_another_authority_is_refused() {
+async fn a_certificate_from_another_ca_is_refused() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let nodes = two_of_three(&place, &ca).await;
     let wrong = Node::start(secured(&place, &authority(), "c"), place.partitions).await.unwrap();
     wait("each side has refused it", || {
@@ -123,9 +123,9 @@ async fn who_has_a_certificate_of_another_authority_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_speaks_plaintext_is_refused_until_all_speak_the_same() {
+async fn a_plaintext_peer_is_refused() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let mut nodes = two_of_three(&place, &ca).await;
     let plain = place.start("c").await.unwrap();
     wait("each side has refused the other, both as who dials and as who listens", || {
@@ -146,28 +146,28 @@ async fn who_speaks_plaintext_is_refused_until_all_speak_the_same() {
     }
 }
 
-/// Many restarts are no flapping here.
-fn calm(mut options: Options) -> Options {
+/// Shortens the anti-flap backoff, because these tests restart nodes often.
+fn without_backoff(mut options: Options) -> Options {
     options.settings.antiflap_base = Duration::from_millis(1);
     options.settings.antiflap_max = Duration::from_millis(1);
     options
 }
 
-/// From plaintext to TLS, and from one authority to another: each node is restarted alone, and the others go on with it.
+/// Rolling restarts move a working cluster from plaintext to TLS, and then to another CA.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn nodes_change_from_plaintext_to_tls_and_to_another_authority_one_by_one() {
     let (folder, old, new) = (tempfile::tempdir().unwrap(), authority(), authority());
     let slots = ["a", "b", "c"];
-    let place = Place::new(folder.path(), &slots, 3);
+    let place = ClusterSpec::new(folder.path(), &slots, 3);
     let with = |ca: &Authority, slot: &str, plaintext: bool| {
         let files = place.folder.join(format!("tls-{slot}"));
         write(&files, ca, &[slot]);
         let tls = Some(Arc::new(load(&files, slot).with_plaintext(plaintext)));
-        Options { tls, ..calm(place.options(slot)) }
+        Options { tls, ..without_backoff(place.options(slot)) }
     };
     let mut nodes = Vec::new();
     for slot in slots {
-        nodes.push(Node::start(calm(place.options(slot)), place.partitions).await.unwrap());
+        nodes.push(Node::start(without_backoff(place.options(slot)), place.partitions).await.unwrap());
     }
     let whole = |nodes: &[Node]| {
         let live = |node: &Node| node.view().nodes.iter().filter(|n| n.state == Liveness::Live).count();
@@ -188,11 +188,11 @@ async fn nodes_change_from_plaintext_to_tls_and_to_another_authority_one_by_one(
     }
 }
 
-/// The authority is replaced while the cluster works: first both are taken, then certificates of the new one are shown.
+/// Rotates the CA of a running cluster: nodes first trust both CAs, then present certificates from the new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_authority_is_taken_without_a_restart() {
     let (folder, old, new) = (tempfile::tempdir().unwrap(), authority(), authority());
-    let place = Place::new(folder.path(), &["a", "b", "c"], 1);
+    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let options: Vec<Options> = ["a", "b", "c"].iter().map(|slot| secured(&place, &old, slot)).collect();
     let reload = |with: usize| options.iter().take(with).map(|o| o.tls.as_ref().unwrap().reload()).collect::<Vec<_>>();
     let mut nodes = Vec::new();
@@ -211,7 +211,7 @@ async fn a_new_authority_is_taken_without_a_restart() {
         std::fs::write(folder.join("ca.pem"), &both).unwrap();
     }
     assert_eq!(reload(2), [Ok(true), Ok(true)]);
-    // c comes anew: all its connections are made with what was read again.
+    // Restart c, so that its peers connect to it with their reloaded certificates.
     nodes.remove(2).stop().await;
     write(&folder.path().join("tls-c"), &new, &["c"]);
     let again = Options { tls: Some(tls(&folder.path().join("tls-c"), "c")), ..place.options("c") };

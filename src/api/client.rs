@@ -1,4 +1,4 @@
-//! Asks nodes over HTTP, one after the other until one answers.
+//! The HTTP client. It tries the given nodes in order until one responds.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -24,25 +24,23 @@ pub const EXIT_UNREACHABLE: u8 = 5;
 /// Exit code: not authorised.
 pub const EXIT_UNAUTHORISED: u8 = 8;
 
-/// Largest answer that is read.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Longest part of an answer that is shown when it is not understood.
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Error messages quote at most this much of a response that is not a problem document.
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// How a result is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// A table.
+    /// Text for people.
     #[default]
     Table,
-    /// The answer of the node.
+    /// The node's JSON response.
     Json,
 }
 
-/// Flags of every command that asks a node.
+/// The flags of every command that sends requests to a node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClientArgs {
-    /// Address of a node. May be given several times; the first one that answers counts.
+    /// Address of a node. Can be repeated; the first node that responds is used.
     #[arg(
         long = "server",
         value_name = "URL",
@@ -51,69 +49,37 @@ pub struct ClientArgs {
         default_value = "http://127.0.0.1:7401"
     )]
     pub servers: Vec<String>,
-    /// Longest wait for the answer of a node.
+    /// How long to wait for a node to respond.
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     pub timeout: Timespan,
-    /// File with your token, on its first line.
+    /// File whose first line is your token.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_TOKEN_FILE")]
     pub token_file: Option<PathBuf>,
-    /// Authority that signs the certificates of the nodes, as a PEM file. For https.
+    /// PEM file of the certificate authority that signed the nodes' certificates. Required for https.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_CA")]
     pub ca: Option<PathBuf>,
-    /// Format of the result.
+    /// Output format.
     #[arg(short = 'o', long = "output", value_enum, default_value_t = Format::Table)]
     pub format: Format,
 }
 
-/// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No node answered.
+    /// No node responded. Holds one "address: error" line per node.
     #[error("no node answered:\n  {}\nname others with --server", .0.join("\n  "))]
-    Unreachable(
-        /// Each address with what happened.
-        Vec<String>,
-    ),
-    /// A node answered with an error.
+    Unreachable(Vec<String>),
+    /// A node responded with an error status.
     #[error("{server}: {detail} (HTTP {status})")]
-    Refused {
-        /// The node.
-        server: String,
-        /// HTTP status.
-        status: u16,
-        /// What it said.
-        detail: String,
-        /// The whole answer.
-        body: String,
-    },
-    /// The token cannot be read.
+    Refused { server: String, status: u16, detail: String, body: String },
     #[error("--token-file {path}: {error}")]
-    Token {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        error: std::io::Error,
-    },
-    /// The authority cannot be used.
+    Token { path: PathBuf, error: std::io::Error },
     #[error("--ca {path}: {why}. Name a file with certificates in PEM form")]
-    Authority {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        why: String,
-    },
-    /// The answer is none that this version understands.
+    Authority { path: PathBuf, why: String },
     #[error("{server} answered what this version does not understand: {why}. Is it a hotspare node of this version?")]
-    NotUnderstood {
-        /// The node.
-        server: String,
-        /// What is wrong with it.
-        why: String,
-    },
+    InvalidResponse { server: String, why: String },
 }
 
 impl ClientError {
-    /// The exit code of a command that ends with this.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
@@ -124,38 +90,32 @@ impl ClientError {
             Self::Refused { status: 503, body, .. } if matches!(kind(body).as_str(), "no_leader" | "unknown") => {
                 EXIT_UNREACHABLE
             }
-            Self::Refused { .. } | Self::NotUnderstood { .. } => EXIT_ERROR,
+            Self::Refused { .. } | Self::InvalidResponse { .. } => EXIT_ERROR,
         }
     }
 
-    /// Whether what was asked for may have been done all the same.
+    /// Whether the request may have taken effect despite the error.
     #[must_use]
-    pub fn leaves_in_doubt(&self) -> bool {
+    pub fn is_in_doubt(&self) -> bool {
         matches!(self, Self::Refused { status: 503, body, .. } if kind(body) == "unknown")
     }
 }
 
-/// An answer, and who gave it.
+/// A successful response and the address of the node that sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The node's address.
+pub struct Reply {
     pub server: String,
-    /// The body.
     pub body: String,
 }
 
-impl Answer {
-    /// The body as a document.
-    ///
-    /// # Errors
-    /// It is no such document.
+impl Reply {
     pub fn document<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         serde_json::from_str(&self.body)
-            .map_err(|error| ClientError::NotUnderstood { server: self.server.clone(), why: error.to_string() })
+            .map_err(|error| ClientError::InvalidResponse { server: self.server.clone(), why: error.to_string() })
     }
 }
 
-/// Asks the nodes in order; blocks, so not to be called on an async thread.
+/// A blocking client. Do not call it from an async task.
 #[derive(Debug)]
 pub struct Client {
     agent: OnceLock<ureq::Agent>,
@@ -165,15 +125,13 @@ pub struct Client {
     timeout: Duration,
 }
 
-/// What is asked.
 #[derive(Clone, Copy)]
-enum Ask<'a> {
+enum Method<'a> {
     Get,
     Post { body: &'a str, request_id: &'a str },
 }
 
 impl Client {
-    /// As the flags say.
     #[must_use]
     pub fn new(args: &ClientArgs) -> Self {
         let servers = args.servers.iter().map(|server| server.trim().trim_end_matches('/').to_owned()).collect();
@@ -192,14 +150,14 @@ impl Client {
             .timeout_global(Some(self.timeout))
             .http_status_as_error(false)
             .max_redirects(0)
-            // Nodes are asked directly; the environment's proxy is for other things.
+            // Connect to nodes directly, even if the environment sets a proxy.
             .proxy(None)
             .tls_config(tls.build())
             .user_agent(concat!("hotspare/", env!("CARGO_PKG_VERSION")));
         Ok(self.agent.get_or_init(|| config.build().new_agent()))
     }
 
-    /// Whose certificates are believed: nobody's, unless an authority is named.
+    /// The trusted root certificates. Without `--ca`, no certificate is trusted.
     fn authorities(&self) -> Result<RootCerts, ClientError> {
         let Some(path) = &self.ca else { return Ok(RootCerts::new_with_certs(&[])) };
         let wrong = |why: String| ClientError::Authority { path: path.clone(), why };
@@ -216,20 +174,14 @@ impl Client {
         Ok(RootCerts::Specific(Arc::new(found)))
     }
 
-    /// GET of a path with its parameters.
-    ///
-    /// # Errors
-    /// Nobody answered, or the answer is an error. An error other than "busy" is not asked again elsewhere.
-    pub fn get(&self, path: &str) -> Result<Answer, ClientError> {
-        self.ask(path, Ask::Get)
+    /// Sends a GET request. Tries the next node after a connection error or a 5xx status.
+    pub fn get(&self, path: &str) -> Result<Reply, ClientError> {
+        self.try_nodes(path, Method::Get)
     }
 
-    /// POST of a JSON body. The same request id is sent to each node, so that it is done once.
-    ///
-    /// # Errors
-    /// As [`Client::get`]; also the token cannot be read.
-    pub fn post(&self, path: &str, body: &str, request_id: &str) -> Result<Answer, ClientError> {
-        self.ask(path, Ask::Post { body, request_id })
+    /// Posts a JSON body. Every node gets the same request id, so the operation runs at most once.
+    pub fn post(&self, path: &str, body: &str, request_id: &str) -> Result<Reply, ClientError> {
+        self.try_nodes(path, Method::Post { body, request_id })
     }
 
     fn token(&self) -> Result<Option<String>, ClientError> {
@@ -238,18 +190,18 @@ impl Client {
         Ok(Some(text.lines().next().unwrap_or_default().trim().to_owned()))
     }
 
-    fn ask(&self, path: &str, ask: Ask<'_>) -> Result<Answer, ClientError> {
+    fn try_nodes(&self, path: &str, ask: Method<'_>) -> Result<Reply, ClientError> {
         let (token, agent) = (self.token()?, self.agent()?);
         let mut failures = Vec::new();
         let mut busy = None;
         for server in &self.servers {
-            match self.ask_one(agent, server, path, ask, token.as_deref()) {
+            match self.try_node(agent, server, path, ask, token.as_deref()) {
                 Ok(answer) => return Ok(answer),
-                Err(Failure::Silent(why)) => failures.push(format!("{server}: {why}")),
-                Err(Failure::Answer(status @ 500.., body)) => {
+                Err(Failure::NoResponse(why)) => failures.push(format!("{server}: {why}")),
+                Err(Failure::Status(status @ 500.., body)) => {
                     busy = Some(ClientError::Refused { server: server.clone(), status, detail: detail(&body), body });
                 }
-                Err(Failure::Answer(status, body)) => {
+                Err(Failure::Status(status, body)) => {
                     return Err(ClientError::Refused { server: server.clone(), status, detail: detail(&body), body });
                 }
             }
@@ -257,27 +209,27 @@ impl Client {
         Err(busy.unwrap_or(ClientError::Unreachable(failures)))
     }
 
-    fn ask_one(
+    fn try_node(
         &self,
         agent: &ureq::Agent,
         server: &str,
         path: &str,
-        ask: Ask<'_>,
+        ask: Method<'_>,
         token: Option<&str>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Reply, Failure> {
         let base = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
         if base.starts_with("https:") && self.ca.is_none() {
-            return Err(Failure::Silent("name the authority of its certificate with --ca FILE".to_owned()));
+            return Err(Failure::NoResponse("name the authority of its certificate with --ca FILE".to_owned()));
         }
-        let silent = |error: ureq::Error| Failure::Silent(error.to_string());
+        let silent = |error: ureq::Error| Failure::NoResponse(error.to_string());
         let url = format!("{base}{path}");
         let bearer = token.map(|token| format!("Bearer {token}"));
         let response = match ask {
-            Ask::Get => match bearer {
+            Method::Get => match bearer {
                 Some(bearer) => agent.get(url).header("authorization", bearer).call(),
                 None => agent.get(url).call(),
             },
-            Ask::Post { body, request_id } => {
+            Method::Post { body, request_id } => {
                 let post = agent.post(url).header("content-type", "application/json");
                 let post = post.header("idempotency-key", request_id);
                 match bearer {
@@ -288,26 +240,26 @@ impl Client {
         };
         let mut response = response.map_err(silent)?;
         let status = response.status().as_u16();
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string().map_err(silent)?;
+        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string().map_err(silent)?;
         if (200..300).contains(&status) {
-            return Ok(Answer { server: server.to_owned(), body });
+            return Ok(Reply { server: server.to_owned(), body });
         }
-        Err(Failure::Answer(status, body))
+        Err(Failure::Status(status, body))
     }
 }
 
 enum Failure {
-    Silent(String),
-    Answer(u16, String),
+    NoResponse(String),
+    Status(u16, String),
 }
 
-/// The type of a problem document; empty where it is none.
+/// The `type` of a problem document, or an empty string for any other body.
 fn kind(body: &str) -> String {
     let problem: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
     problem["type"].as_str().unwrap_or_default().to_owned()
 }
 
-/// What a problem document says, or the beginning of what it is instead.
+/// The `detail` of a problem document, or the start of any other body.
 fn detail(body: &str) -> String {
     #[derive(serde::Deserialize)]
     struct Problem {
@@ -337,7 +289,7 @@ mod tests {
         })
     }
 
-    /// A server that gives one answer to each of its connections.
+    /// Starts a server that sends the same response on every connection.
     fn answering(answer: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -357,8 +309,7 @@ mod tests {
     const DOUBT: &str = "HTTP/1.1 503 Busy\r\nContent-Length: 18\r\nConnection: close\r\n\r\n{\"type\":\"unknown\"}";
     const WRONG: &str = "HTTP/1.1 400 Bad\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbad";
 
-    /// An address where nobody listens.
-    fn nobody() -> String {
+    fn closed_port() -> String {
         TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
     }
 
@@ -366,7 +317,7 @@ mod tests {
     fn the_next_node_is_asked_when_one_is_dead_busy_or_silent() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let silent = silent.local_addr().map(|address| (silent, address.to_string())).unwrap();
-        for first in [nobody(), answering(BUSY), silent.1.clone(), "https://127.0.0.1:1".to_owned()] {
+        for first in [closed_port(), answering(BUSY), silent.1.clone(), "https://127.0.0.1:1".to_owned()] {
             let second = format!("http://{}/", answering(OK));
             let answer = client(&[&first, &second], 500).get("/v1/status").unwrap();
             assert_eq!(answer.body, "{}", "after {first}");
@@ -374,15 +325,15 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_tell_nobody_from_no() {
-        let error = client(&[&nobody(), &nobody()], 500).get("/v1/status").unwrap_err();
+    fn exit_codes_distinguish_unreachable_from_refused() {
+        let error = client(&[&closed_port(), &closed_port()], 500).get("/v1/status").unwrap_err();
         assert_eq!(error.exit_code(), EXIT_UNREACHABLE);
         assert_eq!(error.to_string().lines().count(), 4);
         let error = client(&[&answering(WRONG), &answering(OK)], 500).get("/v1/history?kind=x").unwrap_err();
         assert_eq!(error.exit_code(), EXIT_USAGE, "{error}");
-        let error = client(&[&answering(BUSY), &nobody()], 500).get("/v1/status").unwrap_err();
-        assert_eq!((error.exit_code(), error.leaves_in_doubt()), (EXIT_ERROR, false), "{error}");
+        let error = client(&[&answering(BUSY), &closed_port()], 500).get("/v1/status").unwrap_err();
+        assert_eq!((error.exit_code(), error.is_in_doubt()), (EXIT_ERROR, false), "{error}");
         let error = client(&[&answering(DOUBT)], 500).post("/v1/drain", "{}", "id").unwrap_err();
-        assert_eq!((error.exit_code(), error.leaves_in_doubt()), (EXIT_UNREACHABLE, true), "{error}");
+        assert_eq!((error.exit_code(), error.is_in_doubt()), (EXIT_UNREACHABLE, true), "{error}");
     }
 }

@@ -1,5 +1,4 @@
-//! The shape of `/v1/status` and its parts. Read by the command line too, so both directions are served from here.
-//! `/v1` only grows: fields are added, never renamed or removed.
+//! The documents of `/v1/status`, shared by the server and the CLI. Fields may be added but never renamed or removed.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -9,14 +8,14 @@ use hotspare_cluster::{NodeView, Operation, Pause, WithheldView};
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
-/// How the cluster is, as this node sees it.
+/// The cluster's health as seen by the responding node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
-    /// All is as it should be.
+    /// There are no problems.
     #[default]
     Ok,
-    /// All partitions are worked on, but something is missing.
+    /// All partitions are being processed, but something needs attention.
     Degraded,
     /// A partition has no working active.
     Outage,
@@ -25,109 +24,109 @@ pub enum HealthState {
 /// A node by name and id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its name; `?` where only the id is known.
+    /// The node's name, or `?` if only the id is known.
     pub slot: Slot,
-    /// Its id.
+    /// The node's id.
     pub node_id: NodeId,
 }
 
-/// The whole status.
+/// The status of the cluster as seen by one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StatusDoc {
     /// Name of the cluster.
     pub cluster: String,
-    /// Its id; empty until it was formed.
+    /// The cluster's id; empty until the cluster has formed.
     pub cluster_id: String,
-    /// The node that answers.
+    /// The responding node.
     #[serde(rename = "self")]
     pub this: Member,
-    /// When it answered, by its wall clock.
+    /// The time of the response, by the node's wall clock.
     pub at: WallTime,
-    /// The worst of all.
+    /// The severity of the worst problem.
     pub health: HealthState,
-    /// One sentence about it.
+    /// A one-line summary of the status.
     pub summary: String,
-    /// What is not as it should be, worst first.
+    /// Descriptions of the current problems, worst first.
     pub problems: Vec<String>,
-    /// The same, each with its weight and its runbook.
+    /// The current problems with code, severity and runbook, worst first.
     #[serde(default)]
     pub findings: Vec<Finding>,
-    /// How many nodes, whichever they are, may die so that a quorum and every partition are left; none while unknown.
+    /// How many arbitrary nodes can fail without losing the quorum or a partition; null if unknown.
     pub tolerance: Option<u32>,
-    /// What a change of the active would take if it were now; none while unknown.
+    /// The predicted duration of a failover or switchover now; null if unknown.
     #[serde(default)]
     pub predicted_ms: Option<PredictedDoc>,
-    /// What the node that answers has configured.
+    /// Settings of the responding node.
     #[serde(default)]
     pub settings: SettingsDoc,
-    /// Whether a quorum is known to be there; without one nothing can be changed.
+    /// Whether a Raft quorum is known to exist. Failovers and operations need a quorum.
     #[serde(default)]
     pub has_quorum: bool,
     /// The Raft leader, if one is known.
     pub leader: Option<Member>,
-    /// Whether it is this node.
+    /// Whether the responding node is the Raft leader.
     pub is_leader: bool,
     /// Raft term.
     pub term: u64,
-    /// Milliseconds since a quorum answered; on the leader only.
+    /// Milliseconds since a quorum last responded; set only on the leader.
     pub quorum_age_ms: Option<u64>,
-    /// Newest log entry applied here.
+    /// Index of the last Raft entry that this node has applied.
     pub applied_index: Option<u64>,
-    /// Newest log entry known to be committed.
+    /// Index of the last Raft entry known to be committed.
     pub committed_index: Option<u64>,
-    /// The level of the formats that may be written; `hotspare upgrade finalize` raises it. 0: not told.
+    /// The highest format level that nodes may write; 0 if not reported. `hotspare upgrade finalize` raises it.
     #[serde(default)]
     pub format_level: u32,
-    /// Voters by id.
+    /// Ids of the Raft voters.
     pub voters: Vec<NodeId>,
     /// All nodes.
     pub nodes: Vec<NodeDoc>,
     /// All partitions.
     pub partitions: Vec<PartitionDoc>,
-    /// Decisions withheld now; on the leader only.
+    /// Failovers that are currently withheld; set only on the leader.
     pub withheld: Vec<WithheldView>,
-    /// Failovers withheld, by reason, of the whole history.
+    /// Number of withheld failovers since the cluster formed, by reason.
     pub withheld_total: BTreeMap<String, u64>,
-    /// No automatic act in the whole cluster.
+    /// The cluster-wide pause of automatic failovers, if any.
     #[serde(default)]
     pub pause: Option<Pause>,
-    /// Operators' acts that go on.
+    /// Operations in progress.
     #[serde(default)]
     pub operations: Vec<Operation>,
-    /// Suspicions by outcome.
+    /// Number of suspected node failures, by outcome.
     pub suspicions: BTreeMap<String, u64>,
     /// Refused peer connections by reason.
     pub refused_connections: BTreeMap<String, u64>,
-    /// Ended events of the whole history by `kind/reason/result`.
+    /// Number of completed history events, by `kind/reason/result`.
     pub events_total: BTreeMap<String, u64>,
-    /// Failovers after which the deposed process was heard again.
+    /// Number of failovers whose old active turned out to be alive.
     pub false_positives_total: u64,
     /// The number of incidents in the last 24 hours; `/v1/history` describes them.
     #[serde(default)]
     pub recent_incidents: usize,
-    /// Ids that are never used again.
+    /// Ids of removed nodes, which are never reused.
     pub tombstones: Vec<NodeId>,
     /// Longest fsync of the Raft log in this process, in microseconds.
     pub raft_fsync_us_max: u64,
-    /// The replicas of the node that answers, in detail.
+    /// Details of the responding node's replicas.
     pub local: Vec<LocalReplica>,
 }
 
-/// One of the problems.
+/// A current problem.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What it makes of the whole.
+    /// The problem's effect on the cluster's health.
     pub health: HealthState,
-    /// A sentence about it.
+    /// A description for people. The wording may change between versions.
     pub text: String,
-    /// Address of the page that says what to do.
+    /// The URL of the runbook for this problem.
     pub runbook_url: Option<String>,
 }
 
-/// Settings by which the rest of the status is judged.
+/// The settings needed to interpret the status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SettingsDoc {
-    /// Standbys that each partition is to have.
+    /// The configured number of standbys per partition.
     pub standbys: u32,
     /// `failover.suspect_after`, in milliseconds.
     pub suspect_after_ms: f64,
@@ -139,60 +138,61 @@ pub struct SettingsDoc {
     pub objective_silent_ms: f64,
 }
 
-/// What a change of the active would take if it were now, as usual and of the worst partition, in milliseconds; none where a
-/// partition has no standby that could take over.
+/// The typical time, in milliseconds, that replacing the active of the slowest partition would take now. A value is
+/// null if some partition has no standby that could take over.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PredictedDoc {
     /// The active's process dies: from its last sign of life to the report of the successor's first commit.
     pub killed: Option<f64>,
     /// The active is silent: frozen, cut off, or its host lost.
     pub silent: Option<f64>,
-    /// A planned change: from the end of the old active's reading to the successor's first commit.
+    /// A planned switchover: from when the old active stops reading to the successor's first commit.
     pub switchover: Option<f64>,
 }
 
-/// A node: what the cluster knows of it, and what it told of itself.
+/// A node's membership, liveness and latest heartbeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeDoc {
-    /// How the cluster sees it.
+    /// The control plane's view of the node.
     #[serde(flatten)]
     pub node: NodeView,
-    /// What Kafka lacks for it, such as a login, or that it slows the node down.
+    /// The node's current Kafka problem, such as a refused login or throttling.
     #[serde(default)]
     pub kafka_problem: Option<String>,
-    /// What it could not write to its disk, and why.
+    /// The node's current disk write failure.
     #[serde(default)]
     pub disk_failed: Option<String>,
-    /// Where clients reach its HTTP server, such as `http://hotspare-1:7401`; none if only its own host does.
+    /// The URL of the node's HTTP server, such as `http://hotspare-1:7401`; null if other hosts cannot reach it.
     #[serde(default)]
     pub http_address: Option<String>,
-    /// Partitions whose active it is.
+    /// Number of partitions for which the node is the active.
     pub actives: u32,
-    /// Partitions for which it stands by.
+    /// Number of partitions for which the node is a standby.
     pub standbys: u32,
-    /// The worst of its replicas, in records; none while unknown.
+    /// The largest lag of the node's replicas, in records; null if unknown.
     pub lag_records: Option<u64>,
-    /// The worst of its replicas, in milliseconds; none while unknown.
+    /// The largest lag of the node's replicas, in milliseconds; null if unknown.
     pub lag_ms: Option<u64>,
-    /// Whether Kafka answers it.
+    /// Whether the node can reach Kafka.
     pub kafka_ok: Option<bool>,
-    /// Milliseconds since Kafka answered it.
+    /// Milliseconds since Kafka last responded to the node.
     pub kafka_age_ms: Option<u64>,
-    /// Hash of its rules of aggregation.
+    /// Hash of the `[input]`, `[window]` and `[output]` settings that the node uses.
     pub semantics_hash: Option<String>,
-    /// Whether its configuration has other rules, which do not count.
+    /// Whether the node's configured `[input]`, `[window]` or `[output]` differ from the cluster's and are therefore
+    /// ignored.
     #[serde(default)]
     pub settings_differ: bool,
-    /// The versions of the rules that its program knows; none for a program before format level 5.
+    /// The versions of the aggregation rules that the node supports; null before format level 5.
     #[serde(default)]
     pub rules: Option<String>,
-    /// Hash of its other settings that must be the same on all nodes.
+    /// Hash of the node's other settings that must be equal on all nodes.
     #[serde(default)]
     pub config_hash: Option<String>,
-    /// What would break if it were stopped now; empty: nothing. None: not told.
+    /// Reasons why stopping the node now is unsafe; empty if it is safe, null if not reported.
     #[serde(default)]
     pub stop_objections: Option<Vec<String>>,
-    /// Its replicas, as it told last.
+    /// The node's replicas, from its latest heartbeat.
     pub replicas: Vec<ReplicaDoc>,
 }
 
@@ -204,32 +204,32 @@ impl Deref for NodeDoc {
     }
 }
 
-/// A replica, as its node told last.
+/// A replica, from its node's latest heartbeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaDoc {
     /// The partition.
     pub partition: PartitionId,
-    /// What it is doing.
+    /// The replica's role.
     pub role: Role,
-    /// Its own epoch, or the highest it has seen.
+    /// An active's own epoch, or the highest epoch that a standby has seen.
     pub epoch: Epoch,
     /// Next changelog offset to apply.
     pub applied: Offset,
-    /// Last stable offset as last seen.
+    /// The changelog's last stable offset, as last seen by the replica.
     pub lso: Offset,
-    /// Changelog records not yet applied; none while unknown.
+    /// Changelog records not yet applied; null if unknown.
     pub lag_records: Option<u64>,
-    /// Age of the oldest of them; none while unknown.
+    /// Age of the oldest changelog record not yet applied, in milliseconds; null if unknown.
     pub lag_ms: Option<u64>,
-    /// Commit last applied or written; 0: none yet.
+    /// Number of the last commit applied or written; 0 before the first.
     pub commit: u64,
-    /// Milliseconds since then.
+    /// Milliseconds since the last commit.
     pub commit_age_ms: Option<u64>,
-    /// Input records waiting; only of an active.
+    /// Input records not yet consumed; set only for an active.
     pub input_lag_records: Option<i64>,
-    /// Whether its digest equals the active's.
+    /// Whether the replica's state digest equals the active's.
     pub digest_equal: Option<bool>,
-    /// Milliseconds since its thread turned last.
+    /// Milliseconds since the last iteration of the replica's thread.
     pub loop_age_ms: u64,
 }
 
@@ -238,36 +238,36 @@ pub struct ReplicaDoc {
 pub struct PartitionDoc {
     /// The partition.
     pub partition: PartitionId,
-    /// Its epoch.
+    /// The partition's current epoch.
     pub epoch: Epoch,
-    /// Whether it is worked on.
+    /// Whether the partition has a working active.
     pub state: PartitionState,
-    /// Its active.
+    /// The node that is assigned as the active.
     pub active: Option<Member>,
-    /// Whether the active's promotion has ended well.
+    /// Whether the active's promotion has succeeded.
     pub confirmed: bool,
-    /// Since when the active is in charge.
+    /// When the active was assigned.
     pub since: WallTime,
-    /// The active's last commit; none while unknown.
+    /// Number of the active's last commit; null if unknown.
     pub commit: Option<u64>,
-    /// Milliseconds since then.
+    /// Milliseconds since the last commit.
     pub commit_age_ms: Option<u64>,
-    /// Input records waiting.
+    /// Input records not yet consumed.
     pub input_lag_records: Option<i64>,
-    /// Its standbys.
+    /// The partition's standbys.
     pub standbys: Vec<StandbyDoc>,
-    /// How many of them are promotable.
+    /// Number of promotable standbys.
     pub promotable: u32,
-    /// No automatic act.
+    /// The pause of this partition's automatic failovers, if any.
     #[serde(default)]
     pub pause: Option<Pause>,
     /// Automatic failovers in the anti-flap window.
     #[serde(default)]
     pub failovers_recent: u32,
-    /// So long, in milliseconds from now, anti-flap would hold the next automatic failover back.
+    /// For how many more milliseconds anti-flap would delay an automatic failover.
     #[serde(default)]
     pub next_failover_held_ms: u64,
-    /// Why input waits and nothing comes out, if so.
+    /// Why the partition produces no output although input is waiting.
     #[serde(default)]
     pub problem: Option<String>,
 }
@@ -275,69 +275,69 @@ pub struct PartitionDoc {
 /// A standby of a partition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StandbyDoc {
-    /// Its name.
+    /// The node's name.
     pub slot: Slot,
-    /// Its id.
+    /// The node's id.
     pub node_id: NodeId,
-    /// What its replica is doing; none while unknown.
+    /// The replica's role; null if unknown.
     pub role: Option<Role>,
-    /// Next changelog offset it would apply.
+    /// Next changelog offset to apply.
     pub applied: Option<Offset>,
-    /// Changelog records not yet applied; none while unknown.
+    /// Changelog records not yet applied; null if unknown.
     pub lag_records: Option<u64>,
-    /// Age of the oldest of them; none while unknown.
+    /// Age of the oldest changelog record not yet applied, in milliseconds; null if unknown.
     pub lag_ms: Option<u64>,
-    /// Whether its digest equals the active's.
+    /// Whether the replica's state digest equals the active's.
     pub digest_equal: Option<bool>,
-    /// Whether it could take over now, warm.
+    /// Whether the standby has caught up and could take over now.
     pub promotable: bool,
-    /// Why not: a candidate reason of the history.
+    /// Why the standby is not promotable, such as `cold` or `draining`.
     pub reason: Option<String>,
 }
 
-/// A replica of the node that answers.
+/// A replica on the responding node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LocalReplica {
     /// The partition.
     pub partition: PartitionId,
-    /// What it is doing.
+    /// The replica's role.
     pub role: Role,
-    /// Its own epoch, or the highest it has seen.
+    /// An active's own epoch, or the highest epoch that a standby has seen.
     pub epoch: Epoch,
     /// Next changelog offset to apply.
     pub applied: Offset,
-    /// Last stable offset as last seen.
+    /// The changelog's last stable offset, as last seen by the replica.
     pub lso: Offset,
-    /// Changelog records not yet applied; none while unknown.
+    /// Changelog records not yet applied; null if unknown.
     pub lag_records: Option<u64>,
-    /// Age of the oldest of them; none while unknown.
+    /// Age of the oldest changelog record not yet applied, in milliseconds; null if unknown.
     pub lag_ms: Option<u64>,
     /// Milliseconds since the last commit was applied or written.
     pub commit_age_ms: Option<u64>,
-    /// What the last progress record says; none before the first.
+    /// The last progress record; null before the first commit.
     pub progress: Option<ProgressDoc>,
-    /// Series of the state.
+    /// Number of series in the state.
     pub series: u64,
-    /// Input records waiting; only of an active.
+    /// Input records not yet consumed; set only for an active.
     pub input_lag_records: Option<i64>,
-    /// Whether the digest equals the active's.
+    /// Whether the replica's state digest equals the active's.
     pub digest_equal: Option<bool>,
-    /// Commits at which it was compared and equal.
+    /// Number of commits at which the digest matched the active's.
     pub digest_checks_equal: u64,
-    /// Commits at which it was proved to differ.
+    /// Number of commits at which the digest differed from the active's.
     pub digest_checks_different: u64,
-    /// Milliseconds since the last checkpoint was written; none if none by this process.
+    /// Milliseconds since the last checkpoint; null if this process has not written one.
     pub checkpoint_age_ms: Option<u64>,
-    /// Milliseconds since its thread turned last.
+    /// Milliseconds since the last iteration of the replica's thread.
     pub loop_age_ms: u64,
-    /// Why it does not go on.
+    /// The replica's current problem.
     pub problem: Option<String>,
 }
 
 /// A progress record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProgressDoc {
-    /// Tenure that wrote it.
+    /// Epoch of the active that wrote the record.
     pub epoch: Epoch,
     /// Number of the commit.
     pub commit: u64,
@@ -345,11 +345,11 @@ pub struct ProgressDoc {
     pub next_input_offset: Offset,
     /// Log time in milliseconds since 1970.
     pub log_time_ms: i64,
-    /// Entries of the state.
+    /// Number of entries in the state.
     pub entries: u64,
     /// Digest of the state, 32 hex digits.
     pub digest: String,
-    /// Hash of the rules of aggregation, 16 hex digits.
+    /// Hash of the `[input]`, `[window]` and `[output]` settings, 16 hex digits.
     pub semantics_hash: String,
     /// Exact counters since the first record.
     pub counters: CountersDoc,
@@ -360,19 +360,19 @@ pub struct ProgressDoc {
 pub struct CountersDoc {
     /// Records of the input topic.
     pub records: u64,
-    /// Candidates and null records.
+    /// Potential readings extracted from the input, plus null records.
     pub consumed: u64,
     /// Readings in at least one window.
     pub counted: u64,
-    /// Readings that no window took.
+    /// Readings that arrived too late for any window.
     pub late: u64,
-    /// Candidates for which nothing was measured.
+    /// Potential readings without a value.
     pub missing: u64,
-    /// Copies of counted readings.
+    /// Duplicates of counted readings.
     pub duplicate: u64,
     /// Records whose value is null.
     pub null_record: u64,
-    /// Rejections by reason; reasons without any are left out.
+    /// Rejected readings by reason; zero counts are omitted.
     pub rejected: BTreeMap<String, u64>,
     /// Final windows.
     pub windows_final: u64,

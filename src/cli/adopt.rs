@@ -7,17 +7,17 @@ use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
 use hotspare_node::http::ActBody;
 use hotspare_node::topics::{RepairPlan, Role, TopicsError, ensure, repair, wanted};
-use hotspare_replica::newest::followed;
+use hotspare_replica::newest::effective_settings;
 use hotspare_types::PartitionId;
 
 use crate::operate;
-use crate::operate::ActArgs;
+use crate::operate::OperationArgs;
 
 /// Runs the command: first the topics grow, then the cluster takes the partitions in. Blocks.
 ///
 /// # Errors
 /// Only if nothing can be written to `out` or `err`.
-pub fn run(config: &Config, args: &ActArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub fn run(config: &Config, args: &OperationArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let (count, plans) = match look(config) {
         Ok(Ok(found)) => found,
         Ok(Err(why)) => {
@@ -51,8 +51,8 @@ fn look(config: &Config) -> Result<Looked, TopicsError> {
     };
     let failed = |error| TopicsError::new(config, error);
     let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
-    let (_, settings) = followed(&log, config.semantics(), PartitionId(0)).map_err(failed)?;
-    if !settings.closes_the_silent() {
+    let (_, settings) = effective_settings(&log, config.semantics(), PartitionId(0)).map_err(failed)?;
+    if !settings.closes_idle_windows() {
         let why = "Kafka sends some devices to other partitions from now on, and nothing would close the windows that they leave open. \
                    Repair: set window.idle_close, then hotspare config apply";
         return Ok(Err(why.to_owned()));

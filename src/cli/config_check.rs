@@ -1,4 +1,4 @@
-//! `hotspare config check`: what a configuration says, and how long a failover takes with it.
+//! `hotspare config check`.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -13,40 +13,35 @@ use hotspare_validation::outage::percentile;
 
 use crate::history::History;
 
-/// `hotspare config check`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CheckArgs {
     /// Also list every setting with its value and where it was set.
     #[arg(long)]
     pub show_origin: bool,
-    /// Predict from the failovers of this running cluster.
+    /// Base the prediction on the failovers of this running cluster.
     #[arg(long, value_name = "URL")]
     pub live: Option<String>,
-    /// File with a token, for a cluster whose status is not open.
+    /// File whose first line is your token. Required if the cluster protects its status.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_TOKEN_FILE")]
     pub token_file: Option<PathBuf>,
-    /// Authority that signs the certificates of the nodes, as a PEM file. For https.
+    /// PEM file of the certificate authority that signed the nodes' certificates. Required for https.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_CA")]
     pub ca: Option<PathBuf>,
 }
 
-/// A time in milliseconds as it usually is, and at worst.
+/// A typical and a worst-case duration, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Span {
-    usual: f64,
-    most: f64,
+struct Estimate {
+    typical: f64,
+    worst: f64,
 }
 
-/// From the decision to the successor's first output, and where that was measured.
+/// The time from the failover decision to the successor's first output, and the source of that figure.
 struct Promotion {
-    span: Span,
+    span: Estimate,
     measured: String,
 }
 
-/// Runs the command on a configuration that has passed all rules. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let promotion = match promotion(args) {
         Ok(promotion) => promotion,
@@ -58,7 +53,7 @@ pub fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write, err: &mut dyn
     let (cluster, standbys) = (&config.cluster, config.replication.standbys);
     writeln!(out, "good: cluster {}, voters {}, standbys of each partition {standbys}", cluster.name, cluster.voters)?;
     if args.show_origin {
-        for setting in config.shown() {
+        for setting in config.effective_settings() {
             writeln!(out, "  {} = {}  # {}", setting.key, setting.value, setting.origin)?;
         }
     }
@@ -79,7 +74,7 @@ pub fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write, err: &mut dyn
 
 fn promotion(args: &CheckArgs) -> Result<Promotion, ClientError> {
     let built_in = || Promotion {
-        span: Span { usual: PROMOTION_MS.iter().map(|(_, ms)| ms).sum(), most: BUILT_IN_FROM.most_ms },
+        span: Estimate { typical: PROMOTION_MS.iter().map(|(_, ms)| ms).sum(), worst: BUILT_IN_FROM.max_ms },
         measured: BUILT_IN_FROM.text.to_owned(),
     };
     let Some(server) = &args.live else { return Ok(built_in()) };
@@ -96,7 +91,7 @@ fn promotion(args: &CheckArgs) -> Result<Promotion, ClientError> {
     times.sort_by(f64::total_cmp);
     Ok(match (percentile(&times, 0.5), times.last()) {
         (Some(usual), Some(most)) => Promotion {
-            span: Span { usual, most: *most },
+            span: Estimate { typical: usual, worst: *most },
             measured: format!("{} failovers of the cluster at {server}", times.len()),
         },
         _ => Promotion {
@@ -118,28 +113,29 @@ fn prediction(config: &Config, promotion: &Promotion) -> String {
     let rows = [
         (
             "detected",
-            Span { usual: DETECT_KILLED_MS, most: ms(failover.probe_timeout) + confirm },
-            Span { usual: silence, most: silence + confirm },
+            Estimate { typical: DETECT_KILLED_MS, worst: ms(failover.probe_timeout) + confirm },
+            Estimate { typical: silence, worst: silence + confirm },
         ),
-        // The others elect a leader while they wait for the silence to be long enough.
+        // For a silent node, the election overlaps with the detection timeout.
         (
             "leader elected",
-            Span { usual: ELECT_MS, most: 2.0 * ms(raft.election_timeout_max) },
-            Span { usual: 0.0, most: (2.0 * ms(raft.election_timeout_max) - silence).max(0.0) },
+            Estimate { typical: ELECT_MS, worst: 2.0 * ms(raft.election_timeout_max) },
+            Estimate { typical: 0.0, worst: (2.0 * ms(raft.election_timeout_max) - silence).max(0.0) },
         ),
         ("standby promoted", promotion.span, promotion.span),
     ];
-    let sum = |of: fn(&(&str, Span, Span)) -> Span| {
-        rows.iter()
-            .map(of)
-            .fold(Span::default(), |all, one| Span { usual: all.usual + one.usual, most: all.most + one.most })
+    let sum = |of: fn(&(&str, Estimate, Estimate)) -> Estimate| {
+        rows.iter().map(of).fold(Estimate::default(), |all, one| Estimate {
+            typical: all.typical + one.typical,
+            worst: all.worst + one.worst,
+        })
     };
     let (killed, silent) = (sum(|row| row.1), sum(|row| row.2));
     let mut text = String::new();
     writeln!(text, "{:<18}{:>20}{:>24}", "a failover takes", "process killed", "node frozen, cut off").ok();
     writeln!(text, "{:<18}{:>10}{:>10}{:>14}{:>10}", "", "usual", "at most", "usual", "at most").ok();
     for (name, killed, silent) in rows.into_iter().chain([("in all", killed, silent)]) {
-        let [a, b, c, d] = [killed.usual, killed.most, silent.usual, silent.most].map(|ms| format!("{ms:.0} ms"));
+        let [a, b, c, d] = [killed.typical, killed.worst, silent.typical, silent.worst].map(|ms| format!("{ms:.0} ms"));
         writeln!(text, "{name:<18}{a:>10}{b:>10}{c:>14}{d:>10}").ok();
     }
     writeln!(text, "the promotion was measured: {}", promotion.measured).ok();
@@ -147,8 +143,8 @@ fn prediction(config: &Config, promotion: &Promotion) -> String {
         [("objective", failover.objective, killed), ("objective_silent", failover.objective_silent, silent)]
     {
         let verdict = match ms(objective) {
-            most if found.most <= most => "met",
-            usual if found.usual <= usual => "met as usual, missed at worst",
+            most if found.worst <= most => "met",
+            usual if found.typical <= usual => "met as usual, missed at worst",
             _ => "missed",
         };
         writeln!(text, "failover.{key} = {objective}: {verdict}").ok();
@@ -179,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_where_a_setting_comes_from_and_which_does_nothing() {
+    fn origins_and_ineffective_settings_are_listed() {
         let text = checked(&["failover.fence_handles=2"]);
         assert!(text.starts_with("good: cluster plant, voters 3, standbys of each partition 1\n"), "{text}");
         assert!(text.contains("  input.topic = \"iot\"  # --set input.topic\n"), "{text}");
@@ -208,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_can_take_over_no_failover_is_predicted() {
+    fn no_failover_is_predicted_without_standbys() {
         let text = checked(&["replication.standbys=0"]);
         assert!(text.contains("no failover: replication.standbys is 0") && !text.contains("in all"), "{text}");
     }

@@ -1,4 +1,4 @@
-//! `hotspare config init`: proposes a configuration from sample records.
+//! `hotspare config init`.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use hotspare_types::text_file::read_bytes;
 use hotspare_windows::infer::{ProposeError, propose};
 
-/// `hotspare config init`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InitArgs {
-    /// Sample records: payloads one a line, one JSON document, or the output of `kcat -J`. A thousand are enough.
+    /// Sample records: one payload per line, one JSON document, or the output of `kcat -J`. A thousand records are
+    /// enough.
     #[arg(long, value_name = "FILE")]
     pub from: PathBuf,
     /// The input topic.

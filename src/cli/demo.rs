@@ -1,4 +1,4 @@
-//! `hotspare demo`: the way through, on a real Kafka, with kills.
+//! `hotspare demo`: runs a local cluster under load, kills nodes and verifies the results.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -25,43 +25,41 @@ pub const EXIT_FAILED: u8 = 6;
 /// Exit code: interrupted, no verdict.
 pub const EXIT_UNKNOWN: u8 = 7;
 
-/// Arguments of `hotspare demo`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DemoArgs {
-    /// Which Kafka.
     #[command(flatten)]
     pub kafka: KafkaArgs,
     /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub nodes: u32,
-    /// Partitions of the input.
+    /// Number of input partitions.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub partitions: u32,
-    /// Standbys of each partition.
+    /// Number of standbys per partition.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=8))]
     pub standbys: u32,
-    /// Shortest time between two kills.
+    /// Minimum time between two kills.
     #[arg(long, value_name = "D", default_value = "5s")]
     pub kill_every: Timespan,
-    /// How often a node is killed.
+    /// Number of kills.
     #[arg(long, value_name = "N", default_value_t = 6)]
     pub kills: u32,
     /// Shell command that restarts the broker and exits when the broker is back. `deploy/demo` supplies one for its own broker.
     #[arg(long, value_name = "COMMAND")]
     pub broker_restart_command: Option<String>,
-    /// How often the broker is restarted after the kills. Default: 1 with --broker-restart-command, otherwise 0.
+    /// Number of broker restarts after the kills. Default: 1 with --broker-restart-command, otherwise 0.
     #[arg(long, value_name = "N")]
     pub broker_restarts: Option<u32>,
-    /// Records a second.
+    /// Records per second.
     #[arg(long, value_name = "R", default_value_t = 2000.0)]
     pub rate: f64,
-    /// Seed for the choice of victims.
+    /// Seed for choosing which nodes to kill.
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
     /// Write the results as JSON to this file.
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
-    /// Readings to replay, as a JSON array. By default those that come with the project.
+    /// Readings to replay, as a JSON array. Default: the built-in sample.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_DEMO_DATA")]
     pub data: Option<PathBuf>,
     /// Also run Prometheus with the alert rules. It must be installed.
@@ -112,11 +110,7 @@ impl DemoArgs {
     }
 }
 
-/// Runs the command: events go to standard output as they come, the result to `out`, errors to `err`. Returns the exit
-/// code.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
+/// Prints progress to standard output, the result to `out` and errors to `err`.
 pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let options = match args.options() {
         Ok(options) => options,
@@ -159,7 +153,7 @@ pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> i
     }
 }
 
-/// Runs it on a thread of its own, which ends everything it started before it ends; a signal makes it do so.
+/// Runs the demo on a blocking thread. A signal cancels the demo, which then stops its child processes.
 async fn run_until_signal(options: &Options) -> Result<demo::Report, DemoError> {
     let failed = DemoError::io("wait for signals");
     let signals = signal(SignalKind::terminate()).and_then(|terminate| Ok((terminate, signal(SignalKind::hangup())?)));
@@ -208,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_end_well_is_refused() {
+    fn impossible_options_are_rejected() {
         for wrong in ["--nodes 2", "--nodes 1", "--standbys 0", "--rate 0", "--nodes 0", "--broker-restarts 1"] {
             assert!(options(wrong).is_err(), "{wrong}");
         }

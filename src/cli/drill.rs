@@ -1,4 +1,4 @@
-//! `hotspare drill`: failures on purpose, and what they cost.
+//! `hotspare drill`: injects faults and measures the outages.
 
 use std::fs;
 use std::io::{self, BufRead as _, Write};
@@ -20,60 +20,54 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::verify::{EXIT_DIFFERENT, EXIT_UNKNOWN};
 
-/// `hotspare drill`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum DrillCommand {
-    /// Fail on purpose, and say whether the cluster kept its promises. Needs `drill.enabled = true` on all nodes.
+    /// Inject faults and check that the cluster meets its objectives. Needs `drill.enabled = true` on all nodes.
     ///
-    /// Exit code 0: every promise was kept. 6: one was broken. 7: it could not be decided. 3: the cluster is not fit for a drill
-    /// now.
+    /// Exit codes: 0 passed, 6 failed, 7 inconclusive, 3 the cluster is not fit for a drill.
     Run(Box<RunArgs>),
-    /// Measure how long outputs stay away, for scripts.
+    /// Measure gaps in the output, for scripts.
     ///
-    /// For each line of the standard input it prints, as JSON, the longest time in milliseconds without an output since the line
-    /// before, by partition. Partitions without any output so far are left out.
+    /// For each line on standard input, prints each partition's longest gap since the previous line, as JSON in
+    /// milliseconds. Partitions that have had no output yet are omitted.
     Watch,
 }
 
-/// `hotspare drill run`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RunArgs {
-    /// What to do, one after the other.
+    /// Scenarios to run, in order.
     #[arg(value_enum, required = true, value_name = "SCENARIO")]
     pub scenarios: Vec<Scenario>,
-    /// How often to do each.
+    /// How many times to run each scenario.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub repeat: u32,
-    /// Let the active of this partition fail. By default those of all partitions take turns.
+    /// Target the active of this partition. Default: rotate through all partitions.
     #[arg(long, value_name = "P")]
     pub partition: Option<u32>,
     /// Folder for the report: report.html, report.json and junit.xml.
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// An earlier report.json, to be shown beside.
+    /// An earlier report.json to show for comparison.
     #[arg(long, value_name = "FILE")]
     pub baseline: Option<PathBuf>,
     /// Reason for the history.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reason: String,
-    /// End the drill if no active gives an output after this time.
+    /// Abort if output does not resume within this time.
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     pub abort_after: Timespan,
-    /// End the drill if a process that was ended is not back after this time.
+    /// Abort if a terminated node does not restart within this time.
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     pub back_within: Timespan,
-    /// Only say whether the drill could begin.
+    /// Only check whether the drill could start.
     #[arg(long)]
     pub dry_run: bool,
-    /// Which nodes to ask. Name several, for one may be the one that fails.
+    /// The nodes to contact. List several, because the drill may take one down.
     #[command(flatten)]
     pub client: ClientArgs,
 }
 
-/// Runs the command: results to `out`, progress and errors to `err`. Returns the exit code.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
+/// Prints results to `out`, and progress and errors to `err`.
 pub async fn run(command: &DrillCommand, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     match command {
         DrillCommand::Watch => watch(&config, out, err),
@@ -142,9 +136,9 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
             _ = terminate.recv() => stop.store(true, Ordering::Relaxed),
         }
     };
-    match done.unwrap_or_else(|error| Err(DrillError::Unknown(error.to_string()))) {
+    match done.unwrap_or_else(|error| Err(DrillError::Inconclusive(error.to_string()))) {
         Ok(None) => writeln!(out, "allowed: the cluster is fit for this drill").map(|()| EXIT_DONE),
-        Ok(Some(report)) => told_to_people(args, &report, baseline.as_ref(), out, err),
+        Ok(Some(report)) => write_report(args, &report, baseline.as_ref(), out, err),
         Err(error) => {
             writeln!(err, "{error}")?;
             Ok(match &error {
@@ -157,7 +151,7 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
     }
 }
 
-fn told_to_people(
+fn write_report(
     args: &RunArgs,
     report: &Report,
     baseline: Option<&Baseline>,

@@ -1,4 +1,4 @@
-//! `hotspare generate`: a synthetic fleet, or a replay of a file, into the input topic.
+//! `hotspare generate`: produces synthetic or replayed readings to the input topic.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use hotspare_config::Config;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::units::Timespan;
 use hotspare_validation::generate::Source;
-use hotspare_validation::generate::feed::{Fed, FeedError, FeedOptions, feed};
+use hotspare_validation::generate::feed::{FeedError, FeedOptions, FeedReport, feed};
 use hotspare_validation::generate::fleet::{Fleet, FleetOptions};
 use hotspare_validation::generate::replay::{Mapping, Pace, Readings, Replay};
 use hotspare_validation::generate::shape::Shape;
@@ -26,23 +26,21 @@ pub const EXIT_USAGE: u8 = 2;
 /// Exit code: Kafka cannot be reached.
 pub const EXIT_UNREACHABLE: u8 = 5;
 
-/// Arguments of `hotspare generate`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("to").required(true).multiple(true).args(["kafka", "kafka_properties", "config"]))]
 pub struct GenerateArgs {
-    /// Which Kafka.
     #[command(flatten)]
     pub kafka: KafkaArgs,
     /// The input topic. It is created if it does not exist.
     #[arg(long, value_name = "T", required_unless_present = "config")]
     pub topic: Option<String>,
-    /// Take Kafka, topic and format of the readings from this configuration of a node.
+    /// Take the Kafka settings, topic and record format from this node configuration.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["kafka", "kafka_properties"])]
     pub config: Option<PathBuf>,
     /// Number of devices.
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub devices: u32,
-    /// Records a second.
+    /// Records per second.
     #[arg(long, value_name = "R", value_parser = positive)]
     pub rate: Option<f64>,
     /// How long to send, such as 30s or 5m. By default until Ctrl-C, or until the end of the file.
@@ -54,7 +52,7 @@ pub struct GenerateArgs {
     /// Share of late records, from 0 to 1.
     #[arg(long, value_name = "RATIO", default_value_t = 0.0, value_parser = ratio)]
     pub late: f64,
-    /// How late they are, up to twice this.
+    /// Minimum delay of late records. The maximum is twice this value.
     #[arg(long, value_name = "D", default_value = "10m")]
     pub late_by: Timespan,
     /// Share of records that are sent twice.
@@ -66,22 +64,22 @@ pub struct GenerateArgs {
     /// Share of records that are slightly out of order.
     #[arg(long, value_name = "RATIO", default_value_t = 0.0, value_parser = ratio)]
     pub out_of_order: f64,
-    /// How far out of order they are at most.
+    /// Maximum delay of out-of-order records.
     #[arg(long, value_name = "D", default_value = "5s")]
     pub disorder: Timespan,
-    /// Write every acknowledged record to this file. `hotspare try` computes the right windows from it.
+    /// Write every acknowledged record to this file. `hotspare try` computes the expected windows from it.
     #[arg(long, value_name = "FILE")]
     pub ledger: Option<PathBuf>,
-    /// Send the readings of this file: a JSON array, one JSON object a line, or CSV (time,value). May be given several times.
+    /// Replay this file: a JSON array, JSON Lines, or CSV (time,value). May be repeated.
     #[arg(long, value_name = "FILE")]
     pub replay: Vec<PathBuf>,
-    /// How many times faster than the readings were measured. By default 1.
+    /// Replay speed as a multiple of the original speed. Default: 1.
     #[arg(long, value_name = "X", value_parser = positive, conflicts_with = "rate", requires = "replay")]
     pub speed: Option<f64>,
-    /// Start again at the end of the file. The times go on.
+    /// Restart at the end of the file. Timestamps keep increasing.
     #[arg(long = "loop", requires = "replay")]
     pub is_endless: bool,
-    /// Send each reading for so many devices, each with its own name.
+    /// Send each reading for this many devices, each with its own name.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "replay")]
     pub copies: u32,
 }
@@ -96,18 +94,15 @@ fn positive(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "write a number above 0".to_owned())
 }
 
-/// Records a second of a fleet if nothing is said.
-const RATE: f64 = 1000.0;
+/// Records per second of a synthetic fleet without `--rate`.
+const DEFAULT_RATE: f64 = 1000.0;
 
 struct Job {
     source: Box<dyn Source>,
     options: FeedOptions,
 }
 
-/// Runs the command: the summary to `out`, errors to `err`. Returns the exit code.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
+/// Prints the summary to `out`, and progress and errors to `err`.
 pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let Job { mut source, options } = match job(args) {
         Ok(job) => job,
@@ -140,7 +135,7 @@ pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) 
             Ok(match error {
                 FeedError::Unreachable { .. } => EXIT_UNREACHABLE,
                 FeedError::NoTopic { .. } | FeedError::Client(_) => EXIT_USAGE,
-                FeedError::Ledger { .. } | FeedError::Broken(_) => EXIT_ERROR,
+                FeedError::Ledger { .. } | FeedError::Producer(_) => EXIT_ERROR,
             })
         }
         Err(error) => {
@@ -172,7 +167,7 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
     let source: Box<dyn Source> = if args.replay.is_empty() {
         Box::new(Fleet::new(FleetOptions {
             devices: args.devices,
-            rate: args.rate.unwrap_or(RATE),
+            rate: args.rate.unwrap_or(DEFAULT_RATE),
             seed: args.seed,
             begin_ms: wall_clock_ms(),
             late: args.late,
@@ -207,7 +202,7 @@ fn options(args: &GenerateArgs, config: Option<&Config>) -> Result<FeedOptions, 
     })
 }
 
-fn show(fed: &Fed, out: &mut dyn Write) -> io::Result<()> {
+fn show(fed: &FeedReport, out: &mut dyn Write) -> io::Result<()> {
     if fed.created_topic {
         writeln!(out, "the topic did not exist and was created")?;
     }

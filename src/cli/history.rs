@@ -10,10 +10,8 @@ use hotspare_cluster::{CandidateReason, EventKind, EventResult, HistoryEvent, In
 use hotspare_validation::history_report;
 use serde::Deserialize;
 
-/// Events of one request for the report.
-const PAGE: u32 = 1000;
+const EVENTS_PER_PAGE: u32 = 1000;
 
-/// What to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
     /// First actives of a new cluster.
@@ -37,10 +35,8 @@ impl Kind {
     }
 }
 
-/// `hotspare history`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct HistoryArgs {
-    /// Which node to ask.
     #[command(flatten)]
     pub client: ClientArgs,
     /// Show only this partition.
@@ -49,7 +45,7 @@ pub struct HistoryArgs {
     /// Show only this kind of change.
     #[arg(long, value_enum)]
     pub kind: Option<Kind>,
-    /// How many events to show, the newest first.
+    /// Number of events to show, newest first.
     #[arg(short, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub n: u32,
     /// Write the recovery times of the whole history to this HTML file.
@@ -69,7 +65,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Events and incidents as one list, the newest first.
+    /// Merges events and incidents into one list, newest first.
     fn render(&self, verbose: bool) -> String {
         let mut text = String::new();
         let mut events = self.events.as_slice();
@@ -83,10 +79,6 @@ impl History {
     }
 }
 
-/// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(args: &HistoryArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     if let Some(file) = &args.report {
         return report(args, file, out, err);
@@ -105,7 +97,6 @@ pub fn run(args: &HistoryArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::
     Ok(EXIT_DONE)
 }
 
-/// The query for so many events.
 fn path(args: &HistoryArgs, limit: u32) -> String {
     let mut path = format!("/v1/history?limit={limit}");
     if let Some(partition) = args.partition {
@@ -123,7 +114,7 @@ fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write, err: &mut dyn Wr
     let mut events: Vec<HistoryEvent> = Vec::new();
     let status = loop {
         let before = events.last().map_or_else(String::new, |last| format!("&before={}", last.seq));
-        let page = client.get(&(path(args, PAGE) + &before)).and_then(|answer| answer.document::<History>());
+        let page = client.get(&(path(args, EVENTS_PER_PAGE) + &before)).and_then(|answer| answer.document::<History>());
         match page {
             Ok(page) if page.events.is_empty() => break client.get("/v1/status"),
             Ok(page) => events.extend(page.events),
@@ -146,7 +137,7 @@ fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write, err: &mut dyn Wr
     Ok(EXIT_DONE)
 }
 
-/// Events as text, a line each, in the order given; `verbose` adds what each decision rests on.
+/// Renders one line per event. `verbose` adds the evidence for each decision.
 #[must_use]
 pub fn render(events: &[HistoryEvent], verbose: bool) -> String {
     let mut text = String::new();
@@ -188,7 +179,7 @@ fn line(text: &mut String, event: &HistoryEvent) {
     .ok();
 }
 
-/// The name that the JSON has.
+/// The serialized name of the event's reason.
 fn reason(event: &HistoryEvent) -> String {
     let name = serde_json::to_value(event.reason).ok();
     name.as_ref().and_then(|name| name.as_str()).unwrap_or("?").to_owned()
@@ -221,7 +212,7 @@ fn details(text: &mut String, event: &HistoryEvent) {
         format!("{} changelog records, {} input records read again", event.records_caught_up, event.readings_replayed),
     );
     if !event.passed_over.is_empty() {
-        let one = |p: &hotspare_cluster::PassedOver| format!("{} {}", p.slot, candidate(&p.reason));
+        let one = |p: &hotspare_cluster::RejectedCandidate| format!("{} {}", p.slot, candidate(&p.reason));
         detail("passed over", event.passed_over.iter().map(one).collect::<Vec<_>>().join(", "));
     }
     if let Some(error) = &event.error {
@@ -232,7 +223,7 @@ fn details(text: &mut String, event: &HistoryEvent) {
     }
 }
 
-/// Those that take part in every change, and the others where they took time.
+/// Renders phase durations. Optional phases are omitted if they took no time.
 pub(crate) fn phases(phases: &Phases) -> String {
     let Phases { prepare, last_commit, detect, held, elect, decide, fence, catch_up, first_output } = *phases;
     let planned = [("prepare", prepare), ("last commit", last_commit)];
@@ -280,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn incidents_stand_between_the_events_by_time() {
+    fn incidents_and_events_are_merged_by_time() {
         let at = |ms| hotspare_types::WallTime(event().at.0 + ms);
         let incident = Incident { at: at(1), ..hotspare_node::http::fixture::incidents().remove(0) };
         let history = History {
@@ -293,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn verbose_adds_what_the_decision_rests_on() {
+    fn verbose_adds_the_evidence() {
         let text = render(&[event()], true);
         let details: Vec<&str> = text.lines().skip(1).map(str::trim).collect();
         assert_eq!(
@@ -309,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_yet_is_a_question_mark() {
+    fn an_unknown_duration_is_a_question_mark() {
         let event = HistoryEvent { total_ms: None, result: EventResult::Pending, from: None, ..event() };
         let line = render(&[event], false);
         assert!(line.contains("none → hotspare-0  process_dead  pending  ?"), "{line}");

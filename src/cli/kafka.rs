@@ -1,4 +1,4 @@
-//! How a command without a node's configuration reaches Kafka.
+//! Kafka connection flags for commands that run without a configuration file.
 
 use std::path::PathBuf;
 
@@ -8,13 +8,12 @@ use hotspare_types::text_file;
 const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
 const ADDRESS: &str = "bootstrap.servers";
 
-/// Where Kafka is, and how to log in.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct KafkaArgs {
     /// Address HOST:PORT of a broker [default: the one in --kafka-properties, otherwise 127.0.0.1:9092].
     #[arg(long, value_name = "ADDR")]
     pub kafka: Option<String>,
-    /// File with properties of librdkafka, for a Kafka with TLS or a login. Each line is NAME=VALUE.
+    /// File with librdkafka properties for TLS or SASL, one NAME=VALUE per line.
     #[arg(long, value_name = "FILE")]
     pub kafka_properties: Option<PathBuf>,
 }
@@ -41,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_address_is_the_given_one_else_that_of_the_file_else_the_usual_one() {
+    fn the_flag_overrides_the_file_and_the_file_overrides_the_default() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("client.properties");
         let address = |kafka: Option<&str>, file: Option<&PathBuf>| {

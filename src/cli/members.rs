@@ -7,10 +7,8 @@ use hotspare_api::document::{NodeDoc, StatusDoc};
 
 use crate::status::show::{Align, age, or_unknown, table};
 
-/// `hotspare members`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct MembersArgs {
-    /// Which node to ask.
     #[command(flatten)]
     pub client: ClientArgs,
     /// Also show the ids of removed nodes, which are never used again.
@@ -18,10 +16,6 @@ pub struct MembersArgs {
     pub all: bool,
 }
 
-/// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(args: &MembersArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let answer = Client::new(&args.client).get("/v1/status");
     match answer.and_then(|answer| Ok((answer.document::<StatusDoc>()?, answer))) {
@@ -35,7 +29,6 @@ pub fn run(args: &MembersArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::
     Ok(EXIT_DONE)
 }
 
-/// The members of the Raft group, a line each.
 #[must_use]
 pub fn render(status: &StatusDoc, all: bool) -> String {
     use Align::{Left, Right};
@@ -75,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_a_line_each_and_gone_ids_are_shown_when_asked_for() {
+    fn members_are_listed_and_all_adds_removed_ids() {
         let mut view = view();
         view.nodes[0].voter = false;
         view.tombstones = vec![hotspare_types::NodeId(2)];

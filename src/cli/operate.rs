@@ -5,13 +5,13 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use hotspare_api::client::{
-    Answer, Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, EXIT_GOES_ON, EXIT_REFUSED, EXIT_UNREACHABLE,
-    EXIT_USAGE, Format,
+    Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, EXIT_GOES_ON, EXIT_REFUSED, EXIT_UNREACHABLE, EXIT_USAGE,
+    Format, Reply,
 };
 use hotspare_cluster::{Candidate, Operation, OperationState, PartitionPreflight, Preflight, Step, StepState};
 use hotspare_node::http::{ActBody, Joins};
 use hotspare_types::units::Timespan;
-use hotspare_types::{InputPlace, OperationId, PartitionId, Slot};
+use hotspare_types::{InputPosition, OperationId, PartitionId, Slot};
 use serde::Deserialize;
 
 use crate::history::phases;
@@ -23,7 +23,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Flags of every command that changes something.
 #[derive(Clone, Debug, clap::Args)]
-pub struct ActArgs {
+pub struct OperationArgs {
     /// Which node to ask.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -81,7 +81,7 @@ pub enum OperateCommand {
         allow_cold: bool,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Promote standbys now, without the help of the old active. Ignores pauses. Loses nothing.
     Failover {
@@ -99,7 +99,7 @@ pub enum OperateCommand {
         allow_nofailover: bool,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Move all actives away from a node, and keep new ones away. Its standbys go on. One node at a time.
     Drain {
@@ -110,7 +110,7 @@ pub enum OperateCommand {
         evacuate: bool,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// End a drain: the node may have actives again.
     Undrain {
@@ -118,7 +118,7 @@ pub enum OperateCommand {
         slot: String,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Stop automatic failovers and moves for a while. The history shows what would have been done.
     Pause {
@@ -130,7 +130,7 @@ pub enum OperateCommand {
         lasts: Timespan,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Go on where input was deleted before it was read, or the input topic was created anew. The history says what was lost.
     RestartInput {
@@ -142,7 +142,7 @@ pub enum OperateCommand {
         from: From,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// End a pause.
     Resume {
@@ -151,7 +151,7 @@ pub enum OperateCommand {
         partition: Option<u32>,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Say that the disk of a node is lost, so that an empty disk takes its slot at once. Refused while the old node answers.
     Replace {
@@ -159,7 +159,7 @@ pub enum OperateCommand {
         slot: String,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Remove a dead or evacuated node from the cluster for good. Its id is never used again.
     Remove {
@@ -167,7 +167,7 @@ pub enum OperateCommand {
         slot: String,
         /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
     /// Let a removed node join again, under a new id. Ask the removed node itself, with --server.
     Join {
@@ -224,7 +224,7 @@ pub fn run(command: &OperateCommand, out: &mut dyn Write, err: &mut dyn Write) -
         }
         OperateCommand::RestartInput { which, from, common } => {
             writeln!(err, "{}", hotspare_replica::amendment::MIRROR_WARNING)?;
-            let from = Some(if *from == From::Start { InputPlace::Start } else { InputPlace::End });
+            let from = Some(if *from == From::Start { InputPosition::Start } else { InputPosition::End });
             ("restart-input", common, ActBody { from, ..which.body() })
         }
         OperateCommand::Resume { partition, common } => {
@@ -271,7 +271,7 @@ struct Begun {
 /// Asks for an act at its path under `/v1/`, and watches it to its end.
 pub(super) fn act(
     name: &str,
-    args: &ActArgs,
+    args: &OperationArgs,
     body: &ActBody,
     out: &mut dyn Write,
     err: &mut dyn Write,
@@ -281,7 +281,7 @@ pub(super) fn act(
     let answer = match ask(&client, name, &serde_json::to_string(body)?, &request_id, args.wait.get()) {
         Ok(answer) => answer,
         Err(error) => {
-            if error.leaves_in_doubt() {
+            if error.is_in_doubt() {
                 writeln!(err, "request id: {request_id}")?;
             }
             return refused(&error, args.client.format, out, err);
@@ -305,12 +305,12 @@ pub(super) fn act(
 }
 
 /// Asks for an act. Where it is not known whether it was taken, as when the Raft leader dies with it, the same request asks again.
-fn ask(client: &Client, name: &str, body: &str, request_id: &str, wait: Duration) -> Result<Answer, ClientError> {
+fn ask(client: &Client, name: &str, body: &str, request_id: &str, wait: Duration) -> Result<Reply, ClientError> {
     let (begin, mut in_doubt) = (Instant::now(), false);
     loop {
         let answer = client.post(&format!("/v1/{name}"), body, request_id);
         let Err(error) = &answer else { return answer };
-        in_doubt |= error.leaves_in_doubt();
+        in_doubt |= error.is_in_doubt();
         if !in_doubt || error.exit_code() != EXIT_UNREACHABLE || begin.elapsed() >= wait {
             return answer;
         }
@@ -357,7 +357,13 @@ fn candidates(partitions: &[PartitionPreflight]) -> String {
 }
 
 /// Looks at an operation until it has ended; a node that is gone does not end the looking.
-fn watch(client: &Client, args: &ActArgs, id: OperationId, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+fn watch(
+    client: &Client,
+    args: &OperationArgs,
+    id: OperationId,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> io::Result<u8> {
     let begin = Instant::now();
     let mut said = None;
     loop {
@@ -401,7 +407,7 @@ pub fn render(operation: &Operation) -> String {
     let mut text = String::new();
     let name = |node: &Option<hotspare_cluster::NodeRef>| node.as_ref().map_or("?", |node| &node.slot.0).to_owned();
     for Step { partition, from, to, epoch_before, epoch, state, phases_ms, pause_ms, detail } in &operation.steps {
-        if operation.act.is_of_actives() {
+        if operation.act.runs_on_actives() {
             let (what, detail) = (if *state == StepState::Done { "" } else { "not done: " }, detail.as_deref());
             writeln!(text, "{}  partition {partition}  {what}{}", operation.id, detail.unwrap_or("?")).ok();
             continue;

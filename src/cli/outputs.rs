@@ -1,4 +1,4 @@
-//! `hotspare outputs`: the windows as they are published.
+//! `hotspare outputs`.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -9,26 +9,19 @@ use hotspare_config::Config;
 use hotspare_kafka::{Event, KafkaLog, LogError, Reader, Topic, Topics as _};
 use hotspare_types::PartitionId;
 
-/// How long to wait for more before what was read is shown.
-const LOOK: Duration = Duration::from_millis(100);
-/// Between two tries where something is missing.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// `hotspare outputs`.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct OutputsArgs {
-    /// Go on with new windows until Ctrl-C.
+    /// Keep printing new windows until Ctrl-C.
     #[arg(short, long)]
     pub follow: bool,
 }
 
-/// A reader, and the partitions that it has not read to their ends.
-type Opened = (Box<dyn Reader>, BTreeSet<PartitionId>);
+/// A reader and the partitions that it has not yet read to the end.
+type OutputReader = (Box<dyn Reader>, BTreeSet<PartitionId>);
 
-/// Writes the values of the output topic to `out`, one a line, and errors to `err`. Returns the exit code. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let mut said = false;
     let (mut reader, mut unread) = loop {
@@ -45,7 +38,7 @@ pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dy
                 if !args.follow {
                     return Ok(EXIT_ERROR);
                 }
-                std::thread::sleep(LOOK_AGAIN);
+                std::thread::sleep(RETRY_DELAY);
             }
             Err(error) => {
                 writeln!(err, "{error}")?;
@@ -55,7 +48,7 @@ pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dy
     };
     while args.follow || !unread.is_empty() {
         let (mut written, mut failed) = (Ok(()), None);
-        reader.poll(LOOK, &mut |event| match event {
+        reader.poll(POLL_TIMEOUT, &mut |event| match event {
             Event::Record(_, record) => {
                 let line = [record.value.unwrap_or_default(), b"\n"].concat();
                 if written.is_ok() {
@@ -72,14 +65,14 @@ pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dy
             if !args.follow {
                 return Ok(EXIT_UNREACHABLE);
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(RETRY_DELAY);
         }
     }
     Ok(EXIT_DONE)
 }
 
-/// A reader of all partitions from their beginnings; none where the topic does not exist.
-fn open(config: &Config) -> Result<Option<Opened>, LogError> {
+/// Opens all partitions of the output topic at their first offset. Returns `None` if the topic does not exist.
+fn open(config: &Config) -> Result<Option<OutputReader>, LogError> {
     let log = KafkaLog::new(config.kafka_options())?;
     let Some(partitions) = log.partitions(Topic::Output)? else { return Ok(None) };
     let partitions: BTreeSet<_> = (0..partitions).map(PartitionId).collect();

@@ -1,17 +1,17 @@
-//! Text of others on a terminal: names of devices, reasons and notes cannot control it.
+//! Escapes control characters, so that device names, reasons and notes cannot control the terminal.
 
 use std::io::{self, Write};
 
-/// Writes what it is given, with control characters but newline and tab as `\u001b`, which is right in JSON as well.
+/// A writer that escapes control characters except newline and tab. The form `\u001b` is also valid in JSON strings.
 #[derive(Debug)]
 pub struct Printable<W>(pub W);
 
-/// The control character at the beginning, and how many bytes it takes.
-fn control(bytes: &[u8]) -> Option<(u8, usize)> {
+/// Returns the leading control character, if any, and its length in bytes.
+fn leading_control(bytes: &[u8]) -> Option<(u8, usize)> {
     match *bytes {
         [b'\n' | b'\t', ..] => None,
         [byte @ (..0x20 | 0x7f), ..] => Some((byte, 1)),
-        // From U+0080 to U+009F.
+        // The C1 controls U+0080 to U+009F in UTF-8.
         [0xc2, byte @ 0x80..0xa0, ..] => Some((byte, 2)),
         _ => None,
     }
@@ -22,7 +22,7 @@ impl<W: Write> Write for Printable<W> {
         let mut begin = 0;
         let mut at = 0;
         while at < bytes.len() {
-            let Some((byte, length)) = control(&bytes[at..]) else {
+            let Some((byte, length)) = leading_control(&bytes[at..]) else {
                 at += 1;
                 continue;
             };

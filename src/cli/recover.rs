@@ -1,4 +1,4 @@
-//! `hotspare unsafe-recover`: offline, on one survivor, after a majority of disks is lost for good.
+//! `hotspare unsafe-recover`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -14,19 +14,18 @@ use hotspare_replica::amendment::amend;
 use hotspare_replica::newest::highest_epoch;
 use hotspare_types::{NodeId, Slot, WallTime};
 
-/// `hotspare unsafe-recover`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
-    /// Data folder of the survivor. By default that of the configuration.
+    /// Data folder of the surviving node. Default: node.data_dir.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// The nodes that are lost for good, with the ids that `hotspare members` showed.
+    /// The permanently lost nodes, with their ids from `hotspare members`.
     #[arg(long, value_name = "SLOT=ID", value_delimiter = ',', required = true, value_parser = lost)]
     pub lost: Vec<NodeRef>,
-    /// Reason for the history.
+    /// Reason to record in the history.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
-    /// The confirmation, typed exactly as the command asks for it.
+    /// The confirmation text. Run the command without this flag to see the text.
     #[arg(long, value_name = "TEXT")]
     pub confirm: Option<String>,
 }
@@ -39,10 +38,6 @@ fn lost(text: &str) -> Result<NodeRef, String> {
     }
 }
 
-/// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks on the changelogs.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub async fn run(args: &RecoverArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     match recover(args, config, out).await {
         Ok(()) => Ok(EXIT_DONE),
@@ -109,7 +104,7 @@ async fn recover(args: &RecoverArgs, config: &Config, out: &mut dyn Write) -> Re
     let survivor = Survivor::open(folder, &config.cluster.name, &Slot(config.node.slot.clone()), events_max)?;
     survivor.check(&args.lost)?;
     let tls = certificates::peers(config)?;
-    let answering = survivor.answering(&args.lost, tls.as_deref()).await;
+    let answering = survivor.reachable_nodes(&args.lost, tls.as_deref()).await;
     if !answering.is_empty() {
         return Err(RecoverError::Refused(format!("not all are lost: {}", answering.join("; "))).into());
     }

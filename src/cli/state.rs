@@ -9,20 +9,18 @@ use hotspare_kafka::{KafkaLog, LogError};
 use hotspare_node::backup;
 use hotspare_node::backup::{BackupError, Manifest, Plan, ResumeAt};
 use hotspare_node::topics::TopicsError;
-use hotspare_replica::checkpoint::Loaded;
-use hotspare_types::{InputPlace, Offset, PartitionId, WallTime};
+use hotspare_replica::checkpoint::CheckpointFile;
+use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
 
 use crate::topics::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
 
-/// Commands about the state.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum StateCommand {
-    /// Check every byte of a backup or a checkpoint, and show what it holds. Needs no configuration and no Kafka.
+    /// Verify a backup or a checkpoint and show its contents. Needs no configuration and no Kafka.
     Inspect {
         /// A backup folder or a checkpoint file.
         path: PathBuf,
     },
-    /// The commands that need Kafka.
     #[command(flatten)]
     Kafka(KafkaCommand),
 }
@@ -30,20 +28,19 @@ pub enum StateCommand {
 /// The commands that need Kafka.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum KafkaCommand {
-    /// Write a backup of all partitions. The cluster may run.
+    /// Write a backup of all partitions. The cluster can keep running.
     Export {
         /// A new or empty folder.
         folder: PathBuf,
     },
     /// Write a backup into the empty changelog of a new cluster, before its nodes start.
     ///
-    /// The input resumes after the last consumed record, which is also found in a mirrored topic.
+    /// The input resumes after the last consumed record. This also works with a mirrored input topic.
     Import(ImportArgs),
     /// Write a checkpoint into a lost changelog, when no node has the state in memory.
     Reseed {
         /// A checkpoint file, a folder of checkpoints, a data folder or a backup. Default: node.data_dir.
         path: Option<PathBuf>,
-        /// The partitions and the confirmation.
         #[command(flatten)]
         common: RecoverArgs,
     },
@@ -52,13 +49,11 @@ pub enum KafkaCommand {
         /// Where the input resumes.
         #[arg(long, value_enum)]
         from: InputEdge,
-        /// The partitions and the confirmation.
         #[command(flatten)]
         common: RecoverArgs,
     },
 }
 
-/// Arguments of `import`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ImportArgs {
     /// The folder that `hotspare state export` wrote.
@@ -69,7 +64,7 @@ pub struct ImportArgs {
     /// Resume at the first record of this time or later, for example 2026-03-01T00:00:00Z.
     #[arg(long, conflicts_with = "group")]
     time: Option<jiff::Timestamp>,
-    /// Resume at the offsets of this consumer group, as a mirror has translated them.
+    /// Resume at the offsets of this consumer group, for example offsets that a mirror has translated.
     #[arg(long)]
     group: Option<String>,
     #[command(flatten)]
@@ -79,7 +74,7 @@ pub struct ImportArgs {
 /// Arguments of `reseed` and `discard`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
-    /// Only this partition. May be given several times.
+    /// Only this partition. Can be repeated.
     #[arg(long, value_name = "P", value_parser = |text: &str| text.parse().map(PartitionId))]
     partition: Vec<PartitionId>,
     #[command(flatten)]
@@ -119,18 +114,10 @@ enum Failure {
     Backup(#[from] BackupError),
 }
 
-/// Runs `inspect` and returns the exit code.
-///
-/// # Errors
-/// Nothing can be written to `out` or `err`.
 pub fn inspect(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     exit_code(show(path, out), err)
 }
 
-/// Runs a command and returns the exit code. `ask` shows a question and returns whether the answer was yes.
-///
-/// # Errors
-/// Nothing can be written to `out` or `err`.
 pub fn run(
     command: &KafkaCommand,
     config: &Config,
@@ -184,7 +171,7 @@ fn try_run(
             "Reseed the changelog?",
         ),
         KafkaCommand::Discard { from, common } => {
-            let from = if *from == InputEdge::Start { InputPlace::Start } else { InputPlace::End };
+            let from = if *from == InputEdge::Start { InputPosition::Start } else { InputPosition::End };
             (backup::plan_discard(&log, config, from, &common.partition)?, common.confirm, "Discard the state?")
         }
     };
@@ -231,7 +218,7 @@ fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError
 
 fn show(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     if path.is_file() {
-        let file = Loaded::open(path).map_err(BackupError::Damaged)?;
+        let file = CheckpointFile::open(path).map_err(BackupError::Damaged)?;
         let header = &file.header;
         writeln!(
             out,
@@ -259,7 +246,7 @@ fn show(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     show_files(&files, out)
 }
 
-fn show_files(files: &[Loaded], out: &mut dyn Write) -> Result<(), Failure> {
+fn show_files(files: &[CheckpointFile], out: &mut dyn Write) -> Result<(), Failure> {
     for file in files {
         let progress = file.progress().map_err(BackupError::Damaged)?;
         writeln!(

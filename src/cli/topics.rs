@@ -8,7 +8,7 @@ pub use amend::{AmendArgs, Place};
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_node::topics::{
-    Found, Role, Severity, TopicProblem, TopicsError, create, ensure, plan_repair, repair, wanted,
+    ClusterDescription, Role, Severity, TopicProblem, TopicsError, create, ensure, plan_repair, repair, wanted,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -23,32 +23,29 @@ pub const EXIT_REFUSED: u8 = 3;
 /// Exit code: Kafka cannot be reached.
 pub const EXIT_UNREACHABLE: u8 = 5;
 
-/// Commands about topics.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum TopicsCommand {
-    /// Compare the topics with what hotspare needs. Exit code 3 means that a node would refuse them.
+    /// Check the settings of all topics. Exits with 3 if a node would refuse them.
     Check,
-    /// Create the missing topics: changelog, output and dead letters. Never the input topic.
+    /// Create the missing changelog, output and dead-letter topics. Never creates the input topic.
     Create {
         /// Only show what would be created.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Let a new cluster go on with the changelog of an old cluster that is gone for good.
+    /// Transfer the changelog of a permanently stopped cluster to a new cluster.
     TakeOver {
         /// Id of the new cluster, from `hotspare status`.
         #[arg(long, value_name = "ID")]
         cluster_id: String,
-        /// Flags of this command and `restart-input`.
         #[command(flatten)]
         common: AmendArgs,
     },
-    /// Go on at another place of the input, after the input topic was created anew or has lost records.
+    /// Move the input offset after the input topic was recreated or has lost records. Needs no running node.
     RestartInput {
-        /// Where to go on.
+        /// Where the input resumes.
         #[arg(long, value_enum)]
         from: Place,
-        /// Flags of this command and `restart-input`.
         #[command(flatten)]
         common: AmendArgs,
     },
@@ -59,11 +56,6 @@ pub enum TopicsCommand {
     },
 }
 
-/// Runs a command: results to `out`, errors to `err`; `ask` shows a question and tells whether the answer was yes.
-/// Returns the exit code.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(
     command: &TopicsCommand,
     config: &Config,
@@ -132,7 +124,7 @@ fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> Result<u8,
         let partitions = if topic.partitions == 1 { "partition" } else { "partitions" };
         writeln!(out, "{verb} {} \"{}\" with {} {partitions}", topic.role, topic.name, topic.partitions)?;
     }
-    // In a dry run those that would be created are still missing, which is no problem then.
+    // After a dry run the planned topics are still missing. Do not report that as a problem.
     let is_planned =
         |problem: &TopicProblem| problem.setting == "exists" && created.iter().any(|c| c.name == problem.topic);
     let left: Vec<TopicProblem> = ready.problems.iter().filter(|problem| !is_planned(problem)).cloned().collect();
@@ -191,7 +183,7 @@ fn run_repair(
     Ok(EXIT_DONE)
 }
 
-/// Whether anything stands in the changelog.
+/// Whether any changelog partition has been written to.
 fn is_written(config: &Config, partitions: u32) -> Result<bool, Failure> {
     let failed = |error| Failure::Topics(TopicsError::new(config, error));
     let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
@@ -203,8 +195,13 @@ fn is_written(config: &Config, partitions: u32) -> Result<bool, Failure> {
     Ok(false)
 }
 
-/// Prints the topics as a table and below it what is wrong; returns the exit code.
-fn report(config: &Config, found: &Found, problems: &[TopicProblem], out: &mut dyn Write) -> io::Result<u8> {
+/// Prints a table of the topics, followed by their problems.
+fn report(
+    config: &Config,
+    found: &ClusterDescription,
+    problems: &[TopicProblem],
+    out: &mut dyn Write,
+) -> io::Result<u8> {
     let mut rows = vec![["TOPIC", "ROLE", "PARTITIONS", "REPLICAS", "STATE"].map(str::to_owned)];
     for wanted in wanted(config, None) {
         let (fatal, warnings) = count(problems, &wanted.name);

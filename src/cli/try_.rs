@@ -1,4 +1,4 @@
-//! `hotspare try`: runs a file of records through the pure rooms and shows what comes out.
+//! Computes the windows of a sample file without Kafka, for `hotspare try`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,41 +20,25 @@ use hotspare_windows::window::text::{as_string, write_string};
 
 use crate::spool::Spool;
 
-/// So many records make a batch, as a transaction would: it keeps the undo log short.
+/// Committing after this many records keeps the undo log short.
 const BATCH_RECORDS_MAX: u64 = 1000;
-/// So many bytes do too, for a batch holds its dead letters.
+/// A batch holds its dead letters in memory, so its size is limited too.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Why a run cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum TryError {
-    /// A file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// The configuration is refused.
+    Read { path: PathBuf, source: io::Error },
     #[error("{} is refused:{}", path.display(), list(errors))]
-    Config {
-        /// The file.
-        path: PathBuf,
-        /// All that is wrong.
-        errors: Vec<SemanticsError>,
-    },
-    /// A line is neither a record nor a log-time fact, or its settings cannot be followed.
+    Config { path: PathBuf, errors: Vec<SemanticsError> },
+    /// A line cannot be parsed, or holds an incompatible settings change.
     #[error("{} line {line}: {message}", path.display())]
     Line {
-        /// The file of records.
         path: PathBuf,
-        /// The line's number, from 1.
+        /// Starts at 1.
         line: u64,
-        /// What is wrong with it.
         message: String,
     },
-    /// The result cannot be written.
     #[error("cannot write the result: {0}")]
     Write(#[from] io::Error),
 }
@@ -68,15 +52,12 @@ fn list(errors: &[SemanticsError]) -> String {
     errors.iter().map(|error| format!("\n  {error}")).collect()
 }
 
-/// Runs the records of a file (one JSON object a line: `partition`, `offset`, `timestamp`, `key` or `key_base64`,
-/// `value` or `value_base64`, perhaps `headers`; or plain payloads) and writes outputs, dead letters, counters and open
-/// windows as JSON lines, partition by partition. Of the configuration only `[input]`, `[window]` and `[output]` are looked
-/// at. With `emit = "changes"` only the final outputs are shown: the others depend on commits, which a file does not have.
+/// Processes a file of records or plain payloads. Writes outputs, dead letters, counters and open windows as JSON
+/// lines, ordered by partition. Writes nothing unless the whole file can be read.
 ///
-/// Gives a note for people if the file has plain payloads.
+/// With `emit = "changes"` only final outputs are written, because the others depend on commit timing.
 ///
-/// # Errors
-/// [`TryError`]; nothing is written unless the whole file was read.
+/// For a file of plain payloads, returns a note that says how the file was read.
 pub fn run(config: &Path, records: &Path, out: &mut impl Write) -> Result<Option<String>, TryError> {
     let mut run = Run::new(config)?;
     run.results = Some(Spool::default());
@@ -88,13 +69,8 @@ pub fn run(config: &Path, records: &Path, out: &mut impl Write) -> Result<Option
     Ok(note)
 }
 
-/// Runs the records of a file as [`run`] does, and writes, in the order of the file, one line for each candidate for a
-/// reading: `pPARTITION oOFFSET body N: ` (without `body N` for the record as a whole), what was read and where it
-/// stood, and at the end the outcome and why, all parted by `; `. Texts of the data are JSON strings, cut after 120
-/// characters.
-///
-/// # Errors
-/// [`TryError`]; the lines before that error are written.
+/// Like [`run`], but writes one line per reading with its outcome, in file order. `hotspare try --help` describes the
+/// format.
 pub fn explain(config: &Path, records: &Path, out: &mut impl Write) -> Result<Option<String>, TryError> {
     let mut run = Run::new(config)?;
     run.read(records, |store, record| {
@@ -113,7 +89,7 @@ pub fn explain(config: &Path, records: &Path, out: &mut impl Write) -> Result<Op
 struct Run {
     semantics: Arc<Semantics>,
     partitions: BTreeMap<PartitionId, Partition>,
-    /// What is shown at the end, in this order; none if nothing of it is shown.
+    /// Outputs and dead letters to print at the end. `None` with `--explain`.
     results: Option<Spool<(Kind, PartitionId)>>,
 }
 
@@ -136,7 +112,7 @@ impl Run {
         Ok(Self { semantics: Arc::new(semantics), partitions: BTreeMap::new(), results: None })
     }
 
-    /// Calls the function with each record of the file and the store of its partition.
+    /// Calls `apply` with each record of the file and the store of its partition.
     fn read(
         &mut self,
         path: &Path,
@@ -146,7 +122,7 @@ impl Run {
         let begin = file.stream_position().map_err(read_error(path))?;
         let first = first_line(&mut file).map_err(read_error(path))?;
         file.seek(io::SeekFrom::Start(begin)).map_err(read_error(path))?;
-        // kcat prints the bytes of headers as they are, and those of Azure are no text.
+        // kcat prints raw header bytes, and Azure's headers are not valid UTF-8.
         if !has_records(String::from_utf8_lossy(&first).as_bytes()) {
             return self.read_payloads(path, &mut file, apply).map(Some);
         }
@@ -157,16 +133,16 @@ impl Run {
                 Line::Blank => {}
                 Line::LogTime(id, log_time_ms) => {
                     let partition = self.partition(id);
-                    partition.store.log_time_fact(partition.next_offset, log_time_ms, usize::MAX);
+                    partition.store.record_log_time(partition.next_offset, log_time_ms, usize::MAX);
                 }
                 Line::Settings(id, text) => self.change(id, &text)?.map_err(bad)?,
-                Line::Record(id, record) => self.take(id, &record.borrowed(), &mut apply)?,
+                Line::Record(id, record) => self.process(id, &record.borrowed(), &mut apply)?,
             }
         }
         Ok(None)
     }
 
-    /// The same with what devices send and nothing around it: the records have the time of the file.
+    /// Reads a file of plain payloads. Each record gets the file's modification time as its timestamp.
     fn read_payloads(
         &mut self,
         path: &Path,
@@ -184,7 +160,7 @@ impl Run {
             |payload| {
                 let record = InputRecord { offset, timestamp_ms, key: None, value: Some(payload), headers: Vec::new() };
                 offset.0 += 1;
-                self.take(PartitionId(0), &record, &mut apply)
+                self.process(PartitionId(0), &record, &mut apply)
             },
         );
         let how = how.map_err(read_error(path))??;
@@ -201,7 +177,7 @@ impl Run {
             .or_insert_with(|| Partition { store: Store::new(Arc::clone(&self.semantics), id), next_offset: Offset(0) })
     }
 
-    /// Has a partition go on by other settings; the inner error says why it cannot.
+    /// Switches a partition to new settings. The inner error says why they were refused.
     fn change(&mut self, id: PartitionId, text: &str) -> io::Result<Result<(), String>> {
         let wanted = match Semantics::from_toml(text) {
             Ok(wanted) => wanted,
@@ -210,11 +186,11 @@ impl Run {
         self.partition(id);
         self.commit(id)?;
         let Partition { store, next_offset } = self.partition(id);
-        let next = store.changed_rules(&wanted, *next_offset).map_err(|refusal| refusal.to_string());
-        Ok(next.map(|next| drop(store.go_on_by(next))))
+        let next = store.plan_reconfiguration(&wanted, *next_offset).map_err(|refusal| refusal.to_string());
+        Ok(next.map(|next| drop(store.reconfigure(next))))
     }
 
-    fn take(
+    fn process(
         &mut self,
         id: PartitionId,
         record: &InputRecord<'_>,
@@ -265,7 +241,7 @@ impl Run {
     }
 }
 
-/// A line with a window, which in line protocol is a text.
+/// Writes a window as one JSON line. Line protocol is wrapped in a JSON string.
 fn write_window(out: &mut impl Write, name: &str, semantics: &Semantics, window: &[u8]) -> io::Result<()> {
     write!(out, "{{\"{name}\":")?;
     match semantics.output().format {
@@ -277,7 +253,7 @@ fn write_window(out: &mut impl Write, name: &str, semantics: &Semantics, window:
     out.write_all(b"}\n")
 }
 
-/// The counters of all partitions, rejections in byte order of their names without zeros.
+/// Sums the counters of all partitions. Rejection reasons are sorted by name, and zero counts are omitted.
 fn counters_text(partitions: &[&Counters]) -> String {
     let sum = |counter: fn(&Counters) -> u64| partitions.iter().map(|counters| counter(counters)).sum::<u64>();
     let mut rejected = BTreeMap::new();
@@ -306,11 +282,11 @@ mod tests {
 
     const CONFIG: &str = "[cluster]\nname = \"plant\"\n[input]\ntopic = \"t\"\n";
 
-    fn tried(config: &str, records: &str) -> Result<String, String> {
-        tried_with_note(config, records).map(|(text, _)| text)
+    fn try_records(config: &str, records: &str) -> Result<String, String> {
+        try_with_note(config, records).map(|(text, _)| text)
     }
 
-    fn tried_with_note(config: &str, records: &str) -> Result<(String, Option<String>), String> {
+    fn try_with_note(config: &str, records: &str) -> Result<(String, Option<String>), String> {
         let file = |text: &str| {
             let mut file = tempfile::NamedTempFile::new().expect("a file");
             file.write_all(text.as_bytes()).expect("written");
@@ -334,7 +310,7 @@ mod tests {
                 "line 3: value_base64 is not base64",
             ),
         ] {
-            let error = tried(CONFIG, &format!("{good}\n{line}\n{good}")).expect_err(line);
+            let error = try_records(CONFIG, &format!("{good}\n{line}\n{good}")).expect_err(line);
             assert!(error.contains(wanted), "{error}");
         }
     }
@@ -342,13 +318,13 @@ mod tests {
     #[test]
     fn a_bad_configuration_is_named_with_what_is_wrong() {
         let config = "[input]\ntopic = \"t\"\nformat = \"senml\"\nrecords = \"/r\"\n";
-        let error = tried(config, "").expect_err("refused");
+        let error = try_records(config, "").expect_err("refused");
         assert!(error.contains("input.records: is only for format = \"json\"; remove it"), "{error}");
     }
 
     #[test]
     fn log_time_facts_are_no_records() {
-        let text = tried(CONFIG, "{\"partition\":0,\"log_time\":5}\n").expect("a result");
+        let text = try_records(CONFIG, "{\"partition\":0,\"log_time\":5}\n").expect("a result");
         assert!(text.starts_with("{\"counters\":{\"records\":0,"), "{text}");
     }
 
@@ -361,14 +337,14 @@ mod tests {
             (format!("[{one},\n {two}]"), "the elements of one JSON array"),
             (format!("\u{feff}{one}\n{two}\n"), "payloads, one a line"),
         ] {
-            let (text, note) = tried_with_note(CONFIG, &file).expect("a result");
+            let (text, note) = try_with_note(CONFIG, &file).expect("a result");
             assert!(text.contains("\"counted\":2,") && text.contains("\"sum\":3.5"), "{text}");
             let note = note.expect("a note");
             assert!(note.contains(how) && note.contains("the time of the file"), "{note}");
         }
         let pack = r#"[{"bn":"a:","n":"t","t":1704067200,"v":1},{"n":"t","t":1704067260,"v":2}]"#;
         let senml = "[input]\ntopic = \"t\"\nformat = \"senml\"\n";
-        let (text, _) = tried_with_note(senml, pack).expect("a result");
+        let (text, _) = try_with_note(senml, pack).expect("a result");
         assert!(text.contains("\"records\":1,\"counted\":2,"), "a pack is one record: {text}");
     }
 
@@ -379,12 +355,12 @@ mod tests {
             r#"{{"topic":"t","partition":1,"offset":7,"tstype":"create","ts":1704067200000,"broker":1,"headers":["id","m1"],"key":"a","payload":"{value}"}}"#
         );
         let config = format!("{CONFIG}[input.dedup]\nby = \"header:id\"\nkeep = \"1h\"\n");
-        let (text, note) = tried_with_note(&config, &format!("{line}\n{line}\n")).expect("a result");
+        let (text, note) = try_with_note(&config, &format!("{line}\n{line}\n")).expect("a result");
         assert!(text.contains("\"counted\":1,\"late\":0,\"missing\":0,\"duplicate\":1,") && note.is_none(), "{text}");
     }
 
     #[test]
-    fn headers_that_are_no_text_do_not_matter() {
+    fn binary_headers_are_accepted() {
         let mut file = br#"{"partition":0,"offset":0,"ts":1704067200000,"headers":["id",""#.to_vec();
         file.extend_from_slice(b"\xa1\\u0006pump-3");
         file.extend_from_slice(br#""],"payload":"{\"device_id\":\"a\",\"ts\":1704067200,\"value\":1}"}"#);
@@ -402,7 +378,7 @@ mod tests {
         let config = format!("{CONFIG}[output]\nemit = \"changes\"\n");
         let value = r#"{\"device_id\":\"a\",\"ts\":1704067200,\"value\":1}"#;
         let records = format!("{{\"partition\":0,\"offset\":0,\"timestamp\":-1,\"value\":\"{value}\"}}\n");
-        let text = tried(&config, &records).expect("a result");
+        let text = try_records(&config, &records).expect("a result");
         assert!(text.contains("{\"open\":{\"device\":\"a\"") && !text.contains("{\"output\":"), "{text}");
     }
 }

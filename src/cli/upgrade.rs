@@ -1,4 +1,4 @@
-//! `hotspare upgrade status`, `upgrade finalize`: from one version to the next.
+//! `hotspare upgrade status` and `hotspare upgrade finalize`.
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
@@ -10,33 +10,26 @@ use hotspare_cluster::Liveness;
 use hotspare_node::http::ActBody;
 
 use crate::operate;
-use crate::operate::ActArgs;
+use crate::operate::OperationArgs;
 use crate::status::show::{Align, or_unknown, table};
 
-/// `hotspare upgrade`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum UpgradeCommand {
     /// Show the versions of all nodes, and the next step of the upgrade.
     Status {
-        /// Which node to ask.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Complete an upgrade. After that, older programs do not start in this cluster.
+    /// Complete an upgrade. Afterwards, older versions cannot start in this cluster.
     Finalize {
         /// The format level. By default the highest that any node knows.
         #[arg(long, value_name = "N")]
         level: Option<u32>,
-        /// Flags of all operations.
         #[command(flatten)]
-        common: ActArgs,
+        common: OperationArgs,
     },
 }
 
-/// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(command: &UpgradeCommand, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let client = match command {
         UpgradeCommand::Finalize { level, common } => {
@@ -58,7 +51,7 @@ pub fn run(command: &UpgradeCommand, out: &mut dyn Write, err: &mut dyn Write) -
     Ok(EXIT_DONE)
 }
 
-/// The nodes, a line each, and what is to be done next.
+/// Renders the version of each node and the next step of the upgrade.
 #[must_use]
 pub fn render(status: &StatusDoc) -> String {
     use Align::{Left, Right};
@@ -81,8 +74,8 @@ pub fn render(status: &StatusDoc) -> String {
     text
 }
 
-/// Versions in their order: 1.10 is above 1.9.
-fn order(version: &str) -> Vec<u64> {
+/// A sort key that compares versions numerically, so that 1.10 follows 1.9.
+fn version_key(version: &str) -> Vec<u64> {
     version.split(['.', '-', '+']).map_while(|part| part.parse().ok()).collect()
 }
 
@@ -92,7 +85,8 @@ fn advice(status: &StatusDoc) -> String {
     if !down.is_empty() {
         return format!("next: nothing before {} is back; see hotspare status", down.join(", "));
     }
-    let newest = status.nodes.iter().filter_map(|node| node.version.as_deref()).max_by_key(|version| order(version));
+    let newest =
+        status.nodes.iter().filter_map(|node| node.version.as_deref()).max_by_key(|version| version_key(version));
     let level = status.nodes.iter().filter_map(|node| node.format_level).max();
     let newest_nodes =
         status.nodes.iter().filter(|node| node.version.as_deref() == newest && node.format_level == level);
@@ -101,7 +95,7 @@ fn advice(status: &StatusDoc) -> String {
         node.version.as_deref() != newest || node.format_level < level || node.rules.as_deref() < rules
     };
     let older = status.nodes.iter().filter(is_older);
-    // As a rolling update goes: where the load is equal, the highest number first.
+    // Among nodes with equally many actives, pick the highest slot, as a Kubernetes rolling update does.
     if let Some(next) = older.min_by_key(|node| (node.actives, Reverse(node.slot.clone()))) {
         return format!(
             "next: {} ({} active) to version {}, once hotspare can-stop {} agrees",
@@ -138,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_one_has_the_fewest_actives_and_the_level_comes_last() {
+    fn nodes_are_upgraded_before_the_format_level() {
         let begin = shown(["1.9.0", "1.9.0", "1.10.0"], [2, 2, 3], 2);
         assert!(begin.starts_with("NODE        VERSION  LEVEL  STATE  ACTIVE  RULES\nhotspare-0  1.9.0"), "{begin}");
         assert!(begin.contains("format level of the cluster: 2\nnext: hotspare-"), "{begin}");
@@ -160,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_node_is_down_nothing_is_to_be_stopped() {
+    fn the_upgrade_waits_while_a_node_is_down() {
         let mut view = view();
         view.nodes[1].state = Liveness::Dead;
         let text = render(&status(&snapshot(view)));

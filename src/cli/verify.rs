@@ -11,7 +11,7 @@ use hotspare_system::wall_clock_ms;
 use hotspare_types::units::Timespan;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_validation::verify;
-use hotspare_validation::verify::{Against, Options, VerifyError, show};
+use hotspare_validation::verify::{ComparedTopics, Options, VerifyError, show};
 
 /// Exit code: nothing is lost, doubled or wrong.
 pub const EXIT_DONE: u8 = 0;
@@ -24,10 +24,9 @@ pub const EXIT_DIFFERENT: u8 = 6;
 /// Exit code: no verdict can be given, or not for all that is in the input.
 pub const EXIT_UNKNOWN: u8 = 7;
 
-/// A cluster that is at work reads what was there when the check began within this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for the cluster to consume the input that existed when verification started.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Format of the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// A table.
@@ -36,7 +35,6 @@ pub enum Format {
     Json,
 }
 
-/// What can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Part {
     /// The output topic.
@@ -47,13 +45,12 @@ pub enum Part {
     DeadLetters,
 }
 
-/// Arguments of `hotspare verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct VerifyArgs {
     /// The configuration file of the nodes.
     #[arg(long, default_value = DEFAULT_PATH)]
     pub config: PathBuf,
-    /// Set a key over the file and the environment.
+    /// Override a key from the file or the environment.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub sets: Vec<String>,
     /// Check only this partition. May be given several times.
@@ -65,15 +62,15 @@ pub struct VerifyArgs {
     /// Compare only windows with input before this offset. The changelog is then not compared.
     #[arg(long, value_name = "now|OFFSET", default_value = "now", value_parser = to)]
     pub to: Bound,
-    /// Check only what happened in this time, such as 1h. The state of then is read from the changelog, which Kafka compacts:
-    /// it may not go back so far.
+    /// Check only this recent period, such as 1h. The starting state comes from the changelog, so compaction limits how
+    /// far back the check can go.
     #[arg(long, value_name = "DURATION")]
     pub since: Option<Timespan>,
-    /// Folder for states. The check begins where the last one with this folder ended, and leaves its own state there if
-    /// nothing is wrong. So regular checks prove everything, however soon Kafka deletes the input.
+    /// Folder for saved states. The check resumes from the last successful check that used this folder. Regular checks
+    /// thus cover all input, even with short retention.
     #[arg(long, value_name = "DIR")]
     pub states: Option<PathBuf>,
-    /// What to compare.
+    /// Topics to compare with the recomputed results.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "output,changelog,dead-letters")]
     pub against: Vec<Part>,
     /// Format of the result.
@@ -81,7 +78,7 @@ pub struct VerifyArgs {
     pub output: Format,
 }
 
-/// An end of a range of offsets; none: not bounded.
+/// One end of an offset range. `None` is unbounded.
 pub type Bound = Option<Offset>;
 
 fn from(text: &str) -> Result<Bound, String> {
@@ -110,12 +107,12 @@ impl VerifyArgs {
             to: self.to,
             since_ms: self.since.map(|since| wall_clock_ms().saturating_sub_unsigned(since.as_ms())),
             states: self.states.clone(),
-            against: Against {
+            against: ComparedTopics {
                 output: has(Part::Output),
                 changelog: has(Part::Changelog),
                 dead_letters: has(Part::DeadLetters),
             },
-            patience: PATIENCE,
+            catch_up_timeout: CATCH_UP_TIMEOUT,
             input_topic_id: String::new(),
             changelog_topic_id: String::new(),
             stop: Arc::default(),
@@ -123,10 +120,7 @@ impl VerifyArgs {
     }
 }
 
-/// Runs the command: the result to `out`, errors to `err`. Returns the exit code.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
+/// Prints the result to `out` and errors to `err`.
 pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let config = match hotspare_config::load(Some(&args.config), std::env::vars(), &args.sets) {
         Ok(config) => config,
@@ -199,7 +193,7 @@ mod tests {
     fn by_default_everything_is_compared_from_the_start_to_now() {
         let options = parse(&[]).unwrap().options();
         assert_eq!((options.from, options.to), (None, None));
-        assert_eq!((options.partitions, options.against), (None, Against::default()));
+        assert_eq!((options.partitions, options.against), (None, ComparedTopics::default()));
     }
 
     #[test]
@@ -209,7 +203,7 @@ mod tests {
         let options = args.options();
         assert_eq!((options.from, options.to), (Some(Offset(7)), Some(Offset(9))));
         assert_eq!(options.partitions, Some(vec![PartitionId(3)]));
-        assert_eq!(options.against, Against { output: true, changelog: false, dead_letters: true });
+        assert_eq!(options.against, ComparedTopics { output: true, changelog: false, dead_letters: true });
         for wrong in [["--from", "now"], ["--to", "-1"], ["--against", "input"]] {
             assert!(parse(&wrong).is_err(), "{wrong:?}");
         }

@@ -11,25 +11,22 @@ use serde::Deserialize;
 
 use crate::status::show::{Align, age, or_unknown, table};
 
-/// `hotspare windows`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct WindowsArgs {
-    /// Which node to ask.
     #[command(flatten)]
     pub client: ClientArgs,
-    /// The device, as in the outputs.
+    /// The device name, as it appears in the outputs.
     pub device: String,
     /// Show only this metric.
     #[arg(long, value_name = "METRIC")]
     pub metric: Option<String>,
-    /// How old the answer may be.
+    /// Maximum age of the data.
     #[arg(long, value_name = "DURATION", default_value = "1s")]
     pub max_age: Timespan,
 }
 
-/// What the table shows of a window.
 #[derive(Deserialize)]
-struct Shown {
+struct WindowRow {
     metric: String,
     #[serde(default)]
     window: Option<String>,
@@ -43,10 +40,6 @@ struct Shown {
     last_ms: i64,
 }
 
-/// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let found = match find(args) {
         Ok(found) => found,
@@ -70,7 +63,7 @@ pub fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::
     Ok(EXIT_DONE)
 }
 
-/// Asks a node, and then those that have the partitions which that one has not.
+/// Queries one node, then the nodes that hold the partitions missing from its response.
 fn find(args: &WindowsArgs) -> Result<WindowsDoc, ClientError> {
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.append_pair("device", &args.device).append_pair("max_age", &args.max_age.to_string());
@@ -85,7 +78,7 @@ fn find(args: &WindowsArgs) -> Result<WindowsDoc, ClientError> {
             continue;
         }
         let client = ClientArgs { servers: vec![server], ..args.client.clone() };
-        // Another one may have the same partitions.
+        // Ignore the error, because another node may hold the same partitions.
         let Ok(more) = Client::new(&client).get(&path).and_then(|answer| answer.document::<WindowsDoc>()) else {
             continue;
         };
@@ -106,7 +99,7 @@ fn list(partitions: &[PartitionId]) -> String {
     partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The windows by metric and start.
+/// Renders the windows sorted by metric and start time.
 fn render(found: &WindowsDoc) -> serde_json::Result<String> {
     use Align::{Left, Right};
     let columns = [
@@ -125,14 +118,14 @@ fn render(found: &WindowsDoc) -> serde_json::Result<String> {
     let mut rows = Vec::new();
     for partition in &found.partitions {
         for window in &partition.windows {
-            let shown: Shown = serde_json::from_str(window.get())?;
+            let shown: WindowRow = serde_json::from_str(window.get())?;
             rows.push((shown, partition.as_of.age_ms));
         }
     }
     rows.sort_by(|(a, _), (b, _)| {
         (&a.metric, &a.window, a.window_start_ms).cmp(&(&b.metric, &b.window, b.window_start_ms))
     });
-    let row = |(shown, age_ms): &(Shown, u64)| {
+    let row = |(shown, age_ms): &(WindowRow, u64)| {
         vec![
             shown.metric.clone(),
             shown.window.clone().unwrap_or_else(|| "-".to_owned()),

@@ -1,5 +1,4 @@
-//! `values.schema.json` of the chart: what is around the configuration (`deploy/helm/values.outer.json`), and the
-//! configuration as the sections declare it. Keys that follow from how the pods stand are the chart's own and left out.
+//! Generates the Helm chart's `values.schema.json` from `deploy/helm/values.outer.json` and the configuration types.
 
 use std::borrow::Cow;
 
@@ -11,7 +10,7 @@ use serde_json::{Value, json};
 use crate::rules::{STANDBYS_MAX, VOTERS};
 use crate::{Properties, Sections};
 
-/// The pods' addresses, names and folders: `deploy/helm/hotspare/templates/_helpers.tpl` sets them.
+/// Keys that the schema omits because `deploy/helm/hotspare/templates/_helpers.tpl` derives them from the pods.
 const SET_BY_THE_CHART: [(&str, &[&str]); 6] = [
     ("ClusterSection", &["expected_slots", "seeds"]),
     ("NodeSection", &["slot", "data_dir", "zone"]),
@@ -35,7 +34,7 @@ impl JsonSchema for Properties {
     }
 }
 
-/// The types of the configuration: `definitions` by name, `Sections` among them.
+/// The JSON Schema `definitions` of all configuration types, including `Sections`.
 pub(super) fn sections_schema() -> Value {
     let mut root = Value::from(SchemaSettings::draft07().into_generator().into_root_schema_for::<Sections>());
     let mut definitions = root["definitions"].take();
@@ -64,7 +63,7 @@ fn values_schema() -> String {
     serde_json::to_string_pretty(&outer).unwrap() + "\n"
 }
 
-/// Defaults of whole sections and of the sizes of integers would only be noise; those of keys stay.
+/// Removes the defaults of whole sections and the `format` of integers. The defaults of single keys stay.
 fn without_defaults(schema: &mut Value) {
     match schema {
         Value::Object(map) => {

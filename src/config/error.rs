@@ -1,15 +1,14 @@
-//! What is wrong with a configuration.
+//! Configuration errors.
 
 use std::fmt;
 
 use crate::source::Origin;
 
-/// One thing that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigError {
-    /// Where it was set.
+    /// Where the invalid value was set.
     pub origin: Origin,
-    /// The key, such as `failover.suspect_after`; empty if it is about the file as a whole.
+    /// The key, such as `failover.suspect_after`. Empty for an error in the file as a whole.
     pub key: String,
     /// What is wrong and what to do.
     pub message: String,
@@ -25,10 +24,10 @@ impl fmt::Display for ConfigError {
     }
 }
 
-/// All that is wrong with a configuration, in the order of the file; one line each when displayed.
+/// All errors of a configuration, in file order. Displays as one line per error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigErrors {
-    /// At least one.
+    /// Never empty.
     pub errors: Vec<ConfigError>,
 }
 

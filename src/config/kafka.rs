@@ -1,4 +1,4 @@
-//! `[kafka]`: properties of the Kafka client, and secrets that stand in files.
+//! `[kafka]`: Kafka client properties, including secrets that are read from files.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,25 +15,25 @@ use crate::sections::section;
 section! {
     /// `[kafka]`: the Kafka client.
     pub struct KafkaSection {
-        /// Properties by the names that librdkafka gives them. `"bootstrap.servers"` is required. A value may be `{
-        /// file = "/path" }`: it is then read from that file at each use. `docs/KAFKA.md` names all properties.
+        /// Client properties, named as in librdkafka. `"bootstrap.servers"` is required. A value `{ file = "/path" }`
+        /// is read from that file at each use. `docs/KAFKA.md` lists all properties.
         pub properties: Properties = Properties::default(),
-        /// Properties only for what reads. They stand above `properties`.
+        /// Properties for consumers only. They override `properties`.
         pub consumer: Properties = Properties::default(),
-        /// Properties only for what writes. They stand above `properties`.
+        /// Properties for producers only. They override `properties`.
         pub producer: Properties = Properties::default(),
-        /// Consumer group that shows lag tools how far the input was read. Nothing else uses it. If empty:
+        /// The consumer group that shows the input offsets to lag monitoring tools. It has no other use. Default:
         /// `cluster.name`.
         pub group_id: String = String::new(),
-        /// Longest wait for an answer about topics.
+        /// Timeout for topic admin requests.
         pub operation_timeout: Timespan = Timespan::from_secs(10),
-        /// How often round trips to the brokers are measured and the consumer group is told.
+        /// How often broker round trips are measured and offsets are committed to the consumer group.
         pub statistics_interval: Timespan = Timespan::from_secs(1),
     }
 }
 
-/// Properties on which exactness rests, and why each is not the user's to set.
-pub(super) const REFUSED: [(&str, &str); 7] = [
+/// Properties that users must not set because exactly-once processing depends on them, each with the reason.
+pub(super) const RESERVED_PROPERTIES: [(&str, &str); 7] = [
     ("acks", "transactions need acks=all, which hotspare sets; remove it"),
     ("enable.auto.commit", "the offset that counts is in the progress record; remove it"),
     ("enable.auto.offset.store", "the offset that counts is in the progress record; remove it"),
@@ -52,44 +52,32 @@ const PRODUCER_DEFAULTS: [(&str, &str); 1] = [("compression.type", "lz4")];
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read the secret of kafka property \"{property}\" from \"{}\": {source}. Check that the file is there and readable", path.display())]
 pub struct SecretError {
-    /// The property.
     pub property: String,
-    /// The file.
     pub path: PathBuf,
-    /// The system's error.
     pub source: io::Error,
 }
 
 impl KafkaSection {
-    /// Settings of what reads.
-    ///
-    /// # Errors
-    /// A secret's file cannot be read.
+    /// The merged consumer properties, with secrets read from their files.
     pub fn consumer_properties(&self) -> Result<BTreeMap<String, String>, SecretError> {
         read(&[], &[&self.properties, &self.consumer])
     }
 
-    /// Settings of what writes.
-    ///
-    /// # Errors
-    /// A secret's file cannot be read.
+    /// The merged producer properties, with secrets read from their files.
     pub fn producer_properties(&self) -> Result<BTreeMap<String, String>, SecretError> {
         read(&PRODUCER_DEFAULTS, &[&self.properties, &self.producer])
     }
 
-    /// Settings of what looks at topics and changes them.
-    ///
-    /// # Errors
-    /// A secret's file cannot be read.
+    /// The admin client properties, with secrets read from their files.
     pub fn admin_properties(&self) -> Result<BTreeMap<String, String>, SecretError> {
         read(&[], &[&self.properties])
     }
 
-    /// Where to begin; empty if that is not said.
+    /// The value of `bootstrap.servers` for display. Empty if it is not set.
     #[must_use]
     pub fn servers(&self) -> String {
         const SERVERS: &str = "bootstrap.servers";
-        self.properties.get(SERVERS).map(|servers| servers.shown(SERVERS)).unwrap_or_default()
+        self.properties.get(SERVERS).map(|servers| servers.redacted(SERVERS)).unwrap_or_default()
     }
 
     /// The three tables with their names in the configuration.
@@ -107,30 +95,26 @@ fn read(defaults: &[(&str, &str)], tables: &[&Properties]) -> Result<BTreeMap<St
     Ok(all)
 }
 
-/// Properties by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Properties(BTreeMap<String, Property>);
 
 impl Properties {
-    /// The value of one.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Property> {
         self.0.get(name)
     }
 
-    /// Sets one.
     pub fn set(&mut self, name: &str, value: &str) {
         self.0.insert(name.to_owned(), Property::Text(value.to_owned()));
     }
 
-    /// All, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Property)> {
         self.0.iter().map(|(name, property)| (name.as_str(), property))
     }
 }
 
-/// From lines `name=value`, as other clients have them in files. Empty lines and those that begin with `#` say nothing.
+/// Parses the `name=value` lines of a properties file. Skips blank lines and `#` comments.
 impl FromStr for Properties {
     type Err = String;
 
@@ -140,7 +124,7 @@ impl FromStr for Properties {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            // The line itself may hold a secret.
+            // Do not quote the line: it may contain a secret.
             let (name, value) = line.split_once('=').ok_or_else(|| format!("line {number} is not name=value"))?;
             properties.set(name.trim_end(), value.trim_start());
         }
@@ -148,20 +132,17 @@ impl FromStr for Properties {
     }
 }
 
-/// The value of a property. It is never shown if it may be a secret, neither by `Debug` nor by serialising.
+/// The value of a property. `Debug` and `Serialize` redact it, because it may be a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Property {
-    /// As it stands in the configuration; numbers and true, false as text.
+    /// An inline value. Numbers and booleans are converted to strings.
     Text(String),
-    /// In a file.
+    /// The file that contains the value.
     File(PathBuf),
 }
 
 impl Property {
-    /// The value; from the file now, without one newline at its end.
-    ///
-    /// # Errors
-    /// The file cannot be read.
+    /// Returns the value. A file is read on each call, and one trailing newline is removed.
     pub fn read(&self, property: &str) -> Result<String, SecretError> {
         match self {
             Property::Text(text) => Ok(text.clone()),
@@ -179,9 +160,9 @@ impl Property {
         }
     }
 
-    /// The value as it may be shown.
+    /// The value for display, with secrets redacted.
     #[must_use]
-    pub fn shown(&self, property: &str) -> String {
+    pub fn redacted(&self, property: &str) -> String {
         match self {
             Property::Text(text) if is_secret(property) => format!("<{} bytes>", text.len()),
             Property::Text(text) => text.clone(),
@@ -208,7 +189,7 @@ impl fmt::Debug for Property {
     }
 }
 
-/// Without its name nothing tells whether a value is a secret, so it is not shown; see [`Property::shown`].
+/// Always redacts, because only the property name shows whether a value is secret. See [`Property::redacted`].
 impl Serialize for Property {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("{self:?}"))
@@ -280,7 +261,7 @@ mod tests {
         fs::write(&path, "\u{feff}six\r\n").unwrap();
         assert_eq!(property.read("sasl.password").unwrap(), "six");
         fs::write(&path, "two").unwrap();
-        assert_eq!(property.shown("sasl.password"), format!("<file {}, 3 bytes>", path.display()));
+        assert_eq!(property.redacted("sasl.password"), format!("<file {}, 3 bytes>", path.display()));
     }
 
     #[test]
@@ -297,8 +278,8 @@ mod tests {
     #[test]
     fn a_secret_is_never_shown() {
         let password = Property::Text("hunter2".to_owned());
-        assert_eq!(password.shown("sasl.password"), "<7 bytes>");
-        assert_eq!(password.shown("client.id"), "hunter2");
+        assert_eq!(password.redacted("sasl.password"), "<7 bytes>");
+        assert_eq!(password.redacted("client.id"), "hunter2");
         let properties = Properties(BTreeMap::from([("sasl.password".to_owned(), password)]));
         let kafka = KafkaSection { properties, ..KafkaSection::default() };
         assert!(!format!("{kafka:?}").contains("hunter2"));
@@ -306,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_of_a_kind_of_client_stand_above_common_ones_and_those_above_our_defaults() {
+    fn client_properties_override_common_properties_and_defaults() {
         let kafka: KafkaSection = toml::from_str(
             "properties = { 'bootstrap.servers' = 'a:1', 'reconnect.backoff.ms' = 7, 'client.rack' = 'x' }\n\
              consumer = { 'client.id' = 'c', 'client.rack' = 'y' }\nproducer = { 'compression.type' = 'zstd' }",

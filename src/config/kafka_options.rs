@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use hotspare_kafka::{Admin, Clients, KafkaOptions, Kind, TopicNames};
+use hotspare_kafka::{Admin, ClientKind, KafkaOptions, PropertySource, TopicNames};
 
 use crate::{Config, KafkaSection};
 
 impl KafkaSection {
     /// The client properties. `client_id` applies unless the user has set `client.id`.
     #[must_use]
-    pub fn clients(&self, client_id: &str) -> Clients {
+    pub fn clients(&self, client_id: &str) -> PropertySource {
         let (kafka, client_id) = (self.clone(), client_id.to_owned());
         Arc::new(move |kind| {
             let properties = match kind {
-                Kind::Consumer => kafka.consumer_properties(),
-                Kind::Producer => kafka.producer_properties(),
-                Kind::Admin => kafka.admin_properties(),
+                ClientKind::Consumer => kafka.consumer_properties(),
+                ClientKind::Producer => kafka.producer_properties(),
+                ClientKind::Admin => kafka.admin_properties(),
             };
             let mut properties = properties.map_err(|error| error.to_string())?;
             properties.entry("client.id".to_owned()).or_insert_with(|| client_id.clone());
@@ -73,7 +73,7 @@ mod tests {
         let id = |more: Option<&str>| {
             let sets: Vec<String> = sets.iter().copied().chain(more).map(str::to_owned).collect();
             let options = crate::load(None, std::iter::empty(), &sets).unwrap().kafka_options();
-            (options.clients)(Kind::Producer).unwrap().remove("client.id").unwrap()
+            (options.clients)(ClientKind::Producer).unwrap().remove("client.id").unwrap()
         };
         assert_eq!(id(None), "plant");
         assert_eq!(id(Some("kafka.properties.client.id=quota-7")), "quota-7");

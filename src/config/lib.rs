@@ -1,4 +1,4 @@
-//! The configuration: one TOML file, environment variables and flags; typed, checked, all errors at once.
+//! Loads the configuration from a TOML file, environment variables and flags, and reports all errors at once.
 
 mod error;
 mod kafka;
@@ -30,14 +30,14 @@ use serde::Serialize;
 pub use source::Origin;
 use source::{Sources, path_of};
 
-/// Where the file is looked for if no other is named.
+/// The configuration file if `--config` is not given.
 pub const DEFAULT_PATH: &str = "/etc/hotspare/hotspare.toml";
-/// Beginning of the names of environment variables; two underscores stand between levels.
+/// The prefix of environment variables. Two underscores separate the levels of a key.
 pub const VARIABLE_PREFIX: &str = "HOTSPARE_";
-/// Port of peers where none is given.
+/// The default port for connections between nodes.
 pub const PEERS_PORT: u16 = 7400;
 
-/// Settings that are accepted and do nothing, so that each configuration that once was good still is.
+/// Obsolete settings. They are still accepted so that old configurations stay valid.
 const WITHOUT_EFFECT: [&str; 6] = [
     "auth.certificates",
     "auth.write",
@@ -47,22 +47,21 @@ const WITHOUT_EFFECT: [&str; 6] = [
     "replication.fetch_wait",
 ];
 
-/// A checked configuration, with everything derived filled in. Its sections are its fields.
+/// A validated configuration with derived defaults filled in. Dereferences to its [`Sections`].
 #[derive(Clone, Debug)]
 pub struct Config {
     sections: Sections,
     semantics: Arc<Semantics>,
-    shown: Vec<Shown>,
+    effective_settings: Vec<EffectiveSetting>,
 }
 
 /// One setting as `config check --show-origin` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct EffectiveSetting {
     /// The key, such as `failover.suspect_after`.
     pub key: String,
-    /// The value as TOML; secrets are left out.
+    /// The value as TOML, with secrets redacted.
     pub value: String,
-    /// Where it was set.
     pub origin: Origin,
 }
 
@@ -75,13 +74,13 @@ impl Deref for Config {
 }
 
 impl Config {
-    /// What `input`, `window` and `output` mean.
+    /// The compiled `[input]`, `[window]` and `[output]` settings.
     #[must_use]
     pub fn semantics(&self) -> &Arc<Semantics> {
         &self.semantics
     }
 
-    /// The same configuration with other rules of aggregation.
+    /// A copy with different compiled `[input]`, `[window]` and `[output]` settings.
     #[must_use]
     pub fn with_semantics(&self, semantics: Arc<Semantics>) -> Self {
         Self { semantics, ..self.clone() }
@@ -95,21 +94,22 @@ impl Config {
 
     /// Every setting with its value and where it was set.
     #[must_use]
-    pub fn shown(&self) -> &[Shown] {
-        &self.shown
+    pub fn effective_settings(&self) -> &[EffectiveSetting] {
+        &self.effective_settings
     }
 
-    /// Settings that somebody has set, and that do nothing.
+    /// The obsolete settings that the user has set.
     #[must_use]
-    pub fn without_effect(&self) -> Vec<&Shown> {
-        let is_set = |one: &&Shown| one.origin != Origin::Default && WITHOUT_EFFECT.contains(&one.key.as_str());
-        self.shown.iter().filter(is_set).collect()
+    pub fn without_effect(&self) -> Vec<&EffectiveSetting> {
+        let is_set =
+            |one: &&EffectiveSetting| one.origin != Origin::Default && WITHOUT_EFFECT.contains(&one.key.as_str());
+        self.effective_settings.iter().filter(is_set).collect()
     }
 
     /// Hash of the settings that must be equal on all nodes, without `input`, `window` and `output`, which have a hash of their own.
     #[must_use]
     pub fn cluster_wide_hash(&self) -> u64 {
-        /// Without what came later, so that the versions before have the same hash.
+        /// Omits newer drill settings, so that older versions compute the same hash.
         #[derive(Serialize)]
         struct Drill {
             enabled: bool,
@@ -143,13 +143,10 @@ impl Config {
     }
 }
 
-/// Reads, merges and checks a configuration. A flag stands above the environment, that above the file, that above defaults.
+/// Reads, merges and validates a configuration. The precedence is flags, environment, file, defaults.
 ///
-/// `path` None: no file. `env`: all variables; those that do not begin with `HOTSPARE_` or have no `__` are passed over.
-/// `sets`: `section.key=value`.
-///
-/// # Errors
-/// All that is wrong: unknown keys, wrong types, broken rules.
+/// Variables in `env` are ignored unless they start with `HOTSPARE_` and contain `__`. Each of `sets` is
+/// `section.key=value`.
 pub fn load(
     path: Option<&Path>,
     env: impl Iterator<Item = (String, String)>,
@@ -201,7 +198,7 @@ fn load_text(
         key: misfit.key,
         message: misfit.message,
     }));
-    derive(&mut sections, env);
+    fill_derived_defaults(&mut sections, env);
 
     let semantics = Semantics::compile(&sections.input, &sections.window, &sections.output);
     let mut found = Vec::new();
@@ -214,13 +211,13 @@ fn load_text(
         let origin = sources.origin_of(&refused.key);
         found.push(ConfigError { origin, key: refused.key.clone(), message: refused.message.clone() });
     }
-    // What does not even fit its type was replaced by the default: no use to judge that.
+    // A value of the wrong type was replaced by its default, so rule violations for that key would mislead.
     found.retain(|broken| !errors.iter().any(|misfit| misfit.key == broken.key));
     errors.extend(found);
     match semantics {
         Ok(semantics) if errors.is_empty() => {
-            let shown = show(&sections, &sources);
-            Ok(Config { sections, semantics: Arc::new(semantics), shown })
+            let shown = list_settings(&sections, &sources);
+            Ok(Config { sections, semantics: Arc::new(semantics), effective_settings: shown })
         }
         _ => Err(errors),
     }
@@ -239,7 +236,7 @@ fn set_from_env<'a>(sources: &mut Sources<'a>, env: &'a [(String, String)]) {
             && section == "kafka"
             && ["properties", "consumer", "producer"].contains(&table.as_str())
         {
-            // A variable's name cannot have the dots of a property's name.
+            // Variable names cannot contain dots, so Kafka property names use underscores.
             property.iter_mut().for_each(|part| *part = part.replace('_', "."));
         }
         sources.set(&path_of(parts), value, Origin::Variable(name.clone()));
@@ -255,7 +252,7 @@ fn set_from_flags<'a>(sources: &mut Sources<'a>, sets: &'a [String], errors: &mu
             Some((key, parts, value)) if parts.len() >= 2 && parts.iter().all(|part| !part.is_empty()) => {
                 sources.set(&path_of(parts), value, Origin::Flag(key.to_owned()));
             }
-            // The value is not shown, for it may be a secret.
+            // Do not show the value: it may be a secret.
             _ => errors.push(ConfigError {
                 origin: Origin::Flag(set.split('=').next().unwrap_or_default().to_owned()),
                 key: String::new(),
@@ -265,8 +262,8 @@ fn set_from_flags<'a>(sources: &mut Sources<'a>, sets: &'a [String], errors: &mu
     }
 }
 
-/// Fills in what stands for a value derived from others.
-fn derive(sections: &mut Sections, env: &[(String, String)]) {
+/// Fills in the empty settings whose defaults depend on other settings.
+fn fill_derived_defaults(sections: &mut Sections, env: &[(String, String)]) {
     let Sections { cluster, node, peers, kafka, topics, http, .. } = sections;
     let or = |value: &mut String, derived: String| {
         if value.is_empty() {
@@ -293,17 +290,17 @@ fn host_name(env: &[(String, String)]) -> String {
     from_kernel.or_else(from_env).unwrap_or_default().trim().to_owned()
 }
 
-fn show(sections: &Sections, sources: &Sources<'_>) -> Vec<Shown> {
+fn list_settings(sections: &Sections, sources: &Sources<'_>) -> Vec<EffectiveSetting> {
     let mut shown = Vec::new();
     if let Ok(table) = toml::Table::try_from(sections) {
         flatten("", &table, &mut shown);
     }
     for one in &mut shown {
         one.origin = sources.origin_of(&one.key);
-        // Serialising hides every property, for it does not know its name.
+        // Serialization redacts every Kafka property. Restore the ones that are not secret.
         let property = sections.kafka.tables().into_iter().find_map(|(table, properties)| {
             let name = one.key.strip_prefix(table)?.strip_prefix('.')?;
-            Some(properties.get(name)?.shown(name))
+            Some(properties.get(name)?.redacted(name))
         });
         if let Some(property) = property {
             one.value = toml::Value::String(property).to_string();
@@ -312,12 +309,12 @@ fn show(sections: &Sections, sources: &Sources<'_>) -> Vec<Shown> {
     shown
 }
 
-fn flatten(prefix: &str, table: &toml::Table, shown: &mut Vec<Shown>) {
+fn flatten(prefix: &str, table: &toml::Table, shown: &mut Vec<EffectiveSetting>) {
     for (name, value) in table {
         let key = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
         match value {
             toml::Value::Table(inner) => flatten(&key, inner, shown),
-            other => shown.push(Shown { key, value: other.to_string(), origin: Origin::Default }),
+            other => shown.push(EffectiveSetting { key, value: other.to_string(), origin: Origin::Default }),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! From merged values to typed sections, with all errors at once.
+//! Deserializes the merged values into sections and collects all errors.
 //!
-//! Serde stops at the first error. So what it stumbled over is taken out, with its name and place noted, and it is asked
-//! again until nothing is left to complain about. The structs themselves are thereby the only list of known keys.
+//! Serde stops at the first error. So this module records the offending value, removes it and retries until
+//! deserialization succeeds. The structs remain the only list of known keys.
 
 use std::ops::Range;
 
@@ -11,19 +11,19 @@ use toml::de::{DeTable, DeValue, Deserializer};
 
 use crate::sections::Sections;
 
-/// How alike two names must be to be taken for each other; 1 is equal.
+/// The minimum Jaro-Winkler similarity for a "did you mean" suggestion.
 const SIMILARITY_MIN: f64 = 0.8;
 
-/// A value that the sections do not take.
+/// An unknown key, or a value of the wrong type.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Misfit {
+pub(super) struct InvalidValue {
     pub(super) key: String,
     pub(super) span: Range<usize>,
     pub(super) message: String,
 }
 
-/// The sections, with defaults in place of what does not fit.
-pub(super) fn read(table: &DeTable<'_>) -> (Sections, Vec<Misfit>) {
+/// Deserializes the sections. Invalid values are replaced by their defaults.
+pub(super) fn read(table: &DeTable<'_>) -> (Sections, Vec<InvalidValue>) {
     let mut table = table.clone();
     let mut misfits = Vec::new();
     loop {
@@ -33,17 +33,16 @@ pub(super) fn read(table: &DeTable<'_>) -> (Sections, Vec<Misfit>) {
         };
         let span = error.span().unwrap_or(0..0);
         let mut path = Vec::new();
-        let taken_out = take_out(&mut table, &span, &mut path);
-        misfits.push(Misfit { message: explain(error.message(), &path), key: path.join("."), span });
+        let taken_out = remove_at_span(&mut table, &span, &mut path);
+        misfits.push(InvalidValue { message: explain(error.message(), &path), key: path.join("."), span });
         if !taken_out {
             return (Sections::default(), misfits);
         }
     }
 }
 
-/// Whether the only value in this table is of a type that its key takes. An unknown key takes anything: what is wrong
-/// with it is not its value.
-pub(super) fn fits(table: &DeTable<'_>) -> bool {
+/// Whether all keys in the table are known and all values have the right type.
+pub(super) fn deserializes(table: &DeTable<'_>) -> bool {
     deserialize(table).is_ok()
 }
 
@@ -51,8 +50,8 @@ fn deserialize(table: &DeTable<'_>) -> Result<Sections, toml::de::Error> {
     Sections::deserialize(Deserializer::from(Spanned::new(0..0, table.clone())))
 }
 
-/// Takes out the key or value with exactly this range; `path` becomes its name.
-fn take_out(table: &mut DeTable<'_>, span: &Range<usize>, path: &mut Vec<String>) -> bool {
+/// Removes the key or value with exactly this span and writes its key to `path`.
+fn remove_at_span(table: &mut DeTable<'_>, span: &Range<usize>, path: &mut Vec<String>) -> bool {
     let hit = table.iter().find(|(key, value)| key.span() == *span || value.span() == *span);
     if let Some(name) = hit.map(|(key, _)| key.get_ref().clone().into_owned()) {
         table.remove(name.as_str());
@@ -62,7 +61,7 @@ fn take_out(table: &mut DeTable<'_>, span: &Range<usize>, path: &mut Vec<String>
     for (key, value) in table.iter_mut() {
         path.push(key.get_ref().clone().into_owned());
         let found = match value.get_mut() {
-            DeValue::Table(inner) => take_out(inner, span, path),
+            DeValue::Table(inner) => remove_at_span(inner, span, path),
             DeValue::Array(items) => {
                 let hit = items.iter().position(|item| item.span() == *span);
                 if let Some(at) = hit {
@@ -70,7 +69,7 @@ fn take_out(table: &mut DeTable<'_>, span: &Range<usize>, path: &mut Vec<String>
                 }
                 hit.is_some()
                     || items.iter_mut().any(|item| match item.get_mut() {
-                        DeValue::Table(inner) => take_out(inner, span, path),
+                        DeValue::Table(inner) => remove_at_span(inner, span, path),
                         _ => false,
                     })
             }
@@ -84,7 +83,7 @@ fn take_out(table: &mut DeTable<'_>, span: &Range<usize>, path: &mut Vec<String>
     false
 }
 
-/// Serde's words in ours.
+/// Rewrites a serde error for operators.
 fn explain(message: &str, path: &[String]) -> String {
     if let Some((name, known)) = unknown(message, "unknown field `") {
         let parent = &path[..path.len().saturating_sub(1)];
@@ -105,13 +104,13 @@ fn explain(message: &str, path: &[String]) -> String {
     for beginning in ["invalid type: ", "invalid value: "] {
         let found_wanted = message.strip_prefix(beginning).and_then(|rest| rest.rsplit_once(", expected "));
         if let Some((found, wanted)) = found_wanted {
-            return format!("it is the {}; it must be {}", found.replace('`', ""), in_words(wanted));
+            return format!("it is the {}; it must be {}", found.replace('`', ""), describe_type(wanted));
         }
     }
     message.to_owned()
 }
 
-/// Name and alternatives of "unknown field `x`, expected one of `a`, `b`".
+/// Extracts the name and the alternatives from "unknown field `x`, expected one of `a`, `b`".
 fn unknown<'a>(message: &'a str, beginning: &str) -> Option<(&'a str, Vec<&'a str>)> {
     let (name, rest) = message.strip_prefix(beginning)?.split_once('`')?;
     Some((name, rest.split('`').skip(1).step_by(2).collect()))
@@ -123,7 +122,7 @@ fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     (likeness(best) >= SIMILARITY_MIN).then_some(*best)
 }
 
-fn in_words(wanted: &str) -> &str {
+fn describe_type(wanted: &str) -> &str {
     match wanted {
         "u16" | "u32" | "u64" | "usize" => "a whole number, not below 0",
         "i32" | "i64" => "a whole number",

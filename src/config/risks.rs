@@ -1,4 +1,4 @@
-//! What a configuration permits and yet gives secrets away, each with its repair.
+//! Warnings about valid settings that expose secrets.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -9,14 +9,14 @@ use crate::Config;
 use crate::kafka::Property;
 use crate::sections::Sections;
 
-/// Properties that name a file with a key.
+/// Kafka properties that hold the path of a private key.
 const KEY_FILES: [&str; 2] = ["ssl.key.location", "ssl.keystore.location"];
 
 impl Config {
-    /// Secrets that others can read, on the disk of this machine or on the way. A sentence each.
+    /// One warning for each secret that others can read on disk or on the network.
     #[must_use]
     pub fn risks(&self) -> Vec<String> {
-        let secrets = secret_files(self).into_iter().filter(|(_, path)| is_readable_for_all(path));
+        let secrets = secret_files(self).into_iter().filter(|(_, path)| is_world_readable(path));
         let on_disk = secrets.map(|(key, path)| {
             let path = path.display();
             format!("{key}: every user of this machine can read {path}. Repair: chmod o= {path}")
@@ -25,8 +25,8 @@ impl Config {
     }
 }
 
-/// Without tokens nobody can change anything, and what can be read is open to everybody who reaches the port: there is nothing
-/// to hide then.
+/// Warns if tokens cross the network in plain HTTP. Without tokens the API is public and read-only, so nothing can
+/// leak.
 fn plain_tokens(sections: &Sections) -> Option<String> {
     let listen = sections.http.listen.parse::<SocketAddr>().ok().filter(|address| !address.ip().is_loopback())?;
     let is_plain = sections.tls.http_cert.as_os_str().is_empty();
@@ -55,8 +55,8 @@ fn secret_files(sections: &Sections) -> Vec<(String, &Path)> {
     own.chain(kafka).collect()
 }
 
-/// Whether users who are neither owner nor in the group can read a file, through all the folders above it.
-fn is_readable_for_all(path: &Path) -> bool {
+/// Whether the file is world-readable and all its parent directories are world-searchable.
+fn is_world_readable(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let permits = |path: &Path, right: u32| fs::metadata(path).is_ok_and(|metadata| metadata.mode() & right != 0);
     permits(&path, 0o004) && path.ancestors().skip(1).all(|folder| permits(folder, 0o001))
@@ -103,7 +103,7 @@ mod tests {
             found.contains("auth.tokens_file: ") && found.contains("kafka.properties.ssl.key.location: "),
             "{found}"
         );
-        // As Kubernetes mounts secrets for a group.
+        // Kubernetes mounts secrets with this mode for a group.
         set(&file, 0o440);
         assert_eq!(risks(&[&tokens]), "");
     }

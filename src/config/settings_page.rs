@@ -1,4 +1,4 @@
-//! `docs/settings.md`: every setting with its default and its meaning, as the sections declare them.
+//! Generates the settings page from the doc comments and defaults of the sections.
 
 use std::fmt::Write as _;
 
@@ -20,8 +20,8 @@ Durations are whole numbers with `ms`, `s`, `m`, `h` or `d`. Sizes have `B`, `Ki
 types.
 ";
 
-/// What most clusters set, in the order in which a new user meets it.
-const FIRST: [&str; 20] = [
+/// The settings that most clusters need, in the order in which a new user needs them.
+const ESSENTIAL: [&str; 20] = [
     "cluster.name",
     "cluster.expected_slots",
     "cluster.voters",
@@ -44,8 +44,8 @@ const FIRST: [&str; 20] = [
     "auth.tokens_file",
 ];
 
-/// Timers and bounds that depend on each other, and that nobody had a reason to change.
-const LEFT_ALONE: [&str; 29] = [
+/// Interdependent timers and limits that rarely need tuning.
+const ADVANCED: [&str; 29] = [
     "active.commit_bytes_max",
     "active.commit_entries_max",
     "checkpoint.changelog_bytes",
@@ -78,7 +78,7 @@ const LEFT_ALONE: [&str; 29] = [
 ];
 
 struct Table {
-    /// As it is written: `[input.time]`.
+    /// The TOML header, such as `[input.time]`.
     name: String,
     meaning: String,
     settings: Vec<Setting>,
@@ -100,7 +100,7 @@ fn tables() -> Vec<Table> {
     tables
 }
 
-/// What a property refers to, if that is a table with settings of its own.
+/// The definition that a property refers to, if the property is a nested table.
 fn definition<'a>(definitions: &'a Value, property: &Value) -> Option<&'a Value> {
     let inner = ["allOf", "anyOf"].iter().find_map(|of| property[of].get(0)).unwrap_or(property);
     let name = inner["$ref"].as_str().or_else(|| property["items"]["$ref"].as_str())?.rsplit('/').next()?;
@@ -134,7 +134,7 @@ fn add(tables: &mut Vec<Table>, definitions: &Value, name: &str, section: &Value
 
 fn meaning(schema: &Value) -> String {
     let text = schema["description"].as_str().unwrap_or_default();
-    // Of a table, what stands behind its name.
+    // Strip the table name from the start of the description.
     let text = text.split_once("]`: ").map_or(text.to_owned(), |(_, text)| text[..1].to_uppercase() + &text[1..]);
     let mut text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
     for page in ["security", "status-page", "KAFKA", "FORMATS", "SEMANTICS"] {
@@ -154,8 +154,8 @@ fn page() -> String {
             writeln!(text, "| `{key}` | {default} | {meaning} |").unwrap();
         }
     };
-    write("Set these first", "Most clusters need nothing else.", &FIRST.map(&find));
-    let apart = |key: &str| [&FIRST[..], &LEFT_ALONE, &WITHOUT_EFFECT].iter().any(|keys| keys.contains(&key));
+    write("Set these first", "Most clusters need nothing else.", &ESSENTIAL.map(&find));
+    let apart = |key: &str| [&ESSENTIAL[..], &ADVANCED, &WITHOUT_EFFECT].iter().any(|keys| keys.contains(&key));
     for table in &tables {
         let rest: Vec<_> = table.settings.iter().filter(|setting| !apart(&setting.key)).collect();
         if !rest.is_empty() {
@@ -163,7 +163,7 @@ fn page() -> String {
         }
     }
     let why = "These timers and bounds fit together as they are. Change one only if a runbook says so.";
-    write("Better left alone", why, &LEFT_ALONE.map(&find));
+    write("Better left alone", why, &ADVANCED.map(&find));
     let why = "Configurations that have these settings are accepted. A node names them in a warning when it starts.";
     writeln!(text, "\n## Without effect\n\n{why}\n").unwrap();
     writeln!(text, "{}.", WITHOUT_EFFECT.map(|key| format!("`{key}`")).join(", ")).unwrap();

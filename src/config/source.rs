@@ -1,7 +1,7 @@
-//! Where each value comes from: file, environment variable or flag, laid over one another.
+//! Merges the file, environment variables and flags, and tracks the origin of each value.
 //!
-//! The file and every single override have a range of their own in one line of numbers. Values carry their ranges through
-//! the parser, so that an error found at a value leads back to its line, variable or flag.
+//! Each override gets a synthetic span after the end of the file. Values keep their spans during deserialization, so an
+//! error can be traced to its line, variable or flag.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,18 +18,16 @@ use crate::read;
 /// Where a value was set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
-    /// In a file.
     File {
-        /// The file.
         path: PathBuf,
         /// Line, counted from 1.
         line: usize,
     },
-    /// By an environment variable of this name.
+    /// The name of an environment variable.
     Variable(String),
-    /// By the flag `--set` with this key.
+    /// The key of a `--set` flag.
     Flag(String),
-    /// Nowhere.
+    /// The value was not set.
     Default,
 }
 
@@ -52,17 +50,17 @@ const PROPERTY_TABLES: [&str; 3] = ["properties", "consumer", "producer"];
 pub(super) struct Sources<'a> {
     pub(super) table: DeTable<'a>,
     file: PathBuf,
-    /// Where the lines of the file begin.
+    /// The byte offset of each line of the file.
     lines: Vec<usize>,
-    /// End of the file's range.
+    /// The offset at which the synthetic spans start.
     file_end: usize,
     overrides: Vec<(Range<usize>, Origin)>,
-    /// Overrides of a key within a list of tables, which one of them was meant is not known.
+    /// Overrides that are ambiguous because their key is inside an array of tables.
     pub(super) within_lists: Vec<(String, Origin)>,
 }
 
 impl<'a> Sources<'a> {
-    /// Parses the file; its errors come all at once, and nothing else is looked at then.
+    /// Parses the file, or returns all its syntax errors.
     pub(super) fn parse(path: &Path, text: &'a str) -> Result<Sources<'a>, Vec<ConfigError>> {
         let mut sources = Sources { file: path.to_path_buf(), file_end: text.len() + 1, ..Sources::default() };
         sources.lines = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
@@ -84,7 +82,7 @@ impl<'a> Sources<'a> {
         Ok(sources)
     }
 
-    /// Lays one value over what is there. What type it has is found by trying.
+    /// Overrides one value. Uses the first interpretation of `raw` that has the right type for the key.
     pub(super) fn set(&mut self, path: &[String], raw: &'a str, origin: Origin) {
         if leads_into_list(&self.table, path) {
             self.within_lists.push((path.join("."), origin));
@@ -95,14 +93,14 @@ impl<'a> Sources<'a> {
         let fits = |value: &DeValue<'a>| {
             let mut alone = DeTable::new();
             insert(&mut alone, path, start, value.clone());
-            read::fits(&alone)
+            read::deserializes(&alone)
         };
         let chosen = candidates.iter().position(fits).unwrap_or(0);
         insert(&mut self.table, path, start, candidates.swap_remove(chosen));
         self.overrides.push((start..start + 2 * path.len() + 1, origin));
     }
 
-    /// Where the value with this range was set.
+    /// The origin of the value with this span.
     pub(super) fn origin(&self, span: &Range<usize>) -> Origin {
         if let Some((_, origin)) = self.overrides.iter().find(|(range, _)| range.contains(&span.start)) {
             return origin.clone();
@@ -118,7 +116,7 @@ impl<'a> Sources<'a> {
         locate(&self.table, key).map_or(Origin::Default, |span| self.origin(&span))
     }
 
-    /// `bootstrap.servers = "x"` without quotes is a table in a table for TOML; it is meant as one name.
+    /// Flattens unquoted property names such as `bootstrap.servers`, which TOML parses as nested tables.
     fn join_property_names(&mut self) {
         let Some(DeValue::Table(kafka)) = self.table.get_mut("kafka").map(Spanned::get_mut) else {
             return;
@@ -133,7 +131,7 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Whether a list stands on the way to a key.
+/// Whether the path passes through an array.
 fn leads_into_list(table: &DeTable<'_>, path: &[String]) -> bool {
     let Some((first, rest)) = path.split_first() else { return false };
     match table.get(first.as_str()).map(Spanned::get_ref) {
@@ -143,7 +141,7 @@ fn leads_into_list(table: &DeTable<'_>, path: &[String]) -> bool {
     }
 }
 
-/// How an override names a key: the parts, where property names are one part whatever their dots.
+/// Rejoins a dotted Kafka property name into one path component.
 pub(super) fn path_of(parts: Vec<String>) -> Vec<String> {
     let is_property = parts.len() > 3
         && parts.first().is_some_and(|part| part == "kafka")
@@ -167,7 +165,7 @@ fn join<'a>(table: DeTable<'a>, prefix: &str, joined: &mut DeTable<'a>) {
     }
 }
 
-/// `{ file = "/path" }`, or an empty table, which is left to be refused.
+/// Matches `{ file = "/path" }`. Also matches an empty table, so that deserialization can reject it.
 fn is_secret(table: &DeTable<'_>) -> bool {
     table.is_empty() || table.get("file").is_some_and(|value| value.get_ref().is_str())
 }
@@ -188,7 +186,7 @@ fn locate(table: &DeTable<'_>, key: &str) -> Option<Range<usize>> {
     None
 }
 
-/// Puts a value at a path. Each name and each value on the way gets a range of its own, from `start` on.
+/// Inserts a value. Each key and value along the path gets its own synthetic span, counted from `start`.
 fn insert<'a>(table: &mut DeTable<'a>, path: &[String], start: usize, value: DeValue<'a>) {
     let Some((first, rest)) = path.split_first() else {
         return;
@@ -196,7 +194,7 @@ fn insert<'a>(table: &mut DeTable<'a>, path: &[String], start: usize, value: DeV
     let is_table = table.get(first.as_str()).is_some_and(|value| value.get_ref().is_table());
     if rest.is_empty() || !is_table {
         let new = if rest.is_empty() { value.clone() } else { DeValue::Table(DeTable::new()) };
-        // Removed first, for a map keeps the old key, with its old range.
+        // Remove first, because `insert` would keep the old key and its span.
         table.remove(first.as_str());
         table
             .insert(Spanned::new(start..start + 1, Cow::Owned(first.clone())), Spanned::new(start + 1..start + 2, new));
@@ -207,7 +205,8 @@ fn insert<'a>(table: &mut DeTable<'a>, path: &[String], start: usize, value: DeV
     }
 }
 
-/// What a text from outside may mean, likeliest first: a text, a TOML value, a list of texts, a list of TOML values.
+/// The interpretations of an override, in order of preference: string, TOML value, list of strings, list of TOML
+/// values.
 fn candidates(raw: &str) -> Vec<DeValue<'_>> {
     let parts = || raw.split(',').map(str::trim).filter(|part| !part.is_empty());
     let mut candidates = vec![text_value(raw)];
@@ -215,7 +214,7 @@ fn candidates(raw: &str) -> Vec<DeValue<'_>> {
     candidates.push(DeValue::Array(parts().map(|part| Spanned::new(0..0, text_value(part))).collect()));
     let values: Option<Vec<_>> = parts().map(|part| Some(Spanned::new(0..0, toml_value(part)?))).collect();
     candidates.extend(values.map(|values| DeValue::Array(values.into_iter().collect())));
-    // What is written as TOML with brackets or quotes is meant so.
+    // Brackets or quotes show that TOML is intended.
     if raw.starts_with(['[', '{', '"', '\'']) && toml_value(raw).is_some() {
         candidates.swap(0, 1);
     }

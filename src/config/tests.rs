@@ -28,7 +28,7 @@ pub(super) fn load_with(text: &str, env: &[(&str, &str)], sets: &[&str]) -> Resu
     })
 }
 
-/// The errors of the minimal configuration with lines added at its end, from line 10 on.
+/// The errors after `lines` is appended to the minimal configuration. The first appended line is line 10.
 pub(super) fn errors_of(lines: &str) -> String {
     load_with(&format!("{MINIMAL}{lines}"), &[], &[]).unwrap_err().to_string()
 }
@@ -56,10 +56,10 @@ fn a_minimal_configuration_has_the_documented_defaults_and_derived_names() {
 }
 
 #[test]
-fn a_node_has_the_zone_of_its_slot_unless_it_is_told_its_own() {
+fn the_zone_defaults_to_the_entry_for_the_slot() {
     let text = format!("{MINIMAL}[node]\nslot = \"b\"\n[node.zones]\na = \"east\"\nb = \"west\"\n");
     assert_eq!(load_with(&text, &[], &[]).unwrap().node.zone, "west");
-    // As Kubernetes gives it: the variable is there, and empty where the pod has no such label.
+    // Kubernetes sets the variable to an empty string if the pod has no zone label.
     assert_eq!(load_with(&text, &[("HOTSPARE_NODE__ZONE", "")], &[]).unwrap().node.zone, "west");
     assert_eq!(load_with(&text, &[("HOTSPARE_NODE__ZONE", "north")], &[]).unwrap().node.zone, "north");
     assert_eq!(load_with(&text, &[], &["node.slot=d"]).unwrap().node.zone, "");
@@ -69,19 +69,19 @@ fn a_node_has_the_zone_of_its_slot_unless_it_is_told_its_own() {
 }
 
 #[test]
-fn without_a_host_name_set_the_slot_is_that_of_the_machine() {
+fn the_slot_defaults_to_the_host_name() {
     assert!(!load_with(MINIMAL, &[], &[]).unwrap().node.slot.is_empty());
 }
 
 #[test]
-fn a_flag_stands_above_the_environment_and_that_above_the_file() {
+fn flags_override_the_environment_which_overrides_the_file() {
     let text = format!("{MINIMAL}[failover]\nsuspect_after = \"301ms\"\nstuck_after = \"2s\"\nobjective = \"200ms\"\n");
     let env = [("HOTSPARE_FAILOVER__SUSPECT_AFTER", "302ms"), ("HOTSPARE_FAILOVER__STUCK_AFTER", "3s")];
     let config = load_with(&text, &env, &["failover.suspect_after=303ms"]).unwrap();
     assert_eq!(config.failover.suspect_after, Timespan::from_ms(303));
     assert_eq!(config.failover.stuck_after, Timespan::from_secs(3));
     assert_eq!(config.failover.objective, Timespan::from_ms(200));
-    let origin = |key: &str| config.shown().iter().find(|shown| shown.key == key).unwrap().origin.clone();
+    let origin = |key: &str| config.effective_settings().iter().find(|shown| shown.key == key).unwrap().origin.clone();
     assert_eq!(origin("failover.suspect_after"), Origin::Flag("failover.suspect_after".to_owned()));
     assert_eq!(origin("failover.stuck_after"), Origin::Variable("HOTSPARE_FAILOVER__STUCK_AFTER".to_owned()));
     assert!(matches!(origin("failover.objective"), Origin::File { line: 13, .. }));
@@ -89,7 +89,7 @@ fn a_flag_stands_above_the_environment_and_that_above_the_file() {
 }
 
 #[test]
-fn what_comes_from_outside_takes_the_type_of_its_key() {
+fn an_override_takes_the_type_of_its_key() {
     let env = [
         ("HOTSPARE_CLUSTER__NAME", "123"),
         ("HOTSPARE_CLUSTER__EXPECTED_SLOTS", "x, y,z"),
@@ -137,7 +137,7 @@ fn kafka_properties_may_have_any_of_their_usual_forms() {
     assert_eq!(property("sasl.mechanism"), text("PLAIN"));
     assert_eq!(property("sasl.password"), Some(Property::File("/secret".into())));
     assert_eq!(property("ssl.key.password"), Some(Property::File("/key".into())));
-    let shown = |key: &str| config.shown().iter().find(|shown| shown.key == key).unwrap().value.clone();
+    let shown = |key: &str| config.effective_settings().iter().find(|shown| shown.key == key).unwrap().value.clone();
     assert_eq!(shown("kafka.properties.bootstrap.servers"), "\"new:1\"");
     assert_eq!(shown("kafka.properties.sasl.password"), "\"<file /secret, not readable>\"");
 }
@@ -247,7 +247,7 @@ fn an_empty_configuration_tells_what_is_required() {
 }
 
 #[test]
-fn properties_on_which_exactness_rests_are_refused_with_the_reason() {
+fn reserved_and_invalid_kafka_properties_are_rejected() {
     let lines = "[kafka.consumer]\n\"isolation.level\" = \"read_uncommitted\"\n\"enable.auto.commit\" = true\n\
                  \"enable.auto.offset.store\" = true\n\"group.instance.id\" = \"x\"\n[kafka.producer]\n\
                  \"transactional.id\" = \"x\"\n\"enable.idempotence\" = false\n\"acks\" = 1\n\"no.such\" = 1\n\
@@ -277,7 +277,7 @@ fn properties_on_which_exactness_rests_are_refused_with_the_reason() {
 }
 
 #[test]
-fn the_hash_tells_settings_that_must_be_equal_from_those_that_need_not() {
+fn the_hash_covers_only_cluster_wide_settings() {
     let hash = |sets: &[&str]| load_with(MINIMAL, &[], sets).unwrap().cluster_wide_hash();
     let plain = hash(&[]);
     assert_eq!(plain, hash(&["node.slot=other", "http.page=false", "replication.ready_lag=9s", "input.topic=other"]));

@@ -1,5 +1,5 @@
-//! How connections to brokers are made: where to, how protected, under which name. All of it is read anew for each connection, so that
-//! changed secrets and certificates are picked up.
+//! Connection settings: addresses, TLS and SASL. They are read again for each connection, so that rotated secrets and
+//! certificates take effect.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,29 +13,29 @@ use rustls::ClientConfig;
 
 use crate::error::RequestError;
 use crate::login::Login;
-use crate::options::{Clients, Kind};
+use crate::options::{ClientKind, PropertySource};
 use crate::setting::{Properties, text};
 use crate::tls;
 use crate::tls::TlsSettings;
 
-/// A pause is told of for so long.
-const OF_LATE: Duration = Duration::from_secs(10);
+/// How long the status reports a throttled broker.
+const THROTTLE_REPORTED_FOR: Duration = Duration::from_secs(10);
 
-/// The first of these properties that says something.
-pub(super) fn first<'a>(properties: &'a Properties, names: &[&str]) -> Option<&'a str> {
+/// The value of the first of these properties that is set.
+pub(super) fn first_set<'a>(properties: &'a Properties, names: &[&str]) -> Option<&'a str> {
     names.iter().find_map(|name| text(properties, name))
 }
 
-/// What all connections of a client share.
+/// The state that all connections of a client share.
 pub(super) struct Access {
-    clients: Clients,
-    kind: Kind,
+    clients: PropertySource,
+    kind: ClientKind,
     tls: TlsSettings,
-    /// When a broker asked for a pause last, and for how long, by its address.
+    /// The time and length of the last throttle, by broker address.
     throttled: Mutex<BTreeMap<String, (Instant, Duration)>>,
 }
 
-/// The settings as they are now.
+/// A snapshot of the client properties.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) properties: Arc<Properties>,
@@ -43,7 +43,7 @@ pub(super) struct Settings {
 }
 
 impl Access {
-    pub(super) fn new(clients: Clients, kind: Kind) -> Arc<Self> {
+    pub(super) fn new(clients: PropertySource, kind: ClientKind) -> Arc<Self> {
         Arc::new(Self { clients, kind, tls: TlsSettings::default(), throttled: Mutex::default() })
     }
 
@@ -52,18 +52,18 @@ impl Access {
         Ok(Settings { properties: Arc::new(properties), access: Arc::clone(self) })
     }
 
-    /// Brokers that asked for a pause of late, and how long it was.
+    /// The recent throttle times, by broker address.
     pub(super) fn throttled(&self) -> BTreeMap<String, Duration> {
         let mut throttled = self.throttled.lock();
-        throttled.retain(|_, (at, _)| at.elapsed() < OF_LATE);
+        throttled.retain(|_, (at, _)| at.elapsed() < THROTTLE_REPORTED_FOR);
         throttled.iter().map(|(address, (_, pause))| (address.clone(), *pause)).collect()
     }
 }
 
 impl Settings {
-    /// Addresses of brokers to begin with, each with a port.
+    /// The bootstrap servers as `host:port`.
     pub(super) fn bootstrap(&self) -> Result<Vec<String>, RequestError> {
-        let servers = first(&self.properties, &["bootstrap.servers", "metadata.broker.list"]).unwrap_or_default();
+        let servers = first_set(&self.properties, &["bootstrap.servers", "metadata.broker.list"]).unwrap_or_default();
         let found: Vec<_> =
             servers.split(',').map(str::trim).filter(|server| !server.is_empty()).map(with_port).collect();
         if found.is_empty() {
@@ -74,7 +74,7 @@ impl Settings {
         Ok(found)
     }
 
-    /// What can be told before anybody is connected: files, names and values.
+    /// Validates the properties and the files that they name, without connecting.
     pub(super) fn check(&self) -> Result<(), RequestError> {
         self.bootstrap()?;
         const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
@@ -102,68 +102,66 @@ impl Settings {
         self.protocol().starts_with("SASL")
     }
 
-    /// None where nothing is encrypted.
+    /// `None` for plaintext listeners.
     pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, RequestError> {
         let config = self.has_tls().then(|| self.access.tls.client(&self.properties)).transpose();
         config.map_err(|error| RequestError::Access(error.to_string()))
     }
 
-    /// None where nobody logs in.
+    /// `None` for listeners without SASL.
     pub(super) fn login(&self) -> Result<Option<Login>, RequestError> {
         let login = self.has_login().then(|| Login::begin(&self.properties)).transpose();
         login.map_err(|error| RequestError::Access(error.to_string()))
     }
 
-    /// The same connection, with the secrets as they are by now.
-    pub(super) fn renewed(&self) -> Result<Self, RequestError> {
+    /// Reads the properties again, to pick up rotated secrets.
+    pub(super) fn reload(&self) -> Result<Self, RequestError> {
         self.access.settings()
     }
 
-    /// Whether an address is of the wanted family.
-    pub(super) fn takes(&self, address: &SocketAddr) -> bool {
-        match first(&self.properties, &["broker.address.family"]) {
+    /// Whether `broker.address.family` allows the address.
+    pub(super) fn allows(&self, address: &SocketAddr) -> bool {
+        match first_set(&self.properties, &["broker.address.family"]) {
             Some("v4") => address.is_ipv4(),
             Some("v6") => address.is_ipv6(),
             _ => true,
         }
     }
 
-    pub(super) fn note_throttled(&self, address: &str, pause: Duration) {
+    pub(super) fn record_throttle(&self, address: &str, pause: Duration) {
         let mut throttled = self.access.throttled.lock();
         throttled.insert(address.to_owned(), (Instant::now(), pause));
     }
 
-    // --- what a failure to get in means
-
-    /// A connection that ended or said nonsense before anything was answered.
-    pub(super) fn no_answer(&self, address: &str, error: RequestError) -> RequestError {
-        let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_end(source));
+    /// A plaintext connection that fails before its first response has probably reached a TLS listener.
+    pub(super) fn explain_first_response_error(&self, address: &str, error: RequestError) -> RequestError {
+        let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
         if self.has_tls() || !(is_ended || matches!(error, RequestError::Protocol { .. })) {
             return error;
         }
         self.wrong_protocol(address, "does not speak Kafka's protocol in plaintext there; the port may want TLS")
     }
 
-    /// A connection that ended at the first request after the versions.
-    pub(super) fn no_admission(&self, address: &str, error: RequestError) -> RequestError {
-        let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_end(source));
+    /// A connection that is closed right after `ApiVersions` has probably reached a SASL listener.
+    pub(super) fn explain_early_close(&self, address: &str, error: RequestError) -> RequestError {
+        let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
         if self.has_login() || !is_ended {
             return error;
         }
         self.wrong_protocol(address, "ends the connection at the first request; the port may want a login (SASL)")
     }
 
-    pub(super) fn no_handshake(&self, address: &str, host: &str, error: &io::Error) -> RequestError {
+    pub(super) fn explain_handshake_error(&self, address: &str, host: &str, error: &io::Error) -> RequestError {
         let why = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         if let Some(why) = why {
-            // What a plaintext port answers is no TLS.
+            // A plaintext listener responds with bytes that are not a TLS record.
             if matches!(why, rustls::Error::InvalidMessage(_)) {
                 return self.wrong_protocol(address, "does not speak TLS there");
             }
             let text = tls::explain(why, host).unwrap_or_else(|| why.to_string());
             return RequestError::Access(format!("TLS with the broker {address}: {text}"));
         }
-        if is_end(error) {
+        if is_closed_by_peer(error) {
             return self
                 .wrong_protocol(address, "ends the connection at the TLS handshake; the port may speak plaintext");
         }
@@ -178,7 +176,7 @@ impl Settings {
         ))
     }
 
-    /// What a broker says to the mechanism that is wanted.
+    /// Checks the error code of a `SaslHandshake` response.
     pub(super) fn check_mechanism(
         &self,
         address: &str,
@@ -199,7 +197,7 @@ impl Settings {
         }
     }
 
-    pub(super) fn no_login(&self, address: &str, why: &str) -> RequestError {
+    pub(super) fn login_error(&self, address: &str, why: &str) -> RequestError {
         let why = why.trim_end_matches('.');
         RequestError::Access(match text(&self.properties, "sasl.username") {
             Some(user) => format!(
@@ -214,13 +212,12 @@ impl Settings {
     }
 }
 
-/// Whether the other side ended a connection.
-fn is_end(error: &io::Error) -> bool {
+fn is_closed_by_peer(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
-/// An address as users write it: perhaps with a protocol before it, perhaps without a port.
+/// Normalizes a bootstrap server: strips the protocol prefix and adds the default port.
 fn with_port(server: &str) -> String {
     const PORT: u16 = 9092;
     let server = server.split_once("://").map_or(server, |(_, rest)| rest);
@@ -241,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_without_a_port_has_kafkas_own() {
+    fn a_server_without_a_port_gets_the_default_port() {
         for (given, wanted) in [
             ("kafka", "kafka:9092"),
             ("kafka:19092", "kafka:19092"),

@@ -1,4 +1,4 @@
-//! Topics as they are, and changes of them.
+//! Describes, creates, alters and deletes topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,44 +17,38 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::access::Access;
-use crate::brokers::{Brokers, Coordinated, topic_name};
-use crate::error::{RequestError, check, check_told};
-use crate::options::Clients;
-use crate::versions::Spoken;
-use crate::{Kind, LogError};
+use crate::brokers::{Brokers, CoordinatorType, topic_name};
+use crate::error::{RequestError, check, check_with_message};
+use crate::options::PropertySource;
+use crate::versions::SupportedRequest;
+use crate::{ClientKind, LogError};
 
-/// What a setting belongs to.
-const OF_A_TOPIC: i8 = 2;
-/// What is done to a setting.
-const SET: i8 = 0;
+const RESOURCE_TYPE_TOPIC: i8 = 2;
+const CONFIG_OPERATION_SET: i8 = 0;
 /// The pause between requests to a group coordinator that is not ready.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// A topic as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FoundTopic {
-    /// Its id, which changes when it is created anew; empty where topics have none.
+pub struct TopicDescription {
+    /// The topic id, which changes when the topic is recreated. Empty if the broker has no topic ids.
     pub id: String,
-    /// Number of partitions.
     pub partitions: u32,
-    /// Replicas of the partition that has fewest.
+    /// The lowest replica count of any partition.
     pub replication_factor: u32,
-    /// All settings with their values, defaults too.
+    /// The topic configuration, including defaults.
     pub settings: BTreeMap<String, String>,
 }
 
-/// What is there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
-    /// Id of the Kafka cluster, if it tells.
+pub struct ClusterDescription {
     pub kafka_cluster_id: Option<String>,
-    /// Brokers of the cluster that are up.
+    /// The number of live brokers.
     pub brokers: u32,
-    /// The topics asked for that exist.
-    pub topics: BTreeMap<String, FoundTopic>,
+    /// The requested topics that exist.
+    pub topics: BTreeMap<String, TopicDescription>,
 }
 
-impl Found {
+impl ClusterDescription {
     /// `delete.retention.ms` of a topic: replicas and checkpoints that are older must not be used.
     #[must_use]
     pub fn delete_retention_ms(&self, topic: &str) -> Option<u64> {
@@ -62,20 +56,16 @@ impl Found {
     }
 }
 
-/// A topic that is wanted.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
-    /// Number of partitions.
     pub partitions: u32,
-    /// Replicas of each of them.
     pub replication_factor: u32,
-    /// Settings that are not the broker's.
+    /// Overrides of the broker's topic defaults.
     pub settings: Vec<(&'static str, String)>,
 }
 
-/// Looks at topics and changes them. All calls block.
+/// A blocking admin client.
 pub struct Admin {
     brokers: Arc<Brokers>,
     timeout: Duration,
@@ -85,23 +75,23 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-fn small(number: u32) -> i32 {
+fn saturating_i32(number: u32) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
 impl Admin {
-    /// Connects to nobody yet. A broker has `timeout` for each answer.
+    /// Connects lazily. `timeout` applies to each request.
     #[must_use]
-    pub fn new(clients: &Clients, timeout: Duration) -> Self {
-        Self { brokers: Brokers::new(Access::new(Arc::clone(clients), Kind::Admin), timeout), timeout }
+    pub fn new(clients: &PropertySource, timeout: Duration) -> Self {
+        Self { brokers: Brokers::new(Access::new(Arc::clone(clients), ClientKind::Admin), timeout), timeout }
     }
 
-    /// Asks the controller: where brokers need a ZooKeeper, nobody else makes changes.
-    fn ask<R: Spoken>(&self, request: &R) -> Result<R::Response, RequestError> {
+    /// In a ZooKeeper cluster, only the controller accepts changes.
+    fn call_controller<R: SupportedRequest>(&self, request: &R) -> Result<R::Response, RequestError> {
         let controller = self.brokers.metadata(&[])?.controller_id.0;
         match self.brokers.address_of(controller) {
-            Some(address) => self.brokers.open(&address, self.timeout)?.ask_while(request, &mut || true),
-            None => self.brokers.ask_any(request),
+            Some(address) => self.brokers.open(&address, self.timeout)?.call_while(request, &mut || true),
+            None => self.brokers.call_any(request),
         }
     }
 
@@ -109,19 +99,13 @@ impl Admin {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Number of partitions of a topic; none if it does not exist.
-    ///
-    /// # Errors
-    /// No broker answers, or it refuses to tell.
+    /// The partition count, or `None` if the topic does not exist.
     pub fn partitions(&self, topic: &str) -> Result<Option<u32>, LogError> {
         Ok(self.brokers.partitions(topic)?)
     }
 
-    /// Looks at topics; those that do not exist are not in the answer, and none is created by the question.
-    ///
-    /// # Errors
-    /// No broker answers, or it refuses to tell.
-    pub fn find(&self, names: &[&str]) -> Result<Found, LogError> {
+    /// Describes the topics that exist. Never triggers automatic topic creation.
+    pub fn find(&self, names: &[&str]) -> Result<ClusterDescription, LogError> {
         let answer = self.brokers.metadata(names)?;
         let mut topics = BTreeMap::new();
         for found in &answer.topics {
@@ -131,7 +115,7 @@ impl Admin {
                 _ => check("Metadata", name, found.error_code)?,
             }
             let replicas = found.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(0);
-            let topic = FoundTopic {
+            let topic = TopicDescription {
                 id: if found.topic_id.is_nil() { String::new() } else { found.topic_id.to_string() },
                 partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
                 replication_factor: u32::try_from(replicas).unwrap_or(u32::MAX),
@@ -140,24 +124,24 @@ impl Admin {
             topics.insert(name.to_owned(), topic);
         }
         self.read_settings(&mut topics)?;
-        Ok(Found {
+        Ok(ClusterDescription {
             kafka_cluster_id: answer.cluster_id.map(|id| id.to_string()),
             brokers: u32::try_from(answer.brokers.len()).unwrap_or(u32::MAX),
             topics,
         })
     }
 
-    fn read_settings(&self, topics: &mut BTreeMap<String, FoundTopic>) -> Result<(), LogError> {
+    fn read_settings(&self, topics: &mut BTreeMap<String, TopicDescription>) -> Result<(), LogError> {
         if topics.is_empty() {
             return Ok(());
         }
         let all = |name: &String| {
-            let resource = DescribeConfigsResource::default().with_resource_type(OF_A_TOPIC);
+            let resource = DescribeConfigsResource::default().with_resource_type(RESOURCE_TYPE_TOPIC);
             resource.with_resource_name(text(name)).with_configuration_keys(None)
         };
         let request = DescribeConfigsRequest::default().with_resources(topics.keys().map(all).collect());
-        for found in self.brokers.ask_any(&request)?.results {
-            check_told("DescribeConfigs", &found.resource_name, found.error_code, found.error_message)?;
+        for found in self.brokers.call_any(&request)?.results {
+            check_with_message("DescribeConfigs", &found.resource_name, found.error_code, found.error_message)?;
             let settings = found.configs.into_iter().filter_map(|setting| {
                 let value = setting.value?;
                 Some((setting.name.to_string(), value.to_string()))
@@ -170,14 +154,11 @@ impl Admin {
     }
 
     /// The committed offsets of a consumer group in a topic. Partitions without an offset are left out.
-    ///
-    /// # Errors
-    /// The group coordinator does not respond in time, or refuses.
     pub fn group_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, LogError> {
         let deadline = Instant::now() + self.timeout;
         loop {
             match self.fetch_offsets(group, topic) {
-                Err(error) if error.may_pass() && Instant::now() < deadline => std::thread::sleep(RETRY_AFTER),
+                Err(error) if error.is_retriable() && Instant::now() < deadline => std::thread::sleep(RETRY_AFTER),
                 result => return Ok(result?),
             }
         }
@@ -185,9 +166,9 @@ impl Admin {
 
     fn fetch_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, RequestError> {
         let refused = |error| RequestError::Refused { what: "FindCoordinator", of: group.to_owned(), error };
-        let coordinator = self.brokers.coordinator(Coordinated::Group, group)?.map_err(refused)?;
+        let coordinator = self.brokers.coordinator(CoordinatorType::Group, group)?.map_err(refused)?;
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
-        let response = self.brokers.ask(&coordinator, &request)?;
+        let response = self.brokers.call(&coordinator, &request)?;
         check("OffsetFetch", group, response.error_code)?;
         let mut offsets = BTreeMap::new();
         for found in response.topics.iter().filter(|found| **found.name == *topic).flat_map(|found| &found.partitions) {
@@ -199,10 +180,7 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// Creates topics, or only has it checked; tells of each, in their order, whether it was missing.
-    ///
-    /// # Errors
-    /// No broker answers. What is wrong with one topic is in its place.
+    /// Creates topics, or only validates the request. Returns one result for each topic: `false` if it already exists.
     pub fn create(&self, topics: &[NewTopic], is_checked_only: bool) -> Result<Vec<Result<bool, LogError>>, LogError> {
         let new = |topic: &NewTopic| {
             let setting = |(name, value): &(&str, String)| {
@@ -210,7 +188,7 @@ impl Admin {
             };
             CreatableTopic::default()
                 .with_name(topic_name(&topic.name))
-                .with_num_partitions(small(topic.partitions))
+                .with_num_partitions(saturating_i32(topic.partitions))
                 .with_replication_factor(i16::try_from(topic.replication_factor).unwrap_or(i16::MAX))
                 .with_configs(topic.settings.iter().map(setting).collect())
         };
@@ -218,64 +196,59 @@ impl Admin {
             .with_topics(topics.iter().map(new).collect())
             .with_timeout_ms(self.timeout_ms())
             .with_validate_only(is_checked_only);
-        let answer = self.ask(&request)?;
+        let answer = self.call_controller(&request)?;
         let result = |topic: &NewTopic| {
             let Some(found) = answer.topics.iter().find(|found| **found.name == *topic.name) else { return Ok(false) };
             if found.error_code == ResponseError::TopicAlreadyExists.code() {
                 return Ok(false);
             }
-            check_told("CreateTopics", &topic.name, found.error_code, found.error_message.clone())?;
+            check_with_message("CreateTopics", &topic.name, found.error_code, found.error_message.clone())?;
             Ok(true)
         };
         Ok(topics.iter().map(result).collect())
     }
 
-    /// Changes settings of a topic; the others stay.
-    ///
-    /// # Errors
-    /// No broker answers, or it refuses.
+    /// Alters the given settings of a topic and leaves the others unchanged.
     pub fn set(&self, topic: &str, settings: &[(&str, &str)]) -> Result<(), LogError> {
         let set = |(name, value): &(&str, &str)| {
-            AlterableConfig::default().with_name(text(name)).with_config_operation(SET).with_value(Some(text(value)))
+            AlterableConfig::default()
+                .with_name(text(name))
+                .with_config_operation(CONFIG_OPERATION_SET)
+                .with_value(Some(text(value)))
         };
         let resource = AlterConfigsResource::default()
-            .with_resource_type(OF_A_TOPIC)
+            .with_resource_type(RESOURCE_TYPE_TOPIC)
             .with_resource_name(text(topic))
             .with_configs(settings.iter().map(set).collect());
-        let answer = self.ask(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+        let answer = self.call_controller(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
         for done in answer.responses {
-            check_told("IncrementalAlterConfigs", topic, done.error_code, done.error_message)?;
+            check_with_message("IncrementalAlterConfigs", topic, done.error_code, done.error_message)?;
         }
         Ok(())
     }
 
-    /// Adds partitions to a topic, until it has so many.
-    ///
-    /// # Errors
-    /// No broker answers, or it refuses.
+    /// Increases the partition count of a topic to `partitions`.
     pub fn grow(&self, topic: &str, partitions: u32) -> Result<(), LogError> {
-        let grown = CreatePartitionsTopic::default().with_name(topic_name(topic)).with_count(small(partitions));
+        let grown =
+            CreatePartitionsTopic::default().with_name(topic_name(topic)).with_count(saturating_i32(partitions));
         let request = CreatePartitionsRequest::default()
             .with_topics(vec![grown.with_assignments(None)])
             .with_timeout_ms(self.timeout_ms());
-        for done in self.ask(&request)?.results {
-            check_told("CreatePartitions", topic, done.error_code, done.error_message)?;
+        for done in self.call_controller(&request)?.results {
+            check_with_message("CreatePartitions", topic, done.error_code, done.error_message)?;
         }
         Ok(())
     }
 
-    /// Deletes topics; those that do not exist are no error.
-    ///
-    /// # Errors
-    /// No broker answers, or it refuses one; the others are deleted.
+    /// Deletes topics and ignores missing ones. If the broker refuses one topic, it still deletes the others.
     pub fn delete(&self, topics: &[&str]) -> Result<(), LogError> {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(topics.iter().map(|topic| topic_name(topic)).collect())
             .with_timeout_ms(self.timeout_ms());
-        for done in self.ask(&request)?.responses {
+        for done in self.call_controller(&request)?.responses {
             if done.error_code != ResponseError::UnknownTopicOrPartition.code() {
                 let name = done.name.as_ref().map_or("", |name| &**name);
-                check_told("DeleteTopics", name, done.error_code, done.error_message)?;
+                check_with_message("DeleteTopics", name, done.error_code, done.error_message)?;
             }
         }
         Ok(())

@@ -1,5 +1,4 @@
-//! Batches of records as a broker hands them out. Nothing is copied: a record is borrowed from the answer, or from its batch where that
-//! was compressed.
+//! Decodes fetched record batches without copying. A record borrows from the response, or from its decompressed batch.
 
 use std::borrow::Cow;
 use std::io::Read as _;
@@ -11,21 +10,19 @@ use kafka_protocol::compression::{Decompressor, Gzip, Snappy};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
 use crate::records::{
-    APPENDED, CHECKED_AT, COMPRESSION, CONTROL, COUNTED_AT, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LZ4, MAGIC, MAGIC_AT,
-    SNAPPY, ZSTD,
+    CHECKSUM_END, COMPRESSION, CONTROL, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LENGTH_END, LOG_APPEND_TIME, LZ4, MAGIC,
+    MAGIC_AT, SNAPPY, ZSTD,
 };
-use crate::{LATER, LogEntry, OwnedRecord, Producer, Record, messages};
+use crate::{LogEntry, OwnedRecord, PREFETCH_DISTANCE, Producer, Record, messages};
 
-/// The end of the key of a commit marker: the type of the control record.
+/// The key of a control record ends with the marker type.
 const COMMIT: [u8; 2] = [0, 1];
 const ABORT: [u8; 2] = [0, 0];
 
-/// A batch that cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct BatchError(String);
 
-/// What stands before the records of a batch.
 #[derive(Debug)]
 struct Header {
     bytes: usize,
@@ -42,7 +39,7 @@ struct Header {
 }
 
 impl Header {
-    /// None where the answer is cut off before the batch ends. Whether the rest is sound, its checksum tells.
+    /// Returns `None` if the response ends within the batch. The caller verifies the checksum.
     fn read(bytes: &[u8]) -> Option<Self> {
         if *bytes.get(MAGIC_AT)? < 2 {
             return Self::read_message(bytes);
@@ -58,8 +55,8 @@ impl Header {
         let producer = Producer { id, epoch: i16::from_be_bytes(header.array()?) };
         let _sequence = header.take(4)?;
         let count = usize::try_from(i32::from_be_bytes(header.array()?)).unwrap_or(0);
-        // One that is shorter than its header is damaged, and refused as such.
-        let whole = usize::try_from(length).map_or(0, |length| COUNTED_AT + length).max(HEADER_BYTES);
+        // A length below the header size is corrupt; the checksum check then rejects the batch.
+        let whole = usize::try_from(length).map_or(0, |length| LENGTH_END + length).max(HEADER_BYTES);
         (whole <= bytes.len()).then_some(Self {
             bytes: whole,
             magic,
@@ -77,11 +74,11 @@ impl Header {
 }
 
 impl Header {
-    /// In the formats of old each message, or what was compressed together, stands alone.
+    /// Reads a legacy message (magic 0 or 1) as a batch of its own.
     fn read_message(bytes: &[u8]) -> Option<Self> {
         let mut message = Reader::new(bytes);
         let (offset, length) = (message.i64()?, i32::from_be_bytes(message.array()?));
-        let whole = (COUNTED_AT + usize::try_from(length).unwrap_or(0)).max(messages::CHECKED_AT + 2);
+        let whole = (LENGTH_END + usize::try_from(length).unwrap_or(0)).max(messages::CHECKED_AT + 2);
         let checksum = u32::from_be_bytes(message.array()?);
         let magic = i8::from_be_bytes(message.array()?);
         (whole <= bytes.len()).then_some(Self {
@@ -100,30 +97,30 @@ impl Header {
     }
 }
 
-/// The records of a batch that were not handed on yet.
+/// The undelivered records of the current batch.
 #[derive(Debug)]
-struct Opened {
+struct OpenBatch {
     records: Bytes,
     left: usize,
     first: i64,
-    /// Where the batch ends; what stood there may have been compacted away.
+    /// The last offset of the batch. Compaction may have removed the record at this offset.
     last: i64,
     first_ms: i64,
-    /// When the broker appended them, where that is their time.
+    /// The timestamp of all records, if the topic uses `LogAppendTime`.
     appended_ms: Option<i64>,
     producer: Producer,
 }
 
-/// What a broker gave of a partition, without what was aborted.
+/// The fetched batches of one partition. Aborted records are skipped.
 #[derive(Debug)]
 pub(super) struct Batches {
     rest: Bytes,
-    opened: Option<Opened>,
-    /// The next record to hand on; a batch may begin before it.
+    opened: Option<OpenBatch>,
+    /// The offset of the next record to deliver. A batch may start before this offset.
     next: i64,
-    /// Transactions that were aborted, the first one last.
+    /// Aborted transactions that are still ahead, sorted by descending first offset.
     aborted: Vec<AbortedTransaction>,
-    /// The producers of those that have begun.
+    /// The producer ids that are inside an aborted transaction at the current offset.
     aborting: Vec<i64>,
 }
 
@@ -133,12 +130,11 @@ impl Batches {
         Self { rest, opened: None, next, aborted, aborting: Vec::new() }
     }
 
-    /// The next record to hand on.
     pub(super) fn next(&self) -> i64 {
         self.next
     }
 
-    /// The offset after the last batch that is there as a whole.
+    /// The offset after the last complete batch.
     pub(super) fn end(&self) -> i64 {
         self.headers().fold(self.next, |end, header| end.max(header.last + 1))
     }
@@ -166,7 +162,7 @@ impl Batches {
             }
             let producer_id = (attributes & IS_TRANSACTIONAL != 0).then_some(producer.id);
             let mut batch = Self::new(batch, next, Vec::new());
-            batch.hand_on(usize::MAX, &mut |found| {
+            batch.deliver(usize::MAX, &mut |found| {
                 let headers = found.headers().into_iter().map(|(name, value)| (name.into(), value.map(Vec::from)));
                 let (key, value) = (found.key.map(Vec::from), found.value.map(Vec::from));
                 let record = OwnedRecord { key, value, headers: headers.collect() };
@@ -177,8 +173,8 @@ impl Batches {
         Ok((entries, next))
     }
 
-    /// Hands on so many records at most, and gives their number. If it is less, there are no more.
-    pub(super) fn hand_on(&mut self, most: usize, sink: &mut dyn FnMut(Record<'_>)) -> Result<usize, BatchError> {
+    /// Passes up to `max` records to the sink and returns their number. A lower number means that none are left.
+    pub(super) fn deliver(&mut self, most: usize, sink: &mut dyn FnMut(Record<'_>)) -> Result<usize, BatchError> {
         let mut given = 0;
         while given < most {
             let Some(opened) = &mut self.opened else {
@@ -189,7 +185,7 @@ impl Batches {
             };
             let mut reader = Reader::new(&opened.records);
             let mut later = Reader::new(&opened.records);
-            (0..LATER).for_each(|_| _ = read_key(&mut later));
+            (0..PREFETCH_DISTANCE).for_each(|_| _ = read_key(&mut later));
             while opened.left > 0 && given < most {
                 let later_key = read_key(&mut later);
                 let Some(record) = read_record(&mut reader, opened, later_key) else {
@@ -213,7 +209,7 @@ impl Batches {
         Ok(given)
     }
 
-    /// Opens the next batch of which anything is to be handed on; false if there is none.
+    /// Opens the next batch that has records to deliver. Returns false if there is none.
     fn open(&mut self) -> Result<bool, BatchError> {
         while let Some(header) = Header::read(&self.rest) {
             let wrong = |what: String| Err(BatchError(format!("the batch at offset {} {what}", header.first)));
@@ -225,7 +221,7 @@ impl Batches {
             let checksum = if is_old {
                 crc32fast::hash(&batch[messages::CHECKED_AT..])
             } else {
-                crc32c::crc32c(&batch[CHECKED_AT..])
+                crc32c::crc32c(&batch[CHECKSUM_END..])
             };
             if checksum != header.checksum {
                 return wrong("does not have its checksum".to_owned());
@@ -247,27 +243,26 @@ impl Batches {
             }
             let Header { mut count, mut first, last, first_ms, producer, .. } = header;
             let records = if is_old {
-                messages::records(&batch, unpack).map(|(records, number)| {
+                messages::records(&batch, decompress).map(|(records, number)| {
                     (count, first) = (number, 0);
                     records
                 })
             } else {
                 batch.advance(HEADER_BYTES);
-                unpack(header.attributes & COMPRESSION, batch)
+                decompress(header.attributes & COMPRESSION, batch)
             };
             let records = match records {
                 Ok(records) => records,
                 Err(error) => return wrong(format!("cannot be unpacked: {error}")),
             };
-            let appended_ms = (header.attributes & APPENDED != 0).then_some(header.last_ms);
-            self.opened = Some(Opened { records, left: count, first, last, first_ms, appended_ms, producer });
+            let appended_ms = (header.attributes & LOG_APPEND_TIME != 0).then_some(header.last_ms);
+            self.opened = Some(OpenBatch { records, left: count, first, last, first_ms, appended_ms, producer });
             return Ok(true);
         }
         Ok(false)
     }
 }
 
-/// The key of the next record.
 #[inline]
 fn read_key<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     let length = usize::try_from(reader.signed()?).ok()?;
@@ -276,7 +271,7 @@ fn read_key<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     read_field(&mut record)?
 }
 
-fn read_record<'a>(reader: &mut Reader<'a>, batch: &Opened, later_key: Option<&'a [u8]>) -> Option<Record<'a>> {
+fn read_record<'a>(reader: &mut Reader<'a>, batch: &OpenBatch, later_key: Option<&'a [u8]>) -> Option<Record<'a>> {
     let length = usize::try_from(reader.signed()?).ok()?;
     let mut record = Reader::new(reader.take(length)?);
     let _attributes = record.byte()?;
@@ -289,7 +284,7 @@ fn read_record<'a>(reader: &mut Reader<'a>, batch: &Opened, later_key: Option<&'
     Some(Record { offset, timestamp_ms, key, value, later_key, producer: batch.producer, headers })
 }
 
-/// Bytes with their length before them; below 0 for none.
+/// Reads length-prefixed bytes. A negative length means null.
 fn read_field<'a>(reader: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
     match usize::try_from(reader.signed()?) {
         Ok(length) => reader.take(length).map(Some),
@@ -297,7 +292,7 @@ fn read_field<'a>(reader: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
     }
 }
 
-/// The headers of a record, decoded when asked for.
+/// The headers of a record, decoded on demand.
 #[derive(Debug)]
 pub(super) struct Headers<'a> {
     bytes: &'a [u8],
@@ -312,7 +307,7 @@ impl<'a> Headers<'a> {
     }
 }
 
-fn unpack(compression: i16, mut packed: Bytes) -> anyhow::Result<Bytes> {
+fn decompress(compression: i16, mut packed: Bytes) -> anyhow::Result<Bytes> {
     fn whole(unpacked: &mut impl Buf) -> anyhow::Result<Bytes> {
         Ok(unpacked.copy_to_bytes(unpacked.remaining()))
     }
@@ -345,7 +340,7 @@ mod tests {
     /// Offset, time, key, value, headers.
     type Read = (i64, i64, Text, Text, Vec<(String, Text)>);
 
-    /// One that an implementation of others writes.
+    /// Encodes a batch with an independent implementation.
     fn batch(compression: Compression, producer: Option<i64>, is_control: bool, given: &[Read]) -> Vec<u8> {
         let bytes = |text: &Text| text.clone().map(Bytes::from);
         let record = |(offset, timestamp, key, value, headers): &Read| records::Record {
@@ -372,7 +367,7 @@ mod tests {
         written.to_vec()
     }
 
-    /// All that is handed on, so many records at a time, and where it ends.
+    /// Returns all delivered records and the end offset, reading `max` records at a time.
     fn read(bytes: Vec<u8>, from: i64, aborted: &[(i64, i64)], most: usize) -> Result<(Vec<Read>, i64), BatchError> {
         let aborted = aborted.iter().map(|(producer, first)| {
             AbortedTransaction::default().with_producer_id((*producer).into()).with_first_offset(*first)
@@ -380,7 +375,7 @@ mod tests {
         let (mut batches, mut found) = (Batches::new(bytes.into(), from, aborted.collect()), Vec::new());
         let end = batches.end();
         loop {
-            let given = batches.hand_on(most, &mut |record| {
+            let given = batches.deliver(most, &mut |record| {
                 let text = |part: Option<&[u8]>| part.map(<[u8]>::to_vec);
                 let headers =
                     record.headers().into_iter().map(|(name, value)| (name.into_owned(), text(value))).collect();
@@ -404,7 +399,7 @@ mod tests {
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
-        fn what_others_wrote_is_read_as_it_was(
+        fn batches_of_another_encoder_are_decoded(
             given in proptest::collection::vec((1i64..4, 0i64..1 << 41, text(), text(), proptest::collection::btree_map("[a-zé]{0,9}", text(), 0..3)), 1..60),
             compression in prop::sample::select(vec![Compression::None, Compression::Gzip, Compression::Snappy]),
             left_out in 0usize..60,
@@ -434,14 +429,14 @@ mod tests {
             let at = at.index(bytes.len());
             let changed = bytes[at] != byte;
             bytes[at] = byte;
-            // The checksum covers all behind itself.
-            let is_covered = at >= CHECKED_AT;
+            // The checksum covers all bytes after the checksum field.
+            let is_covered = at >= CHECKSUM_END;
             prop_assert!(read(bytes, 0, &[], 10).is_err() || !(changed && is_covered));
         }
     }
 
     #[test]
-    fn what_was_aborted_is_left_out() {
+    fn aborted_records_are_skipped() {
         let (mine, other) = (Some(5), Some(6));
         let marker = |offset| vec![(offset, 0, Some(vec![0; 4]), Some(vec![0; 6]), Vec::new())];
         let parts = [
@@ -468,19 +463,19 @@ mod tests {
     }
 
     #[test]
-    fn a_record_tells_the_key_of_a_later_one() {
+    fn a_record_carries_a_later_key_for_prefetching() {
         let keys: Vec<_> = (0u8..20).map(|number| vec![b'k', number]).collect();
         let given: Vec<Read> =
             (0..).zip(&keys).map(|(at, key)| (at, at, Some(key.clone()), None, Vec::new())).collect();
         let mut batches = Batches::new(batch(Compression::None, None, false, &given).into(), 0, Vec::new());
         let mut told = Vec::new();
-        while batches.hand_on(7, &mut |record| told.push(record.later_key.map(<[u8]>::to_vec))).unwrap() == 7 {}
-        let later = (0..keys.len()).map(|at| keys.get(at + LATER).cloned());
+        while batches.deliver(7, &mut |record| told.push(record.later_key.map(<[u8]>::to_vec))).unwrap() == 7 {}
+        let later = (0..keys.len()).map(|at| keys.get(at + PREFETCH_DISTANCE).cloned());
         assert_eq!(told, later.collect::<Vec<_>>());
     }
 
     #[test]
-    fn a_batch_that_is_cut_off_comes_with_the_next_answer() {
+    fn a_partial_batch_is_left_for_the_next_fetch() {
         let whole = batch(Compression::None, None, false, &plain(0..4));
         let next = batch(Compression::None, None, false, &plain(4..9));
         for cut in [1, HEADER_BYTES, next.len() - 1] {
@@ -492,14 +487,14 @@ mod tests {
     #[test]
     fn a_batch_ends_where_its_last_record_was_before_it_was_compacted_away() {
         let mut bytes = batch(Compression::None, None, false, &plain(0..4));
-        bytes[CHECKED_AT + 2..CHECKED_AT + 6].copy_from_slice(&9i32.to_be_bytes());
-        let checksum = crc32c::crc32c(&bytes[CHECKED_AT..]);
-        bytes[CHECKED_AT - 4..CHECKED_AT].copy_from_slice(&checksum.to_be_bytes());
+        bytes[CHECKSUM_END + 2..CHECKSUM_END + 6].copy_from_slice(&9i32.to_be_bytes());
+        let checksum = crc32c::crc32c(&bytes[CHECKSUM_END..]);
+        bytes[CHECKSUM_END - 4..CHECKSUM_END].copy_from_slice(&checksum.to_be_bytes());
         assert_eq!(read(bytes, 0, &[], 100).unwrap(), (plain(0..4), 10));
     }
 
     #[test]
-    fn formats_of_old_are_read_between_those_of_today() {
+    fn legacy_messages_are_read_between_record_batches() {
         let inner = |magic, offsets: [i64; 2]| {
             messages::tests::gzip(&offsets.map(|offset| message(magic, 0, offset, b"k", b"v")).concat())
         };
@@ -523,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn a_format_of_the_future_is_refused() {
+    fn an_unknown_magic_is_refused() {
         let mut bytes = batch(Compression::None, None, false, &plain(0..4));
         bytes[MAGIC_AT] = 3;
         assert!(read(bytes, 0, &[], 100).unwrap_err().to_string().contains("format 3"));

@@ -1,4 +1,4 @@
-//! The brokers of a Kafka cluster: who they are, who leads what, and questions that any of them answers.
+//! Cluster metadata and a connection pool: broker addresses, partition leaders, coordinators and offset lookups.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,61 +20,57 @@ use uuid::Uuid;
 use crate::access::Access;
 use crate::connection::Connection;
 use crate::error::{RequestError, check};
-use crate::versions::Spoken;
+use crate::versions::SupportedRequest;
 
-/// If a broker has not let us in after so long, the next one is tried as well.
-const NEXT_AFTER: Duration = Duration::from_millis(250);
-/// Where other brokers can be asked too, one has so long for an answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Connections that were not used for so long may have been closed by their brokers.
+/// How long to wait for a connection before trying the next broker in parallel.
+const CONNECT_STAGGER: Duration = Duration::from_millis(250);
+/// The response timeout while other brokers are available.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A broker may have closed a connection that has been idle for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const RETRY_GAP: Duration = Duration::from_millis(20);
 
-/// Records of which readers are wanted: those that no transaction can take back.
 pub(super) const READ_COMMITTED: i8 = 1;
 const READ_UNCOMMITTED: i8 = 0;
 
-/// Bits of what a client may do with a topic, and what stands there where a broker does not tell.
+/// Bits of `topic_authorized_operations`, and its value if the broker does not report permissions.
 const MAY_READ: i32 = 1 << 3;
 const MAY_WRITE: i32 = 1 << 4;
-const NOT_TOLD: i32 = i32::MIN;
+const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
-/// What a coordinator looks after.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Coordinated {
+pub(super) enum CoordinatorType {
     Group = 0,
     Transactions = 1,
 }
 
-/// Where a partition begins and ends.
+/// The offset that a `ListOffsets` request looks up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Edge {
-    /// First offset that is still there.
+pub(super) enum OffsetSpec {
+    /// The log start offset.
     Start,
-    /// For `read_committed` readers.
+    /// The last stable offset.
     Stable,
-    /// With what no transaction has decided yet.
+    /// The high watermark.
     End,
-    /// The first record of this time in milliseconds since 1970 or later; below 0 if there is none.
+    /// The first record at or after this Unix time in milliseconds. The offset is negative if there is none.
     Since(i64),
 }
 
 pub(super) struct Brokers {
     pub(super) access: Arc<Access>,
-    /// Longest time of a question.
     patience: Duration,
-    known: Mutex<Known>,
+    cache: Mutex<MetadataCache>,
     idle: Mutex<VecDeque<(Instant, Connection)>>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct MetadataCache {
     by_id: BTreeMap<i32, String>,
-    /// Addresses that did not answer, and when that was.
+    /// The time of the last failure, by address.
     failed: BTreeMap<String, Instant>,
     leaders: BTreeMap<(String, i32), String>,
-    /// Ids of topics; one that is created anew has another.
     topic_ids: BTreeMap<String, Uuid>,
 }
 
@@ -87,19 +83,16 @@ pub(super) fn topic_name(topic: &str) -> TopicName {
 }
 
 impl Brokers {
-    /// Connects to nobody yet.
     pub(super) fn new(access: Arc<Access>, patience: Duration) -> Arc<Self> {
         let (known, idle, round_trips) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(Self { access, patience, known, idle, round_trips })
+        Arc::new(Self { access, patience, cache: known, idle, round_trips })
     }
 
-    // --- connections
-
-    /// A connection to one broker, whose answers may take so long.
+    /// Opens a connection with the given response timeout.
     pub(super) fn open(&self, address: &str, patience: Duration) -> Result<Connection, RequestError> {
         let settings = self.access.settings()?;
         let opened = Connection::open(address, &settings, self.patience, patience);
-        let mut known = lock(&self.known);
+        let mut known = lock(&self.cache);
         match opened {
             Ok(connection) => {
                 known.failed.remove(address);
@@ -113,10 +106,10 @@ impl Brokers {
         }
     }
 
-    /// All addresses, those first that did not fail, then those that failed longest ago.
+    /// All known addresses: healthy brokers first, then failed brokers, the oldest failure first.
     fn candidates(&self) -> Result<Vec<String>, RequestError> {
         let mut all = self.access.settings()?.bootstrap()?;
-        let known = lock(&self.known);
+        let known = lock(&self.cache);
         all.extend(known.by_id.values().cloned());
         all.sort_by_key(|address| known.failed.get(address).copied());
         let mut seen = BTreeSet::new();
@@ -124,21 +117,21 @@ impl Brokers {
         Ok(all)
     }
 
-    /// To the first broker that lets us in. They are tried in turn, without waiting long for one that is silent.
+    /// Connects to any broker. Attempts are staggered, so an unresponsive broker causes little delay.
     fn open_any(self: &Arc<Self>) -> Result<Connection, RequestError> {
         let (tell, told) = channel();
         let mut first_error = None;
         let mut keep = |error: RequestError| {
-            // What somebody has to mend says more than who is away.
+            // A configuration error helps the operator more than an unreachable broker.
             if first_error.is_none() || matches!(error, RequestError::Access(_)) {
                 first_error = Some(error);
             }
         };
         for address in self.candidates()? {
             let (this, tell) = (Arc::clone(self), tell.clone());
-            // Who was faster may have been taken by now.
+            // The send fails if a faster connection has already been returned.
             std::thread::spawn(move || drop(tell.send(this.open(&address, this.patience))));
-            match told.recv_timeout(NEXT_AFTER) {
+            match told.recv_timeout(CONNECT_STAGGER) {
                 Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(error)) => keep(error),
                 Err(_) => {}
@@ -164,54 +157,55 @@ impl Brokers {
         idle.remove(place?).map(|(_, connection)| connection)
     }
 
-    fn ask_over<R: Spoken>(&self, mut connection: Connection, request: &R) -> Result<R::Response, RequestError> {
+    fn call_on<R: SupportedRequest>(
+        &self,
+        mut connection: Connection,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
         let begin = Instant::now();
-        let has_others = lock(&self.known).by_id.len() > 1;
-        let answer = connection.ask_while(request, &mut || !has_others || begin.elapsed() < ANSWER_MAX);
+        let has_others = lock(&self.cache).by_id.len() > 1;
+        let answer = connection.call_while(request, &mut || !has_others || begin.elapsed() < SHORT_TIMEOUT);
         match &answer {
             Ok(_) => lock(&self.idle).push_back((Instant::now(), connection)),
-            Err(_) => drop(lock(&self.known).failed.insert(connection.address().to_owned(), begin)),
+            Err(_) => drop(lock(&self.cache).failed.insert(connection.address().to_owned(), begin)),
         }
         answer
     }
 
-    /// Asks one broker.
-    pub(super) fn ask<R: Spoken>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
-        if let Some(answer) = self.take_idle(Some(address)).and_then(|idle| self.ask_over(idle, request).ok()) {
+    /// Sends a request to one broker and waits for the response.
+    pub(super) fn call<R: SupportedRequest>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
+        if let Some(answer) = self.take_idle(Some(address)).and_then(|idle| self.call_on(idle, request).ok()) {
             return Ok(answer);
         }
-        self.ask_over(self.open(address, self.patience)?, request)
+        self.call_on(self.open(address, self.patience)?, request)
     }
 
-    /// Asks whoever answers.
-    pub(super) fn ask_any<R: Spoken>(self: &Arc<Self>, request: &R) -> Result<R::Response, RequestError> {
-        if let Some(answer) = self.take_idle(None).and_then(|idle| self.ask_over(idle, request).ok()) {
+    pub(super) fn call_any<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<R::Response, RequestError> {
+        if let Some(answer) = self.take_idle(None).and_then(|idle| self.call_on(idle, request).ok()) {
             return Ok(answer);
         }
-        // The second one, where the first let us in and is silent then.
-        let answer = self.ask_over(self.open_any()?, request);
-        if answer.is_ok() { answer } else { self.ask_over(self.open_any()?, request) }
+        // Retry once, because a broker may accept the connection and then hang.
+        let answer = self.call_on(self.open_any()?, request);
+        if answer.is_ok() { answer } else { self.call_on(self.open_any()?, request) }
     }
 
-    // --- what they know
-
-    /// What is known of topics; all brokers are known then.
+    /// Fetches the metadata of the topics and updates the cached brokers, leaders and topic ids.
     pub(super) fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
         let asked = |topic: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default()
             .with_topics(Some(topics.iter().map(asked).collect()))
             .with_include_topic_authorized_operations(true)
             .with_allow_auto_topic_creation(false);
-        let answer = self.ask_any(&request)?;
+        let answer = self.call_any(&request)?;
         let brokers = answer.brokers.iter().map(|broker| (broker.node_id.0, address(&broker.host, broker.port)));
-        let mut known = lock(&self.known);
+        let mut known = lock(&self.cache);
         known.by_id = brokers.collect();
         for topic in topics {
             known.leaders.retain(|(name, _), _| name != topic);
-            if let Some(found) = found(&answer, topic).filter(|found| found.error_code == 0) {
+            if let Some(found) = topic_metadata(&answer, topic).filter(|found| found.error_code == 0) {
                 known.topic_ids.insert((*topic).to_owned(), found.topic_id);
             }
-            let partitions = found(&answer, topic).into_iter().flat_map(|found| &found.partitions);
+            let partitions = topic_metadata(&answer, topic).into_iter().flat_map(|found| &found.partitions);
             let led: Vec<_> = partitions
                 .filter_map(|partition| {
                     let leader = known.by_id.get(&partition.leader_id.0)?.clone();
@@ -224,10 +218,10 @@ impl Brokers {
         Ok(answer)
     }
 
-    /// Number of partitions of a topic; none if it does not exist.
+    /// The partition count, or `None` if the topic does not exist.
     pub(super) fn partitions(self: &Arc<Self>, topic: &str) -> Result<Option<u32>, RequestError> {
         let answer = self.metadata(&[topic])?;
-        let Some(found) = found(&answer, topic) else { return Ok(None) };
+        let Some(found) = topic_metadata(&answer, topic) else { return Ok(None) };
         if found.error_code == ResponseError::UnknownTopicOrPartition.code() {
             return Ok(None);
         }
@@ -235,8 +229,8 @@ impl Brokers {
         Ok(u32::try_from(found.partitions.len()).ok().filter(|count| *count > 0))
     }
 
-    /// Whether this client may read or write topics, as far as they exist, and reaches those who lead them.
-    pub(super) fn admit(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
+    /// Checks that this client may read or write the topics that exist, and can reach their leaders.
+    pub(super) fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
         let (operation, what) = if is_writing { (MAY_WRITE, "Produce") } else { (MAY_READ, "Fetch") };
         let answer = self.metadata(topics)?;
         for found in &answer.topics {
@@ -246,61 +240,61 @@ impl Brokers {
                 _ => check("Metadata", name, found.error_code)?,
             }
             let may = found.topic_authorized_operations;
-            if may != NOT_TOLD && may & operation == 0 {
+            if may != OPERATIONS_UNKNOWN && may & operation == 0 {
                 check(what, name, ResponseError::TopicAuthorizationFailed.code())?;
             }
         }
-        let leaders: BTreeSet<_> = lock(&self.known).leaders.values().cloned().collect();
-        leaders.iter().try_for_each(|leader| self.ask(leader, &nothing()).map(drop))
+        let leaders: BTreeSet<_> = lock(&self.cache).leaders.values().cloned().collect();
+        leaders.iter().try_for_each(|leader| self.call(leader, &ping_request()).map(drop))
     }
 
-    /// Leaders of partitions, as they are now; those without one are missing.
+    /// Looks up the current leader addresses. Partitions without a leader are left out.
     pub(super) fn leaders(
         self: &Arc<Self>,
         topic: &str,
         partitions: &[i32],
     ) -> Result<BTreeMap<i32, String>, RequestError> {
         let answer = self.metadata(&[topic])?;
-        if let Some(found) = found(&answer, topic) {
+        if let Some(found) = topic_metadata(&answer, topic) {
             check("Metadata", topic, found.error_code)?;
         }
-        let known = lock(&self.known);
+        let known = lock(&self.cache);
         let leader = |partition: &i32| Some((*partition, known.leaders.get(&(topic.to_owned(), *partition))?.clone()));
         Ok(partitions.iter().filter_map(leader).collect())
     }
 
-    /// The leader as it was when somebody asked last, or as it is now.
+    /// The cached leader address. Fetches metadata on a cache miss.
     pub(super) fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
-        if let Some(leader) = lock(&self.known).leaders.get(&(topic.to_owned(), partition)) {
+        if let Some(leader) = lock(&self.cache).leaders.get(&(topic.to_owned(), partition)) {
             return Ok(leader.clone());
         }
         let leader = self.leaders(topic, &[partition])?.remove(&partition);
         leader.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
     }
 
-    /// The id that a topic had when somebody asked last; nil where it is not known, or topics have none.
+    /// The cached topic id; nil if it is unknown or the broker has no topic ids.
     pub(super) fn topic_id(&self, topic: &str) -> Uuid {
-        lock(&self.known).topic_ids.get(topic).copied().unwrap_or_default()
+        lock(&self.cache).topic_ids.get(topic).copied().unwrap_or_default()
     }
 
-    /// They are asked for anew, for one of them did not answer or leads no longer.
     pub(super) fn forget_leaders(&self) {
-        lock(&self.known).leaders.clear();
+        lock(&self.cache).leaders.clear();
     }
 
     pub(super) fn address_of(&self, id: i32) -> Option<String> {
-        lock(&self.known).by_id.get(&id).cloned()
+        lock(&self.cache).by_id.get(&id).cloned()
     }
 
-    /// Who looks after a group or a transactional id, or why nobody does yet.
+    /// Finds the coordinator of a group or transactional id. The inner error means that the coordinator is not ready
+    /// yet.
     pub(super) fn coordinator(
         self: &Arc<Self>,
-        of: Coordinated,
+        of: CoordinatorType,
         key: &str,
     ) -> Result<Result<String, ResponseError>, RequestError> {
         let request =
             FindCoordinatorRequest::default().with_key(StrBytes::from_string(key.to_owned())).with_key_type(of as i8);
-        let answer = self.ask_any(&request)?;
+        let answer = self.call_any(&request)?;
         match ResponseError::try_from_code(answer.error_code) {
             Some(error @ (ResponseError::CoordinatorLoadInProgress | ResponseError::CoordinatorNotAvailable)) => {
                 Ok(Err(error))
@@ -309,19 +303,19 @@ impl Brokers {
         }
     }
 
-    /// Edges of a partition, as its leader knows them.
+    /// Looks up offsets at the partition leader, and retries until the timeout.
     pub(super) fn bounds<const N: usize>(
         self: &Arc<Self>,
         topic: &str,
         partition: i32,
-        wanted: [Edge; N],
+        wanted: [OffsetSpec; N],
     ) -> Result<[i64; N], RequestError> {
         let until = Instant::now() + self.patience;
         loop {
             let edge = |edge| {
                 let leader = self.leader(topic, partition)?;
-                let answer = self.ask(&leader, &edge_request(&[topic], partition, edge))?;
-                let found = edges(answer, partition)?.remove(topic);
+                let answer = self.call(&leader, &list_offsets_request(&[topic], partition, edge))?;
+                let found = offsets_by_topic(answer, partition)?.remove(topic);
                 found.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
             };
             let mut bounds = [0; N];
@@ -330,21 +324,20 @@ impl Brokers {
                 Err(error) => error,
             };
             self.forget_leaders();
-            if !error.may_pass() || Instant::now() > until {
+            if !error.is_retriable() || Instant::now() > until {
                 return Err(error);
             }
             std::thread::sleep(RETRY_GAP);
         }
     }
 
-    /// Tells Kafka how far a group has read a topic.
     pub(super) fn commit_offsets(
         self: &Arc<Self>,
         group: &str,
         topic: &str,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<(), RequestError> {
-        let Ok(coordinator) = self.coordinator(Coordinated::Group, group)? else { return Ok(()) };
+        let Ok(coordinator) = self.coordinator(CoordinatorType::Group, group)? else { return Ok(()) };
         let place = |(partition, offset): (&i32, &i64)| {
             OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
         };
@@ -354,20 +347,18 @@ impl Brokers {
         let request = OffsetCommitRequest::default()
             .with_group_id(StrBytes::from_string(group.to_owned()).into())
             .with_topics(vec![topic]);
-        let answer = self.ask(&coordinator, &request)?;
+        let answer = self.call(&coordinator, &request)?;
         let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
         check("OffsetCommit", group, codes.find(|code| *code != 0).unwrap_or(0))
     }
 
-    // --- how they are
-
-    /// Asks each broker, and notes how long its answer takes. Blocks.
-    pub(super) fn measure(&self) {
-        let brokers = lock(&self.known).by_id.clone();
+    /// Measures the round-trip time to each broker. Blocks.
+    pub(super) fn measure_round_trips(&self) {
+        let brokers = lock(&self.cache).by_id.clone();
         lock(&self.round_trips).retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
         for (id, address) in brokers {
             let mut connection =
-                match self.take_idle(Some(&address)).map_or_else(|| self.open(&address, ANSWER_MAX), Ok) {
+                match self.take_idle(Some(&address)).map_or_else(|| self.open(&address, SHORT_TIMEOUT), Ok) {
                     Ok(connection) => connection,
                     Err(_) => {
                         lock(&self.round_trips).remove(&id.to_string());
@@ -375,24 +366,24 @@ impl Brokers {
                     }
                 };
             let begin = Instant::now();
-            if connection.ask_while(&nothing(), &mut || begin.elapsed() < ANSWER_MAX).is_ok() {
+            if connection.call_while(&ping_request(), &mut || begin.elapsed() < SHORT_TIMEOUT).is_ok() {
                 lock(&self.round_trips).insert(id.to_string(), begin.elapsed());
                 lock(&self.idle).push_back((Instant::now(), connection));
             } else {
                 lock(&self.round_trips).remove(&id.to_string());
-                lock(&self.known).failed.insert(address, begin);
+                lock(&self.cache).failed.insert(address, begin);
             }
         }
     }
 
-    /// As measured last, by the id of the broker.
+    /// The last measured round-trip times, by broker id.
     pub(super) fn round_trips(&self) -> BTreeMap<String, Duration> {
         lock(&self.round_trips).clone()
     }
 }
 
-/// What costs a broker least to answer.
-fn nothing() -> MetadataRequest {
+/// The cheapest request that a broker accepts.
+fn ping_request() -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(Vec::new())).with_allow_auto_topic_creation(false)
 }
 
@@ -400,31 +391,28 @@ fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// What an answer says of a topic.
-pub(super) fn found<'a>(answer: &'a MetadataResponse, topic: &str) -> Option<&'a MetadataResponseTopic> {
+pub(super) fn topic_metadata<'a>(answer: &'a MetadataResponse, topic: &str) -> Option<&'a MetadataResponseTopic> {
     answer.topics.iter().find(|found| found.name.as_ref().is_some_and(|name| &**name == topic))
 }
 
-/// Asks where the partition of each of these topics begins or ends.
-pub(super) fn edge_request(topics: &[&str], partition: i32, edge: Edge) -> ListOffsetsRequest {
+pub(super) fn list_offsets_request(topics: &[&str], partition: i32, edge: OffsetSpec) -> ListOffsetsRequest {
     const EARLIEST: i64 = -2;
     const LATEST: i64 = -1;
     let timestamp = match edge {
-        Edge::Start => EARLIEST,
-        Edge::Stable | Edge::End => LATEST,
-        Edge::Since(time_ms) => time_ms.max(0),
+        OffsetSpec::Start => EARLIEST,
+        OffsetSpec::Stable | OffsetSpec::End => LATEST,
+        OffsetSpec::Since(time_ms) => time_ms.max(0),
     };
     let place = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
     let asked =
         |topic: &&str| ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![place.clone()]);
     ListOffsetsRequest::default()
         .with_replica_id((-1).into())
-        .with_isolation_level(if edge == Edge::Stable { READ_COMMITTED } else { READ_UNCOMMITTED })
+        .with_isolation_level(if edge == OffsetSpec::Stable { READ_COMMITTED } else { READ_UNCOMMITTED })
         .with_topics(topics.iter().map(asked).collect())
 }
 
-/// The answer to it, by topic.
-pub(super) fn edges(
+pub(super) fn offsets_by_topic(
     answer: <ListOffsetsRequest as kafka_protocol::protocol::Request>::Response,
     partition: i32,
 ) -> Result<BTreeMap<String, i64>, RequestError> {

@@ -1,4 +1,4 @@
-//! A connection to one broker: plain or TLS, logged in, with the versions that both sides know.
+//! A connection to one broker, with version negotiation, TLS and SASL.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,57 +17,50 @@ use crate::cut;
 use crate::error::{RequestError, check};
 use crate::setting::text;
 use crate::stream::Stream;
-use crate::versions::Spoken;
+use crate::versions::SupportedRequest;
 
-/// More than a batch may have anywhere, and less than what text or a TLS alert reads as.
+/// Larger than any valid response, and smaller than ASCII text or a TLS alert misread as a length prefix.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 const LENGTH_BYTES: usize = size_of::<u32>();
-/// Before a request: its length, and who asks what.
+/// The space to reserve for the length prefix and the request header.
 const HEADER_BYTES: usize = 64;
-/// Room for requests and answers that is larger than this is not kept for the next one.
-const ROOM_MAX: usize = 4 << 20;
-/// So often somebody who waits for an answer looks whether it is still worth waiting.
-pub(super) const LOOK: Duration = Duration::from_millis(500);
+/// Larger request and response buffers are not reused.
+const REUSED_BUFFER_BYTES_MAX: usize = 4 << 20;
+/// How often a caller that waits for a response checks whether to give up.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// One broker, asked in order: answers come in the order of the requests.
+/// Requests can be pipelined: responses arrive in request order.
 pub(super) struct Connection {
     address: String,
     stream: Stream,
     client_id: StrBytes,
     versions: BTreeMap<i16, VersionRange>,
-    /// The number of the last answer, and the versions of the requests that have none yet.
-    answered: i32,
-    unanswered: VecDeque<i16>,
-    /// How long an answer may take.
+    /// The correlation id of the last response, and the versions of the requests in flight.
+    last_correlation_id: i32,
+    in_flight: VecDeque<i16>,
     patience: Duration,
-    /// The broker asked for so long a pause.
-    quiet_until: Option<Instant>,
+    throttled_until: Option<Instant>,
     settings: Settings,
-    /// When the broker wants to see the login again (KIP-368).
+    /// When to re-authenticate (KIP-368).
     login_until: Option<Instant>,
-    /// Room for requests.
-    sending: BytesMut,
-    /// What was sent while a drill cuts this process off: it goes out later, as a network sends again what was lost.
+    send_buffer: BytesMut,
+    /// Bytes written during a drill's network cut. They are sent when the cut ends, like a TCP retransmission.
     held: Vec<u8>,
-    /// Of an answer that is taken as it arrives: so much of it is there.
-    arriving: BytesMut,
-    arrived: usize,
-    /// The one before, whose room is used again as soon as nobody looks at it any more.
+    receive_buffer: BytesMut,
+    received_bytes: usize,
+    /// The previous response. Its buffer is reused once no record borrows from it.
     last: Bytes,
 }
 
-/// What came of waiting for an answer.
-pub(super) enum Piece<T> {
-    /// All of it is there.
-    Answer(T),
-    /// Something came, and more is to come.
-    Part,
-    /// Nothing came for [`LOOK`].
-    Silence,
+pub(super) enum ReadOutcome<T> {
+    Response(T),
+    Partial,
+    /// No bytes arrived within [`READ_TIMEOUT`].
+    TimedOut,
 }
 
 impl Connection {
-    /// Connects within so long, and waits for answers so long later on. Blocks.
+    /// Connects and authenticates in the time `within`. `timeout` applies to later responses.
     pub(super) fn open(
         address: &str,
         settings: &Settings,
@@ -81,21 +74,21 @@ impl Connection {
             stream,
             client_id: StrBytes::from_string(client_id),
             versions: BTreeMap::new(),
-            answered: 0,
-            unanswered: VecDeque::new(),
+            last_correlation_id: 0,
+            in_flight: VecDeque::new(),
             patience: within,
-            quiet_until: None,
+            throttled_until: None,
             settings: settings.clone(),
             login_until: None,
-            sending: BytesMut::new(),
+            send_buffer: BytesMut::new(),
             held: Vec::new(),
-            arriving: BytesMut::new(),
-            arrived: 0,
+            receive_buffer: BytesMut::new(),
+            received_bytes: 0,
             last: Bytes::new(),
         };
-        connection.learn_versions().map_err(|error| settings.no_answer(address, error))?;
+        connection.fetch_api_versions().map_err(|error| settings.explain_first_response_error(address, error))?;
         connection.log_in()?;
-        connection.stream.wait_at_most(LOOK, patience).map_err(|error| connection.broken(error))?;
+        connection.stream.set_timeouts(READ_TIMEOUT, patience).map_err(|error| connection.io_error(error))?;
         connection.patience = patience;
         Ok(connection)
     }
@@ -104,13 +97,12 @@ impl Connection {
         &self.address
     }
 
-    /// Until when the broker wants to be left alone, if it does.
-    pub(super) fn quiet_until(&self) -> Option<Instant> {
-        self.quiet_until.filter(|until| *until > Instant::now())
+    pub(super) fn throttled_until(&self) -> Option<Instant> {
+        self.throttled_until.filter(|until| *until > Instant::now())
     }
 
-    fn learn_versions(&mut self) -> Result<(), RequestError> {
-        let answer: ApiVersionsResponse = self.ask_in(0, &ApiVersionsRequest::default())?;
+    fn fetch_api_versions(&mut self) -> Result<(), RequestError> {
+        let answer: ApiVersionsResponse = self.call_version(0, &ApiVersionsRequest::default())?;
         check("ApiVersions", &self.address, answer.error_code)?;
         let known = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, VersionRange { min: api.min_version, max: api.max_version })
@@ -123,20 +115,20 @@ impl Connection {
         let Some(mut login) = self.settings.login()? else { return Ok(()) };
         let wanted = login.mechanism().to_owned();
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_string(wanted.clone()));
-        let answer = self.ask_in(1, &request)?;
+        let answer = self.call_version(1, &request)?;
         let offered: Vec<_> = answer.mechanisms.iter().map(|mechanism| &**mechanism).collect();
         self.settings.check_mechanism(&self.address, &wanted, answer.error_code, &offered)?;
         let (mut said, begin) = (None, Instant::now());
         while let Some(message) =
-            login.step(said.as_deref()).map_err(|error| self.settings.no_login(&self.address, &error.to_string()))?
+            login.step(said.as_deref()).map_err(|error| self.settings.login_error(&self.address, &error.to_string()))?
         {
-            let answer = self.ask_in(1, &SaslAuthenticateRequest::default().with_auth_bytes(message.into()))?;
+            let answer = self.call_version(1, &SaslAuthenticateRequest::default().with_auth_bytes(message.into()))?;
             if answer.error_code != 0 {
                 let text = login.refusal().or(answer.error_message.as_deref()).unwrap_or_default();
-                return Err(self.settings.no_login(&self.address, text));
+                return Err(self.settings.login_error(&self.address, text));
             }
             if let Ok(lifetime @ 1..) = u64::try_from(answer.session_lifetime_ms) {
-                // Early enough for a request that waits for a while.
+                // Re-authenticate at 80 % of the session lifetime, so that a slow request still completes.
                 self.login_until = Some(begin + Duration::from_millis(lifetime) * 8 / 10);
             }
             said = Some(answer.auth_bytes);
@@ -144,8 +136,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Asks, and waits for the answer as long as no other broker is to be asked.
-    pub(super) fn ask_while<R: Spoken>(
+    /// Sends a request and waits for the response while `keep_waiting` returns true.
+    pub(super) fn call_while<R: SupportedRequest>(
         &mut self,
         request: &R,
         still: &mut dyn FnMut() -> bool,
@@ -154,61 +146,61 @@ impl Connection {
         self.receive_while::<R>(still)
     }
 
-    fn ask_in<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, RequestError> {
-        self.send_in(version, request)?;
+    fn call_version<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, RequestError> {
+        self.send_version(version, request)?;
         let until = Instant::now() + self.patience;
         loop {
             match self.receive_any::<R>()? {
-                Piece::Answer(answer) => return Ok(answer),
-                Piece::Part | Piece::Silence if Instant::now() < until => {}
-                _ => return Err(RequestError::Silent(self.address.clone())),
+                ReadOutcome::Response(answer) => return Ok(answer),
+                ReadOutcome::Partial | ReadOutcome::TimedOut if Instant::now() < until => {}
+                _ => return Err(RequestError::TimedOut(self.address.clone())),
             }
         }
     }
 
-    /// Sends a request in the newest version that both sides know.
-    pub(super) fn send<R: Spoken>(&mut self, request: &R) -> Result<(), RequestError> {
+    /// Sends a request in the newest version that both sides support.
+    pub(super) fn send<R: SupportedRequest>(&mut self, request: &R) -> Result<(), RequestError> {
         self.send_up_to(i16::MAX, request)
     }
 
-    /// The same in a version up to this one, for what a newer one wants is not known.
-    pub(super) fn send_up_to<R: Spoken>(&mut self, newest: i16, request: &R) -> Result<(), RequestError> {
-        if let Some(until) = self.quiet_until.take() {
+    /// Caps the request version, for callers that lack a field that newer versions require.
+    pub(super) fn send_up_to<R: SupportedRequest>(&mut self, newest: i16, request: &R) -> Result<(), RequestError> {
+        if let Some(until) = self.throttled_until.take() {
             std::thread::sleep(until.saturating_duration_since(Instant::now()));
         }
-        if self.unanswered.is_empty() && self.login_until.is_some_and(|until| Instant::now() > until) {
-            self.settings = self.settings.renewed()?;
+        if self.in_flight.is_empty() && self.login_until.is_some_and(|until| Instant::now() > until) {
+            self.settings = self.settings.reload()?;
             self.log_in()?;
         }
-        self.send_in(self.version::<R>()?.min(newest), request)
+        self.send_version(self.version::<R>()?.min(newest), request)
     }
 
     /// The newest version of a request that both sides support.
-    pub(super) fn version<R: Spoken>(&self) -> Result<i16, RequestError> {
+    pub(super) fn version<R: SupportedRequest>(&self) -> Result<i16, RequestError> {
         R::version(&self.address, self.versions.get(&R::KEY))
     }
 
-    fn send_in<R: Request>(&mut self, version: i16, request: &R) -> Result<(), RequestError> {
-        let api = ApiKey::try_from(R::KEY).map_err(|()| self.wrong(format!("unknown api key {}", R::KEY)))?;
-        let number = self.answered.wrapping_add(i32::try_from(self.unanswered.len() + 1).unwrap_or(i32::MAX));
+    fn send_version<R: Request>(&mut self, version: i16, request: &R) -> Result<(), RequestError> {
+        let api = ApiKey::try_from(R::KEY).map_err(|()| self.protocol_error(format!("unknown api key {}", R::KEY)))?;
+        let number = self.last_correlation_id.wrapping_add(i32::try_from(self.in_flight.len() + 1).unwrap_or(i32::MAX));
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(number)
             .with_client_id(Some(self.client_id.clone()));
-        let mut frame = std::mem::take(&mut self.sending);
+        let mut frame = std::mem::take(&mut self.send_buffer);
         frame.clear();
-        let bytes = request.compute_size(version).map_err(|error| self.wrong(error))?;
+        let bytes = request.compute_size(version).map_err(|error| self.protocol_error(error))?;
         frame.reserve(HEADER_BYTES + self.client_id.len() + bytes);
         frame.put_u32(0);
-        header.encode(&mut frame, api.request_header_version(version)).map_err(|error| self.wrong(error))?;
-        request.encode(&mut frame, version).map_err(|error| self.wrong(error))?;
-        let length = u32::try_from(frame.len() - LENGTH_BYTES).map_err(|error| self.wrong(error))?;
+        header.encode(&mut frame, api.request_header_version(version)).map_err(|error| self.protocol_error(error))?;
+        request.encode(&mut frame, version).map_err(|error| self.protocol_error(error))?;
+        let length = u32::try_from(frame.len() - LENGTH_BYTES).map_err(|error| self.protocol_error(error))?;
         frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
-        self.write(&frame).map_err(|error| self.broken(error))?;
-        self.unanswered.push_back(version);
-        if frame.capacity() <= ROOM_MAX {
-            self.sending = frame;
+        self.write(&frame).map_err(|error| self.io_error(error))?;
+        self.in_flight.push_back(version);
+        if frame.capacity() <= REUSED_BUFFER_BYTES_MAX {
+            self.send_buffer = frame;
         }
         Ok(())
     }
@@ -224,98 +216,98 @@ impl Connection {
         self.stream.write_all(bytes)
     }
 
-    /// Waits for the answer to the oldest request that has none yet, as long as another broker is not to be asked.
-    pub(super) fn receive_while<R: Spoken>(
+    /// Waits for the response to the oldest request in flight while `keep_waiting` returns true.
+    pub(super) fn receive_while<R: SupportedRequest>(
         &mut self,
         still: &mut dyn FnMut() -> bool,
     ) -> Result<R::Response, RequestError> {
         let until = Instant::now() + self.patience;
         loop {
-            match self.receive_piece::<R>()? {
-                Piece::Answer(answer) => return Ok(answer),
-                Piece::Part => {}
-                Piece::Silence if Instant::now() >= until || !still() => {
-                    return Err(RequestError::Silent(self.address.clone()));
+            match self.poll_response::<R>()? {
+                ReadOutcome::Response(answer) => return Ok(answer),
+                ReadOutcome::Partial => {}
+                ReadOutcome::TimedOut if Instant::now() >= until || !still() => {
+                    return Err(RequestError::TimedOut(self.address.clone()));
                 }
-                Piece::Silence => {}
+                ReadOutcome::TimedOut => {}
             }
         }
     }
 
-    /// Takes what has arrived of the answer to the oldest request, and waits only if nothing has.
-    pub(super) fn receive_piece<R: Spoken>(&mut self) -> Result<Piece<R::Response>, RequestError> {
+    /// Reads the available bytes of the next response. Blocks only if no bytes are available.
+    pub(super) fn poll_response<R: SupportedRequest>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
         let piece = self.receive_any::<R>()?;
-        if let Piece::Answer(answer) = &piece
+        if let ReadOutcome::Response(answer) = &piece
             && let Ok(pause @ 1..) = u64::try_from(R::throttle_ms(answer))
         {
-            self.quiet_until = Some(Instant::now() + Duration::from_millis(pause));
-            self.settings.note_throttled(&self.address, Duration::from_millis(pause));
+            self.throttled_until = Some(Instant::now() + Duration::from_millis(pause));
+            self.settings.record_throttle(&self.address, Duration::from_millis(pause));
         }
         Ok(piece)
     }
 
-    fn receive_any<R: Request>(&mut self) -> Result<Piece<R::Response>, RequestError> {
+    fn receive_any<R: Request>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
         let mut may_wait = true;
-        if cut::wait(LOOK / 5).is_err() {
-            return Ok(Piece::Silence);
+        if cut::wait(READ_TIMEOUT / 5).is_err() {
+            return Ok(ReadOutcome::TimedOut);
         }
         if !self.held.is_empty() {
-            self.write(&[]).map_err(|error| self.broken(error))?;
+            self.write(&[]).map_err(|error| self.io_error(error))?;
         }
         loop {
-            if self.arriving.is_empty() {
-                self.arriving = std::mem::take(&mut self.last).try_into_mut().unwrap_or_default();
-                self.arriving.resize(LENGTH_BYTES, 0);
-                self.arrived = 0;
+            if self.receive_buffer.is_empty() {
+                self.receive_buffer = std::mem::take(&mut self.last).try_into_mut().unwrap_or_default();
+                self.receive_buffer.resize(LENGTH_BYTES, 0);
+                self.received_bytes = 0;
             }
-            match self.stream.read(&mut self.arriving[self.arrived..], may_wait) {
-                Ok(Some(0)) => return Err(self.ended(io::ErrorKind::UnexpectedEof.into())),
-                Ok(Some(read)) => self.arrived += read,
-                Ok(None) => return Ok(Piece::Part),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Piece::Silence),
-                Err(error) => return Err(self.ended(error)),
+            match self.stream.read(&mut self.receive_buffer[self.received_bytes..], may_wait) {
+                Ok(Some(0)) => return Err(self.closed_error(io::ErrorKind::UnexpectedEof.into())),
+                Ok(Some(read)) => self.received_bytes += read,
+                Ok(None) => return Ok(ReadOutcome::Partial),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(ReadOutcome::TimedOut),
+                Err(error) => return Err(self.closed_error(error)),
             }
             may_wait = false;
-            if self.arrived < self.arriving.len() {
+            if self.received_bytes < self.receive_buffer.len() {
                 continue;
             }
-            if self.arrived == LENGTH_BYTES {
-                let length = u32::from_be_bytes(self.arriving[..].try_into().unwrap_or_default()) as usize;
+            if self.received_bytes == LENGTH_BYTES {
+                let length = u32::from_be_bytes(self.receive_buffer[..].try_into().unwrap_or_default()) as usize;
                 if length == 0 || length > FRAME_BYTES_MAX {
-                    return Err(self.wrong(format!("an answer of {length} bytes")));
+                    return Err(self.protocol_error(format!("an answer of {length} bytes")));
                 }
-                self.arriving.resize(LENGTH_BYTES + length, 0);
+                self.receive_buffer.resize(LENGTH_BYTES + length, 0);
                 continue;
             }
-            let answer = std::mem::take(&mut self.arriving).freeze();
-            if answer.len() <= ROOM_MAX {
+            let answer = std::mem::take(&mut self.receive_buffer).freeze();
+            if answer.len() <= REUSED_BUFFER_BYTES_MAX {
                 self.last = answer.clone();
             }
-            return self.read_answer::<R>(answer.slice(LENGTH_BYTES..)).map(Piece::Answer);
+            return self.decode_response::<R>(answer.slice(LENGTH_BYTES..)).map(ReadOutcome::Response);
         }
     }
 
-    fn read_answer<R: Request>(&mut self, mut answer: Bytes) -> Result<R::Response, RequestError> {
-        let version = self.unanswered.pop_front().ok_or_else(|| self.wrong("an answer that nobody asked for"))?;
+    fn decode_response<R: Request>(&mut self, mut answer: Bytes) -> Result<R::Response, RequestError> {
+        let version =
+            self.in_flight.pop_front().ok_or_else(|| self.protocol_error("an answer that nobody asked for"))?;
         let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version));
-        self.answered = self.answered.wrapping_add(1);
-        if header.map_err(|error| self.wrong(error))?.correlation_id != self.answered {
-            return Err(self.wrong("an answer to another request"));
+        self.last_correlation_id = self.last_correlation_id.wrapping_add(1);
+        if header.map_err(|error| self.protocol_error(error))?.correlation_id != self.last_correlation_id {
+            return Err(self.protocol_error("an answer to another request"));
         }
-        R::Response::decode(&mut answer, version).map_err(|error| self.wrong(error))
+        R::Response::decode(&mut answer, version).map_err(|error| self.protocol_error(error))
     }
 
-    /// The connection ended while an answer was waited for.
-    fn ended(&self, source: io::Error) -> RequestError {
-        let error = self.broken(source);
-        if self.answered == 1 { self.settings.no_admission(&self.address, error) } else { error }
+    fn closed_error(&self, source: io::Error) -> RequestError {
+        let error = self.io_error(source);
+        if self.last_correlation_id == 1 { self.settings.explain_early_close(&self.address, error) } else { error }
     }
 
-    fn broken(&self, source: io::Error) -> RequestError {
+    fn io_error(&self, source: io::Error) -> RequestError {
         RequestError::Broken { address: self.address.clone(), source }
     }
 
-    fn wrong(&self, what: impl std::fmt::Display) -> RequestError {
+    fn protocol_error(&self, what: impl std::fmt::Display) -> RequestError {
         RequestError::Protocol { address: self.address.clone(), what: what.to_string() }
     }
 }

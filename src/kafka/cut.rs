@@ -1,4 +1,4 @@
-//! Cuts the clients of this process off from all brokers for a while, as a network does that swallows everything. For drills.
+//! Simulates a network partition between this process and all brokers, for drills.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
 
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 static IS_CUT: AtomicBool = AtomicBool::new(false);
 static UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Cuts for so long from now on; for no time it ends a cut.
+/// Blocks all Kafka traffic for this long. A zero duration ends the current cut.
 pub fn cut(lasts: Duration) {
     *UNTIL.lock() = Some(Instant::now() + lasts);
     IS_CUT.store(true, Ordering::Release);
 }
 
-/// Whether the clients are cut off now. While there is no drill, it costs nothing.
+/// Costs one atomic load while no drill is running.
 pub(super) fn is_cut() -> bool {
     if !IS_CUT.load(Ordering::Acquire) {
         return false;
@@ -28,10 +28,7 @@ pub(super) fn is_cut() -> bool {
     lasts
 }
 
-/// Waits as long as the clients are cut off, at most so long.
-///
-/// # Errors
-/// They still are then.
+/// Waits up to `max` for the cut to end, and fails if it does not.
 pub(super) fn wait(most: Duration) -> io::Result<()> {
     let begin = Instant::now();
     loop {
@@ -41,6 +38,6 @@ pub(super) fn wait(most: Duration) -> io::Result<()> {
         if begin.elapsed() >= most {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        std::thread::sleep(LOOK_EVERY.min(most));
+        std::thread::sleep(POLL_INTERVAL.min(most));
     }
 }

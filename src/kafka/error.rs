@@ -1,23 +1,22 @@
-//! The one place that classifies what brokers and connections answer.
+//! The one place that classifies broker and connection errors.
 
 use std::io;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
-/// What went wrong on a topic.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
-    /// A property is wrong, or the broker refuses this client: trying again helps only after somebody mended it.
+    /// A property is invalid or the broker rejects this client. A retry helps only after an operator has fixed the
+    /// cause.
     #[error("kafka: {0}")]
     Configuration(String),
-    /// No answer, or an answer that time may change.
+    /// A timeout or another retriable error.
     #[error("kafka: {0}")]
     Unavailable(String),
-    /// The offset to read from is not in the log any more.
     #[error("offset {offset} is not in the log any more")]
     OffsetOutOfRange {
-        /// The offset asked for, -1 if it is not known.
+        /// The requested offset, or -1 if it is unknown.
         offset: i64,
     },
     /// The log has lost records that were read, and may hold others at their offsets.
@@ -26,13 +25,9 @@ pub enum LogError {
         /// The first offset at which the log differs from what was read.
         offset: i64,
     },
-    /// The topic is not the one whose offsets were read.
+    /// The topic id has changed, so the reader's offsets are invalid.
     #[error("topic \"{topic}\" was deleted and created anew")]
-    CreatedAnew {
-        /// Its name.
-        topic: String,
-    },
-    /// Another writer has fenced this one.
+    TopicRecreated { topic: String },
     #[error("fenced: another writer of this partition has begun")]
     Fenced,
 }
@@ -46,7 +41,7 @@ impl LogError {
             Self::Configuration(_)
             | Self::OffsetOutOfRange { .. }
             | Self::Truncated { .. }
-            | Self::CreatedAnew { .. }
+            | Self::TopicRecreated { .. }
             | Self::Fenced => "fatal",
         }
     }
@@ -55,21 +50,20 @@ impl LogError {
 /// Why a transaction is not committed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CommitError {
-    /// Nothing of it is visible; the same messages may be written again.
+    /// No record of the transaction is visible, and the same messages may be written again.
     #[error("transaction aborted: {0}")]
     Aborted(String),
-    /// One message is larger than the broker takes; nothing is visible.
+    /// One message exceeds the broker's size limit. The transaction is aborted.
     #[error("message {index} of the transaction is larger than the broker takes ({bytes} bytes)")]
     TooLarge {
-        /// Its place in the transaction.
         index: usize,
         /// Bytes of key, value and headers.
         bytes: usize,
     },
-    /// The writer is of no use any more. Whether the last transaction was committed is not known.
+    /// A newer writer has taken over. The outcome of the last transaction is unknown.
     #[error("writer is fenced: {0}")]
     Fenced(String),
-    /// The writer is broken in another way; a new one is needed. Whether the last transaction was committed is not known.
+    /// The writer must be replaced. The outcome of the last transaction is unknown.
     #[error("writer is broken: {0}")]
     Fatal(String),
 }
@@ -77,10 +71,9 @@ pub enum CommitError {
 /// Why a request to a broker failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestError {
-    /// Nobody listens there, or does not answer.
     #[error("no connection to the broker {address}: {source}")]
     Unreachable { address: String, source: io::Error },
-    /// The same of an address that Kafka itself gave.
+    /// An address from the cluster metadata is unreachable.
     #[error(
         "no connection to the broker {address}, which is the address that Kafka gives for it: {source}. Repair: that broker's \
          advertised.listeners must name an address that this host reaches"
@@ -88,41 +81,38 @@ pub(super) enum RequestError {
     Misadvertised { address: String, source: io::Error },
     #[error("connection to the broker {address}: {source}")]
     Broken { address: String, source: io::Error },
-    /// No answer for as long as one is waited for.
     #[error("the broker {0} does not answer")]
-    Silent(String),
+    TimedOut(String),
     #[error("the broker {address} answers what cannot be read: {what}")]
     Protocol { address: String, what: String },
     #[error("the broker refused {what} for \"{of}\": {error} (error code {}){}", error.code(), repair(what, of, *error))]
     Refused { what: &'static str, of: String, error: ResponseError },
-    /// The same, with the broker's own words.
     #[error("the broker refused {what} for \"{of}\": {words}{}", repair(what, of, *error))]
-    Told { what: &'static str, of: String, error: ResponseError, words: String },
+    RefusedWithMessage { what: &'static str, of: String, error: ResponseError, words: String },
     #[error("{what} for \"{of}\" not done within {waited_ms} ms: {error}")]
-    TooSlow { what: &'static str, of: String, waited_ms: u128, error: ResponseError },
+    RetriesExhausted { what: &'static str, of: String, waited_ms: u128, error: ResponseError },
     #[error(
         "the broker {address} speaks {what} in the versions {theirs}, and hotspare in {ours}. Repair: Kafka 2.8 or newer"
     )]
     Versions { address: String, what: &'static str, ours: String, theirs: String },
-    /// A property, a certificate or a login: somebody has to mend it.
+    /// An operator must fix a property, a certificate or the credentials.
     #[error("{0}")]
     Access(String),
-    /// Nobody leads a partition, or it does not exist.
+    /// The partition has no leader or does not exist.
     #[error("partition {partition} of topic \"{topic}\" has no leader")]
     NoLeader { topic: String, partition: i32 },
 }
 
 impl RequestError {
-    /// Whether another broker may lead soon, or this one answer again.
-    pub(super) fn may_pass(&self) -> bool {
+    pub(super) fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. }
             | Self::Misadvertised { .. }
             | Self::Broken { .. }
-            | Self::Silent(_)
+            | Self::TimedOut(_)
             | Self::NoLeader { .. } => true,
             Self::Refused { error, .. } => {
-                is_moved(*error)
+                is_stale_metadata(*error)
                     || matches!(
                         error,
                         ResponseError::NotEnoughReplicas
@@ -134,7 +124,7 @@ impl RequestError {
         }
     }
 
-    /// The same, where the address is not the user's but Kafka's.
+    /// Marks the unreachable address as advertised by Kafka rather than configured by the user.
     pub(super) fn advertised(self) -> Self {
         match self {
             Self::Unreachable { address, source } => Self::Misadvertised { address, source },
@@ -147,9 +137,9 @@ impl From<RequestError> for LogError {
     fn from(error: RequestError) -> Self {
         match &error {
             RequestError::Access(_) | RequestError::Versions { .. } => Self::Configuration(error.to_string()),
-            RequestError::Refused { error: refused, .. } | RequestError::Told { error: refused, .. }
+            RequestError::Refused { error: refused, .. } | RequestError::RefusedWithMessage { error: refused, .. }
                 if !refused.is_retriable()
-                    && (is_forbidden(*refused) || matches!(error, RequestError::Told { .. })) =>
+                    && (is_forbidden(*refused) || matches!(error, RequestError::RefusedWithMessage { .. })) =>
             {
                 Self::Configuration(error.to_string())
             }
@@ -167,23 +157,26 @@ impl From<RequestError> for CommitError {
     }
 }
 
-/// The error of an answer about something.
+/// Converts the error code of a response into a `Result`.
 pub(super) fn check(what: &'static str, of: &str, code: i16) -> Result<(), RequestError> {
     let refused = |error| Err(RequestError::Refused { what, of: of.to_owned(), error });
     ResponseError::try_from_code(code).map_or(Ok(()), refused)
 }
 
-/// The same of an answer that may say more than a number.
-pub(super) fn check_told(what: &'static str, of: &str, code: i16, words: Option<StrBytes>) -> Result<(), RequestError> {
+pub(super) fn check_with_message(
+    what: &'static str,
+    of: &str,
+    code: i16,
+    words: Option<StrBytes>,
+) -> Result<(), RequestError> {
     check(what, of, code).map_err(|error| match (error, words) {
         (RequestError::Refused { what, of, error }, Some(words)) => {
-            RequestError::Told { what, of, error, words: words.trim_end_matches('.').to_owned() }
+            RequestError::RefusedWithMessage { what, of, error, words: words.trim_end_matches('.').to_owned() }
         }
         (error, _) => error,
     })
 }
 
-/// Another writer took over.
 pub(super) fn is_fencing(error: ResponseError) -> bool {
     matches!(
         error,
@@ -191,8 +184,7 @@ pub(super) fn is_fencing(error: ResponseError) -> bool {
     )
 }
 
-/// Another broker leads, or will.
-pub(super) fn is_moved(error: ResponseError) -> bool {
+pub(super) fn is_stale_metadata(error: ResponseError) -> bool {
     matches!(
         error,
         ResponseError::NotLeaderOrFollower
@@ -200,7 +192,7 @@ pub(super) fn is_moved(error: ResponseError) -> bool {
             | ResponseError::FencedLeaderEpoch
             | ResponseError::UnknownLeaderEpoch
             | ResponseError::ReplicaNotAvailable
-            // It has not heard of the topic yet, or the topic is gone.
+            // The broker does not know the topic yet, or the topic was deleted.
             | ResponseError::UnknownTopicId
             | ResponseError::InconsistentTopicId
     )
@@ -216,13 +208,13 @@ fn is_forbidden(error: ResponseError) -> bool {
     )
 }
 
-/// The missing right, if a broker has refused a request with this code.
+/// Names the missing ACL if the code is an authorization error.
 pub fn forbidden(what: &'static str, of: &str, code: i32) -> Option<LogError> {
     let error = ResponseError::try_from_code(i16::try_from(code).ok()?).filter(|error| is_forbidden(*error))?;
     Some(RequestError::Refused { what, of: of.to_owned(), error }.into())
 }
 
-/// The command that grants what a broker refused.
+/// The command that grants the missing ACL.
 fn repair(what: &str, of: &str, error: ResponseError) -> String {
     let grant = match error {
         ResponseError::TopicAuthorizationFailed => {
@@ -239,7 +231,7 @@ fn repair(what: &str, of: &str, error: ResponseError) -> String {
             format!("--operation {operation} --topic {of}")
         }
         ResponseError::TransactionalIdAuthorizationFailed => {
-            // One for each partition: the cluster's name and a number.
+            // Transactional ids are the cluster name plus a partition number, so one prefixed ACL covers all of them.
             let prefix = of.trim_end_matches(|letter: char| letter.is_ascii_digit());
             format!("--operation Write --transactional-id {prefix} --resource-pattern-type prefixed")
         }
@@ -255,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_named_with_the_command_that_grants_it() {
+    fn a_missing_acl_is_named_with_the_command_that_grants_it() {
         let text = |what, of, error: ResponseError| check(what, of, error.code()).unwrap_err().to_string();
         let error = text("InitProducerId", "plant-17", ResponseError::TransactionalIdAuthorizationFailed);
         assert!(

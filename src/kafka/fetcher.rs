@@ -1,4 +1,5 @@
-//! Reading partitions: a record is borrowed from the broker's answer, and while that is worked on, the next one arrives.
+//! The consumer. Records borrow from the fetch response, and the next fetch is in flight while the caller processes
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,37 +13,34 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use uuid::Uuid;
 
 use crate::batches::Batches;
-use crate::brokers::{Brokers, Edge};
-use crate::error::{RequestError, is_moved};
-use crate::fetches::{Asked, Fetched, Fetches, Wish};
+use crate::brokers::{Brokers, OffsetSpec};
+use crate::error::{RequestError, is_stale_metadata};
+use crate::fetches::{FetchConnection, FetchOptions, PartitionRequest, PartitionResponse};
 use crate::leader_epochs::LeaderEpochs;
-use crate::{Event, LogError, Reader, number};
+use crate::{Event, LogError, Reader, partition_index};
 
-/// Most events of one call.
+/// The maximum number of events in one poll.
 const EVENTS_MAX: usize = 1024;
-/// After a failure so much time passes before the next try.
 const RETRY_GAP: Duration = Duration::from_millis(100);
-/// A replica that is nearer than the leader failed: for so long the leader is asked.
+/// How long to fetch from the leader after fetching from a follower has failed.
 const LEADER_ONLY: Duration = Duration::from_secs(10);
-/// While brokers are looked for, the others are listened to for so long at a time.
-const LISTEN: Duration = Duration::from_millis(2);
+/// How long to poll the open sockets at a time while background threads look up or connect to brokers.
+const SOCKET_POLL_SLICE: Duration = Duration::from_millis(2);
 
-/// How far the input was read, for lag tools.
-pub(super) type Progress = Arc<Mutex<BTreeMap<i32, i64>>>;
+/// The input offsets to commit for lag monitoring, by partition.
+pub(super) type ConsumedOffsets = Arc<Mutex<BTreeMap<i32, i64>>>;
 
-/// What is read, and how.
-pub(super) struct Source {
+pub(super) struct FetcherOptions {
     pub(super) brokers: Arc<Brokers>,
     pub(super) topic: String,
-    /// Longest wait of a broker for more.
+    /// `fetch.wait.max.ms`.
     pub(super) wait: Duration,
-    /// Most bytes of an answer, and of a partition in it. An answer may be worked on while the next one arrives.
+    /// The size limits of a response and of each partition in it. Up to two responses are in memory at once.
     pub(super) bytes: (i32, i32),
-    /// Longest time of a question.
     pub(super) patience: Duration,
-    /// Where this node is; empty: the leaders are read.
+    /// `client.rack`. If it is empty, only leaders are read.
     pub(super) rack: String,
-    pub(super) progress: Progress,
+    pub(super) progress: ConsumedOffsets,
 }
 
 #[derive(Default)]
@@ -52,64 +50,59 @@ struct Position {
     epochs: LeaderEpochs,
     /// Whether a response has arrived since the assignment.
     has_fetched: bool,
-    /// The end that was told last; each is told once.
-    told_end: Option<i64>,
-    /// The end behind which records without a decision were told last.
-    told_undecided: Option<i64>,
-    /// An error was told. After an offset that the log has not, nothing is read any more until it is assigned anew.
-    told_error: Option<ResponseError>,
-    /// Not asked for until then.
-    rests_until: Option<Instant>,
+    /// The offset of the last [`Event::End`], which is reported only once.
+    reported_end: Option<i64>,
+    /// The offset of the last [`Event::Undecided`].
+    reported_undecided: Option<i64>,
+    /// The last reported error. After an offset out of range, fetching stops until the next assignment.
+    reported_error: Option<ResponseError>,
+    paused_until: Option<Instant>,
 }
 
-struct Arrived {
+struct CompletedFetch {
     partition: PartitionId,
     assignment: u64,
-    what: Result<(Batches, i64, bool), LogError>,
+    result: Result<(Batches, i64, bool), LogError>,
 }
 
-/// A broker that is read from.
-enum Link {
-    /// Another thread connects, for it may take long.
+enum ConnectionState {
+    /// A background thread is connecting, so that a slow broker does not block the others.
     Connecting,
-    Open(Box<Fetches>),
+    Open(Box<FetchConnection>),
     Failed(Instant),
 }
 
-/// What other threads found.
-enum News {
+enum BackgroundResult {
     Leaders(Result<(BTreeMap<i32, String>, Uuid), RequestError>),
-    Opened(String, Result<Box<Fetches>, RequestError>),
+    Opened(String, Result<Box<FetchConnection>, RequestError>),
 }
 
 pub(super) struct Fetcher {
-    source: Arc<Source>,
+    source: Arc<FetcherOptions>,
     positions: BTreeMap<PartitionId, Position>,
     assignments: u64,
-    /// Which partition is named first in a request: only of that one a broker gives a batch that is larger than allowed.
+    /// Rotates the order of partitions in a request. A broker returns an oversized batch only for the first partition.
     turn: usize,
-    /// The id of the topic that is read; nil until it is known, or where topics have none.
+    /// Nil until the topic id is known, or if the broker has no topic ids.
     topic_id: Uuid,
-    /// That of the topic which has taken its place, and whether that was told.
+    /// The id of the recreated topic, and whether the recreation has been reported.
     next_topic_id: Option<(Uuid, bool)>,
-    /// The address that a partition is read from; those without a leader are missing.
+    /// The broker address to fetch each partition from. Partitions without a leader are left out.
     addresses: BTreeMap<i32, String>,
-    links: BTreeMap<String, Link>,
-    /// Partitions that are read from a replica that is nearer than the leader.
-    near: BTreeSet<i32>,
-    /// Until then only leaders are asked.
+    links: BTreeMap<String, ConnectionState>,
+    /// The partitions that are fetched from a follower (KIP-392).
+    on_follower: BTreeSet<i32>,
     leader_only_until: Option<Instant>,
-    /// Other threads at work for this one.
+    /// The number of running background threads.
     pending: usize,
-    news: (Sender<News>, Receiver<News>),
-    is_finding: bool,
-    find_at: Instant,
-    arrived: VecDeque<Arrived>,
+    news: (Sender<BackgroundResult>, Receiver<BackgroundResult>),
+    is_refreshing: bool,
+    refresh_at: Instant,
+    completed: VecDeque<CompletedFetch>,
 }
 
 impl Fetcher {
-    /// Connects to nobody yet.
-    pub(super) fn new(source: Source) -> Self {
+    pub(super) fn new(source: FetcherOptions) -> Self {
         Self {
             source: Arc::new(source),
             positions: BTreeMap::new(),
@@ -119,98 +112,103 @@ impl Fetcher {
             next_topic_id: None,
             addresses: BTreeMap::new(),
             links: BTreeMap::new(),
-            near: BTreeSet::new(),
+            on_follower: BTreeSet::new(),
             leader_only_until: None,
             pending: 0,
             news: channel(),
-            is_finding: false,
-            find_at: Instant::now(),
-            arrived: VecDeque::new(),
+            is_refreshing: false,
+            refresh_at: Instant::now(),
+            completed: VecDeque::new(),
         }
     }
 
     /// Connects to the leader of a partition before it is read.
     pub(super) fn connect(&mut self, partition: PartitionId) -> Result<(), LogError> {
-        let Source { brokers, topic, patience, .. } = &*self.source;
-        self.addresses = brokers.leaders(topic, &[number(partition)])?;
+        let FetcherOptions { brokers, topic, patience, .. } = &*self.source;
+        self.addresses = brokers.leaders(topic, &[partition_index(partition)])?;
         self.topic_id = brokers.topic_id(topic);
         for address in self.addresses.values() {
             let connection = brokers.open(address, *patience)?;
-            self.links.insert(address.clone(), Link::Open(Box::new(Fetches::new(connection))));
+            self.links.insert(address.clone(), ConnectionState::Open(Box::new(FetchConnection::new(connection))));
         }
         Ok(())
     }
 
-    /// Whether it reads the topic with this id, as far as ids are known.
-    pub(super) fn is_of(&self, topic_id: Uuid) -> bool {
+    /// Whether the fetcher reads the topic with this id. Unknown ids match every topic.
+    pub(super) fn matches_topic(&self, topic_id: Uuid) -> bool {
         self.topic_id.is_nil() || topic_id.is_nil() || self.topic_id == topic_id
     }
 
-    /// Hands on what has arrived; false if that is nothing.
-    fn hand_on(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
+    /// Passes completed fetches to the sink. Returns false if there were no events.
+    fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let mut left = EVENTS_MAX;
         while left > 0 {
-            let Some(Arrived { partition, assignment, what }) = self.arrived.front_mut() else { break };
+            let Some(CompletedFetch { partition, assignment, result: what }) = self.completed.front_mut() else {
+                break;
+            };
             let partition = *partition;
             let position = self.positions.get_mut(&partition).filter(|position| position.assignment == *assignment);
             let Some(position) = position else {
-                self.arrived.pop_front();
+                self.completed.pop_front();
                 continue;
             };
             match what {
                 Ok((batches, stable, has_undecided)) => {
-                    match batches.hand_on(left, &mut |record| sink(Event::Record(partition, record))) {
+                    match batches.deliver(left, &mut |record| sink(Event::Record(partition, record))) {
                         Ok(given) if given == left => return true,
                         Ok(given) => left -= given,
                         Err(error) => {
-                            // What was asked for meanwhile begins behind it.
+                            // Discard the fetch in flight, which starts after the corrupt batch.
                             self.assignments += 1;
                             (position.assignment, position.next) = (self.assignments, batches.next());
-                            position.rests_until = Some(Instant::now() + self.source.patience);
+                            position.paused_until = Some(Instant::now() + self.source.patience);
                             let text = format!("reading \"{}\": {error}", self.source.topic);
                             sink(Event::Error(partition, LogError::Unavailable(text)));
-                            self.arrived.pop_front();
+                            self.completed.pop_front();
                             return true;
                         }
                     }
-                    if batches.next() == *stable && position.told_end != Some(*stable) {
-                        position.told_end = Some(*stable);
+                    if batches.next() == *stable && position.reported_end != Some(*stable) {
+                        position.reported_end = Some(*stable);
                         left -= 1;
                         sink(Event::End(partition, Offset(*stable)));
                     }
-                    if *has_undecided && position.told_end == Some(*stable) && position.told_undecided != Some(*stable)
+                    if *has_undecided
+                        && position.reported_end == Some(*stable)
+                        && position.reported_undecided != Some(*stable)
                     {
-                        position.told_undecided = Some(*stable);
+                        position.reported_undecided = Some(*stable);
                         left = left.saturating_sub(1);
                         sink(Event::Undecided(partition, Offset(*stable)));
                     }
                 }
                 Err(error) => {
                     left -= 1;
-                    if let (LogError::CreatedAnew { .. }, Some((_, is_told))) = (&*error, &mut self.next_topic_id) {
+                    if let (LogError::TopicRecreated { .. }, Some((_, is_told))) = (&*error, &mut self.next_topic_id) {
                         *is_told = true;
                     }
                     sink(Event::Error(partition, error.clone()));
                 }
             }
-            self.arrived.pop_front();
+            self.completed.pop_front();
         }
         left < EVENTS_MAX
     }
 
-    /// Asks every broker for more that is not asked already.
-    fn ask(&mut self) {
+    /// Sends a fetch request to every broker that has none in flight.
+    fn send_fetches(&mut self) {
         let (now, mut unled) = (Instant::now(), false);
-        let mut wanted: BTreeMap<String, Vec<Asked>> = BTreeMap::new();
+        let mut wanted: BTreeMap<String, Vec<PartitionRequest>> = BTreeMap::new();
         for (partition, position) in &self.positions {
-            if matches!(position.told_error, Some(ResponseError::OffsetOutOfRange | ResponseError::UnknownTopicId))
-                || position.rests_until.is_some_and(|until| until > now)
+            if matches!(position.reported_error, Some(ResponseError::OffsetOutOfRange | ResponseError::UnknownTopicId))
+                || position.paused_until.is_some_and(|until| until > now)
             {
                 continue;
             }
-            let partition = number(*partition);
+            let partition = partition_index(*partition);
             let last_epoch = position.epochs.before(position.next);
-            let asked = Asked { partition, from: position.next, last_epoch, assignment: position.assignment };
+            let asked =
+                PartitionRequest { partition, from: position.next, last_epoch, assignment: position.assignment };
             match self.addresses.get(&partition) {
                 Some(address) => wanted.entry(address.clone()).or_default().push(asked),
                 None => unled = true,
@@ -220,80 +218,81 @@ impl Fetcher {
         for (address, mut asked) in wanted {
             let source = Arc::clone(&self.source);
             let lost = match self.links.get_mut(&address) {
-                Some(Link::Open(fetches)) if fetches.is_busy() => {
+                Some(ConnectionState::Open(fetches)) if fetches.is_busy() => {
                     unled |= fetches.is_late();
-                    // Nobody waits for that answer any more, and it may take its time.
-                    let is_in_vain = !fetches.was_asked(&asked);
+                    // If the fetch in flight is obsolete, reconnect instead of waiting for its long poll to end.
+                    let is_in_vain = !fetches.is_fetching_any(&asked);
                     is_in_vain.then(|| "another place is to be read".to_owned())
                 }
-                Some(Link::Open(fetches)) if fetches.is_throttled() => None,
-                Some(Link::Open(fetches)) => {
+                Some(ConnectionState::Open(fetches)) if fetches.is_throttled() => None,
+                Some(ConnectionState::Open(fetches)) => {
                     self.turn = self.turn.wrapping_add(1);
                     let first = self.turn % asked.len();
                     asked.rotate_left(first);
-                    let Source { topic, wait, bytes, rack, .. } = &*source;
-                    let wish = Wish {
+                    let FetcherOptions { topic, wait, bytes, rack, .. } = &*source;
+                    let wish = FetchOptions {
                         topic,
                         topic_id: self.topic_id,
                         wait: *wait,
                         bytes: *bytes,
                         rack: if is_near { rack } else { "" },
                     };
-                    fetches.ask(&wish, asked).err().map(|error| error.to_string())
+                    fetches.send(&wish, asked).err().map(|error| error.to_string())
                 }
-                Some(Link::Connecting) => None,
-                Some(Link::Failed(until)) if *until > now => None,
-                Some(Link::Failed(_)) | None => {
+                Some(ConnectionState::Connecting) => None,
+                Some(ConnectionState::Failed(until)) if *until > now => None,
+                Some(ConnectionState::Failed(_)) | None => {
                     self.open(address);
                     continue;
                 }
             };
             if let Some(why) = lost {
-                self.lose(&address, &why);
+                self.disconnect(&address, &why);
                 self.open(address);
             }
         }
-        if unled && !self.is_finding && now >= self.find_at {
-            self.find();
+        if unled && !self.is_refreshing && now >= self.refresh_at {
+            self.refresh_leaders();
         }
     }
 
-    fn lose(&mut self, address: &str, why: &dyn std::fmt::Display) {
+    fn disconnect(&mut self, address: &str, why: &dyn std::fmt::Display) {
         tracing::debug!(topic = self.source.topic, broker = address, %why, "connection for reading is opened anew");
         self.links.remove(address);
     }
 
-    /// Has another thread do what may take long. Who asked may be gone when it is done.
-    fn have_done(&mut self, work: impl FnOnce(&Source) -> News + Send + 'static) {
+    /// Runs slow work on a background thread. The fetcher may be dropped before the work ends.
+    fn spawn(&mut self, work: impl FnOnce(&FetcherOptions) -> BackgroundResult + Send + 'static) {
         let (source, tell) = (Arc::clone(&self.source), self.news.0.clone());
         self.pending += 1;
         std::thread::spawn(move || drop(tell.send(work(&source))));
     }
 
     fn open(&mut self, address: String) {
-        self.links.insert(address.clone(), Link::Connecting);
-        self.have_done(move |source| {
+        self.links.insert(address.clone(), ConnectionState::Connecting);
+        self.spawn(move |source| {
             let opened = source.brokers.open(&address, source.patience);
-            News::Opened(address, opened.map(|connection| Box::new(Fetches::new(connection))))
+            BackgroundResult::Opened(address, opened.map(|connection| Box::new(FetchConnection::new(connection))))
         });
     }
 
-    fn find(&mut self) {
-        let partitions: Vec<_> = self.positions.keys().copied().map(number).collect();
-        (self.is_finding, self.find_at) = (true, Instant::now() + RETRY_GAP);
-        self.have_done(move |source| {
+    fn refresh_leaders(&mut self) {
+        let partitions: Vec<_> = self.positions.keys().copied().map(partition_index).collect();
+        (self.is_refreshing, self.refresh_at) = (true, Instant::now() + RETRY_GAP);
+        self.spawn(move |source| {
             let leaders = source.brokers.leaders(&source.topic, &partitions);
-            News::Leaders(leaders.map(|leaders| (leaders, source.brokers.topic_id(&source.topic))))
+            BackgroundResult::Leaders(leaders.map(|leaders| (leaders, source.brokers.topic_id(&source.topic))))
         });
     }
 
-    /// Waits so long for other threads or for brokers; false if nothing came.
+    /// Waits up to `time` for a background result or a response. Returns false if neither arrived.
     fn wait(&mut self, time: Duration) -> bool {
-        let is_asked = self.links.values().any(|link| matches!(link, Link::Open(fetches) if fetches.is_busy()));
+        let is_asked =
+            self.links.values().any(|link| matches!(link, ConnectionState::Open(fetches) if fetches.is_busy()));
         if self.pending > 0 {
             match self.news.1.recv_timeout(if is_asked { Duration::ZERO } else { time }) {
                 Ok(news) => {
-                    self.hear(news);
+                    self.on_background_result(news);
                     return true;
                 }
                 Err(RecvTimeoutError::Timeout) if !is_asked => return false,
@@ -304,34 +303,34 @@ impl Fetcher {
             std::thread::sleep(time.min(RETRY_GAP));
             return !time.is_zero();
         }
-        self.listen(if self.pending > 0 { time.min(LISTEN) } else { time.min(RETRY_GAP) })
+        self.poll_sockets(if self.pending > 0 { time.min(SOCKET_POLL_SLICE) } else { time.min(RETRY_GAP) })
     }
 
-    fn hear(&mut self, news: News) {
+    fn on_background_result(&mut self, news: BackgroundResult) {
         self.pending -= 1;
         match news {
-            News::Opened(address, Ok(fetches)) => {
-                self.links.insert(address, Link::Open(fetches));
+            BackgroundResult::Opened(address, Ok(fetches)) => {
+                self.links.insert(address, ConnectionState::Open(fetches));
             }
-            News::Opened(address, Err(error)) => {
-                let partitions: Vec<_> = self.read_from(&address).collect();
-                self.links.insert(address, Link::Failed(Instant::now() + RETRY_GAP));
-                // Others may lead them by now.
+            BackgroundResult::Opened(address, Err(error)) => {
+                let partitions: Vec<_> = self.partitions_on(&address).collect();
+                self.links.insert(address, ConnectionState::Failed(Instant::now() + RETRY_GAP));
+                // The partitions may have new leaders by now.
                 for partition in partitions {
                     self.addresses.remove(&partition);
                 }
                 tracing::debug!(topic = self.source.topic, %error, "broker cannot be read from");
             }
-            News::Leaders(found) => {
-                self.is_finding = false;
+            BackgroundResult::Leaders(found) => {
+                self.is_refreshing = false;
                 match found {
                     Ok((leaders, topic_id)) => {
-                        self.look_at_topic(topic_id);
-                        self.take_leaders(leaders);
+                        self.check_topic_id(topic_id);
+                        self.set_leaders(leaders);
                     }
                     Err(RequestError::Refused { error, .. }) => {
                         let partitions: Vec<_> = self.positions.keys().copied().collect();
-                        partitions.into_iter().for_each(|partition| self.refuse(partition, error));
+                        partitions.into_iter().for_each(|partition| self.on_partition_error(partition, error));
                     }
                     Err(error) => tracing::debug!(topic = self.source.topic, %error, "no leaders found"),
                 }
@@ -339,55 +338,59 @@ impl Fetcher {
         }
     }
 
-    fn read_from<'a>(&'a self, address: &'a str) -> impl Iterator<Item = i32> + 'a {
+    fn partitions_on<'a>(&'a self, address: &'a str) -> impl Iterator<Item = i32> + 'a {
         self.addresses.iter().filter(move |(_, found)| *found == address).map(|(partition, _)| *partition)
     }
 
-    /// Offsets of a topic mean nothing in another one.
-    fn look_at_topic(&mut self, topic_id: Uuid) {
+    /// Reports a recreated topic, because the current offsets are meaningless there.
+    fn check_topic_id(&mut self, topic_id: Uuid) {
         if self.topic_id.is_nil() {
             self.topic_id = topic_id;
         }
-        if self.is_of(topic_id) {
+        if self.matches_topic(topic_id) {
             return;
         }
         self.next_topic_id.get_or_insert((topic_id, false)).0 = topic_id;
         for (partition, position) in &mut self.positions {
-            if position.told_error.replace(ResponseError::UnknownTopicId) != Some(ResponseError::UnknownTopicId) {
-                let what = Err(LogError::CreatedAnew { topic: self.source.topic.clone() });
-                self.arrived.push_back(Arrived { partition: *partition, assignment: position.assignment, what });
+            if position.reported_error.replace(ResponseError::UnknownTopicId) != Some(ResponseError::UnknownTopicId) {
+                let what = Err(LogError::TopicRecreated { topic: self.source.topic.clone() });
+                self.completed.push_back(CompletedFetch {
+                    partition: *partition,
+                    assignment: position.assignment,
+                    result: what,
+                });
             }
         }
     }
 
-    fn take_leaders(&mut self, leaders: BTreeMap<i32, String>) {
+    fn set_leaders(&mut self, leaders: BTreeMap<i32, String>) {
         for (partition, address) in leaders {
-            self.near.remove(&partition);
-            self.read_elsewhere(partition, address);
+            self.on_follower.remove(&partition);
+            self.switch_broker(partition, address);
         }
     }
 
-    fn read_elsewhere(&mut self, partition: i32, address: String) {
+    fn switch_broker(&mut self, partition: i32, address: String) {
         let before = self.addresses.insert(partition, address.clone()).filter(|before| *before != address);
-        if let Some(Link::Open(fetches)) = before.and_then(|before| self.links.get_mut(&before)) {
+        if let Some(ConnectionState::Open(fetches)) = before.and_then(|before| self.links.get_mut(&before)) {
             fetches.forget(partition);
         }
     }
 
-    /// Takes what brokers answer within so long; false if nothing came.
-    fn listen(&mut self, time: Duration) -> bool {
+    /// Reads the responses that arrive within `time`. Returns false if no socket was readable.
+    fn poll_sockets(&mut self, time: Duration) -> bool {
         let mut asked: Vec<_> = self
             .links
             .iter_mut()
             .filter_map(|(address, link)| match link {
-                Link::Open(fetches) if fetches.is_busy() => Some((address, fetches)),
+                ConnectionState::Open(fetches) if fetches.is_busy() => Some((address, fetches)),
                 _ => None,
             })
             .collect();
         let mut sockets: Vec<_> = asked.iter().map(|(_, fetches)| PollFd::new(&**fetches, PollFlags::IN)).collect();
         let within = Timespec::try_from(time).ok();
         if poll(&mut sockets, within.as_ref()).is_err() {
-            // A signal.
+            // A signal interrupted the call.
             return false;
         }
         let ready: Vec<_> = sockets.iter().map(|socket| !socket.revents().is_empty()).collect();
@@ -398,84 +401,83 @@ impl Fetcher {
                     Ok(answer) => answers.extend(answer),
                     Err(error) => lost.push(((*address).clone(), error.to_string())),
                 }
-            } else if fetches.is_silent() {
+            } else if fetches.has_timed_out() {
                 lost.push(((*address).clone(), "no answer".to_owned()));
             }
         }
         for (address, why) in lost {
-            self.lose(&address, &why);
-            self.find_at = self.find_at.min(Instant::now());
-            let partitions: Vec<_> = self.read_from(&address).collect();
+            self.disconnect(&address, &why);
+            self.refresh_at = self.refresh_at.min(Instant::now());
+            let partitions: Vec<_> = self.partitions_on(&address).collect();
             partitions.iter().for_each(|partition| drop(self.addresses.remove(partition)));
         }
         for (asked, what) in answers.into_iter().flatten() {
-            self.take(asked, what);
+            self.on_fetch_result(asked, what);
         }
         ready.contains(&true)
     }
 
-    fn take(&mut self, asked: Asked, what: Result<Fetched, ResponseError>) {
+    fn on_fetch_result(&mut self, asked: PartitionRequest, what: Result<PartitionResponse, ResponseError>) {
         let is_it = |(_, position): &(&PartitionId, &mut Position)| position.assignment == asked.assignment;
         let Some((&partition, position)) = self.positions.iter_mut().find(is_it) else { return };
         position.has_fetched = true;
         match what {
             // A follower may only lag, so the leader decides.
-            Ok(Fetched::Diverged(..)) if self.near.contains(&asked.partition) => {
-                self.refuse(partition, ResponseError::OffsetOutOfRange);
+            Ok(PartitionResponse::Diverged(..)) if self.on_follower.contains(&asked.partition) => {
+                self.on_partition_error(partition, ResponseError::OffsetOutOfRange);
             }
-            Ok(Fetched::Diverged(epoch, end)) => {
+            Ok(PartitionResponse::Diverged(epoch, end)) => {
                 let offset = position.epochs.divergence(epoch, end);
                 if offset < position.next {
                     return self.truncated(partition, offset);
                 }
                 position.epochs = LeaderEpochs::default();
             }
-            Ok(Fetched::Records(batches, stable, has_undecided)) => {
+            Ok(PartitionResponse::Records(batches, stable, has_undecided)) => {
                 let replaced = batches.leader_epochs().find(|(first, epoch)| !position.epochs.push(*first, *epoch));
                 if let Some((offset, _)) = replaced {
                     return self.truncated(partition, offset);
                 }
                 position.next = batches.end();
-                position.told_error = None;
+                position.reported_error = None;
                 let what = Ok((batches, stable, has_undecided));
-                self.arrived.push_back(Arrived { partition, assignment: asked.assignment, what });
+                self.completed.push_back(CompletedFetch { partition, assignment: asked.assignment, result: what });
             }
-            Ok(Fetched::Nearer(broker)) => match self.source.brokers.address_of(broker) {
+            Ok(PartitionResponse::PreferredReplica(broker)) => match self.source.brokers.address_of(broker) {
                 Some(address) => {
-                    self.read_elsewhere(asked.partition, address);
-                    self.near.insert(asked.partition);
+                    self.switch_broker(asked.partition, address);
+                    self.on_follower.insert(asked.partition);
                 }
                 None => self.leader_only_until = Some(Instant::now() + LEADER_ONLY),
             },
-            Err(error) => self.refuse(partition, error),
+            Err(error) => self.on_partition_error(partition, error),
         }
     }
 
     /// Reports a truncation, and stops fetching the partition.
     fn truncated(&mut self, partition: PartitionId, offset: i64) {
         let Some(position) = self.positions.get_mut(&partition) else { return };
-        position.told_error = Some(ResponseError::OffsetOutOfRange);
+        position.reported_error = Some(ResponseError::OffsetOutOfRange);
         let what = Err(LogError::Truncated { offset });
-        self.arrived.push_back(Arrived { partition, assignment: position.assignment, what });
+        self.completed.push_back(CompletedFetch { partition, assignment: position.assignment, result: what });
     }
 
-    /// A broker does not give a partition.
-    fn refuse(&mut self, partition: PartitionId, error: ResponseError) {
-        self.addresses.remove(&number(partition));
-        // A replica may be behind its leader, which then decides.
-        let is_near = self.near.remove(&number(partition));
+    fn on_partition_error(&mut self, partition: PartitionId, error: ResponseError) {
+        self.addresses.remove(&partition_index(partition));
+        // A follower may lag, so retry at the leader before reporting the error.
+        let is_near = self.on_follower.remove(&partition_index(partition));
         if is_near {
             self.leader_only_until = Some(Instant::now() + LEADER_ONLY);
         }
         let Some(position) = self.positions.get_mut(&partition) else { return };
-        if is_near || is_moved(error) || position.told_error.replace(error) == Some(error) {
+        if is_near || is_stale_metadata(error) || position.reported_error.replace(error) == Some(error) {
             return;
         }
         let error = match error {
             ResponseError::OffsetOutOfRange => LogError::OffsetOutOfRange { offset: position.next },
             error => RequestError::Refused { what: "Fetch", of: self.source.topic.clone(), error }.into(),
         };
-        self.arrived.push_back(Arrived { partition, assignment: position.assignment, what: Err(error) });
+        self.completed.push_back(CompletedFetch { partition, assignment: position.assignment, result: Err(error) });
     }
 }
 
@@ -491,15 +493,15 @@ impl Reader for Fetcher {
             return Ok(());
         }
         self.assignments += 1;
-        // Who has not been told yet means an offset of the topic before.
+        // Until the recreation has been reported, the caller's offsets belong to the old topic.
         if let Some((topic_id, _)) = self.next_topic_id.take_if(|(_, is_told)| *is_told) {
             self.topic_id = topic_id;
         }
         let mut position = Position { assignment: self.assignments, next: next.0, ..Position::default() };
         position.epochs.resume(next.0, leader_epoch);
         self.positions.insert(partition, position);
-        // The broker works while the caller does something else.
-        self.ask();
+        // Fetch now, so that the response is ready at the first poll.
+        self.send_fetches();
         Ok(())
     }
 
@@ -514,28 +516,28 @@ impl Reader for Fetcher {
 
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
         let until = Instant::now() + timeout;
-        while !self.hand_on(sink) {
-            self.ask();
+        while !self.deliver(sink) {
+            self.send_fetches();
             let left = until.saturating_duration_since(Instant::now());
             if !self.wait(left) && left.is_zero() {
                 return;
             }
-            if self.arrived.is_empty() {
+            if self.completed.is_empty() {
                 continue;
             }
-            // The next answer comes while this one is worked on.
-            self.ask();
+            // Send the next fetch before the caller processes this response.
+            self.send_fetches();
         }
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let edges = [Edge::Start, Edge::Stable];
-        let [start, stable] = self.source.brokers.bounds(&self.source.topic, number(partition), edges)?;
+        let edges = [OffsetSpec::Start, OffsetSpec::Stable];
+        let [start, stable] = self.source.brokers.bounds(&self.source.topic, partition_index(partition), edges)?;
         Ok((Offset(start), Offset(stable)))
     }
 
     fn note_progress(&mut self, partition: PartitionId, next: Offset) {
-        self.source.progress.lock().insert(number(partition), next.0);
+        self.source.progress.lock().insert(partition_index(partition), next.0);
     }
     fn topic_id(&self) -> String {
         if self.topic_id.is_nil() { String::new() } else { self.topic_id.to_string() }

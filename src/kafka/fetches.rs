@@ -1,4 +1,4 @@
-//! Asking one broker for more records, one request at a time.
+//! Fetches from one broker, one request at a time.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
@@ -12,93 +12,86 @@ use uuid::Uuid;
 
 use crate::batches::Batches;
 use crate::brokers::{READ_COMMITTED, topic_name};
-use crate::connection::{Connection, Piece};
+use crate::connection::{Connection, ReadOutcome};
 use crate::error::{RequestError, check};
 
-/// If a broker is silent for so much longer than it was allowed to wait, its partitions may have other leaders by now.
-const DOUBT_AFTER: Duration = Duration::from_millis(500);
-/// After so long it is given up.
-const SILENT_MAX: Duration = Duration::from_secs(10);
+/// If a response is this late, the partitions may have new leaders.
+const REFRESH_METADATA_AFTER: Duration = Duration::from_millis(500);
+/// If a response is this late, the connection is closed.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The newest request that names topics, not their ids.
+/// The newest fetch version that identifies topics by name.
 const BY_NAME: i16 = 12;
-/// The oldest request that carries the last fetched epoch.
+/// The oldest fetch version that carries the last fetched epoch.
 const WITH_LAST_EPOCH: i16 = 12;
 
-/// How a topic is asked for.
-pub(super) struct Wish<'a> {
+pub(super) struct FetchOptions<'a> {
     pub(super) topic: &'a str,
-    /// Its id, so that another topic of the same name is not read in its place; nil where topics have none.
+    /// Prevents reading from a recreated topic of the same name. Nil if the broker has no topic ids.
     pub(super) topic_id: Uuid,
-    /// Longest wait of the broker for more.
+    /// `fetch.wait.max.ms`.
     pub(super) wait: Duration,
-    /// Most bytes of an answer, and of a partition in it.
+    /// The size limits of a response and of each partition in it.
     pub(super) bytes: (i32, i32),
-    /// Where we are, if a nearer replica than the leader may answer.
+    /// `client.rack`, or empty to fetch from the leader.
     pub(super) rack: &'a str,
 }
 
-/// What a broker was asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Asked {
+pub(super) struct PartitionRequest {
     pub(super) partition: i32,
     pub(super) from: i64,
-    /// The leader epoch of the batch before that offset, which the broker compares with its log.
+    /// The leader epoch of the batch before `from`, which the broker compares with its log.
     pub(super) last_epoch: Option<i32>,
-    /// Tells one assignment of a partition from the next.
+    /// Identifies the assignment, so that responses to an earlier one are ignored.
     pub(super) assignment: u64,
 }
 
-/// What came of it.
-pub(super) enum Fetched {
-    /// Records, the last stable offset, and whether there are records behind it.
+pub(super) enum PartitionResponse {
+    /// The records, the last stable offset, and whether an open transaction has records after that offset.
     Records(Batches, i64, bool),
-    /// The broker with this id is nearer.
-    Nearer(i32),
+    /// The id of the broker to fetch from instead (KIP-392).
+    PreferredReplica(i32),
     /// The log has diverged: the last leader epoch in common, and its end offset on the broker.
     Diverged(i32, i64),
 }
 
-/// What a broker gave, or why not, by what it was asked for.
-pub(super) type Answer = Vec<(Asked, Result<Fetched, ResponseError>)>;
+pub(super) type FetchResults = Vec<(PartitionRequest, Result<PartitionResponse, ResponseError>)>;
 
-/// A connection over which one broker is asked for more.
-pub(super) struct Fetches {
+pub(super) struct FetchConnection {
     connection: Connection,
-    asked: Vec<Asked>,
-    /// When the answer is due; none while nothing is asked.
+    asked: Vec<PartitionRequest>,
+    /// When the response is due, or `None` if no request is in flight.
     due: Option<Instant>,
 }
 
-impl Fetches {
+impl FetchConnection {
     pub(super) fn new(connection: Connection) -> Self {
         Self { connection, asked: Vec::new(), due: None }
     }
 
-    /// Whether an answer is on its way.
     pub(super) fn is_busy(&self) -> bool {
         self.due.is_some()
     }
 
-    /// Whether the broker wants no request for a while.
     pub(super) fn is_throttled(&self) -> bool {
-        self.connection.quiet_until().is_some()
+        self.connection.throttled_until().is_some()
     }
 
-    /// Whether any of this is waited for.
-    pub(super) fn was_asked(&self, any: &[Asked]) -> bool {
+    /// Whether the request in flight covers any of these assignments.
+    pub(super) fn is_fetching_any(&self, any: &[PartitionRequest]) -> bool {
         self.asked.iter().any(|before| any.iter().any(|asked| asked.assignment == before.assignment))
     }
 
-    /// Another broker is asked for a partition.
+    /// Ignores a partition in the pending response, because another broker now serves it.
     pub(super) fn forget(&mut self, partition: i32) {
         self.asked.retain(|asked| asked.partition != partition);
     }
 
-    /// Asks for more of some partitions. The broker answers when there is anything, or after the longest wait.
-    pub(super) fn ask(&mut self, wish: &Wish<'_>, asked: Vec<Asked>) -> Result<(), RequestError> {
+    /// Sends a fetch request. The broker responds as soon as it has records, or after the maximum wait.
+    pub(super) fn send(&mut self, wish: &FetchOptions<'_>, asked: Vec<PartitionRequest>) -> Result<(), RequestError> {
         let has_epochs = self.connection.version::<FetchRequest>()? >= WITH_LAST_EPOCH;
-        let partition = |asked: &Asked| {
+        let partition = |asked: &PartitionRequest| {
             FetchPartition::default()
                 .with_partition(asked.partition)
                 .with_fetch_offset(asked.from)
@@ -123,9 +116,9 @@ impl Fetches {
         Ok(())
     }
 
-    /// Takes what has arrived. None: more is to come.
-    pub(super) fn receive(&mut self) -> Result<Option<Answer>, RequestError> {
-        let Piece::Answer(answer) = self.connection.receive_piece::<FetchRequest>()? else { return Ok(None) };
+    /// Returns `None` while the response is incomplete.
+    pub(super) fn receive(&mut self) -> Result<Option<FetchResults>, RequestError> {
+        let ReadOutcome::Response(answer) = self.connection.poll_response::<FetchRequest>()? else { return Ok(None) };
         check("Fetch", self.connection.address(), answer.error_code)?;
         let asked = std::mem::take(&mut self.asked);
         self.due = None;
@@ -133,15 +126,17 @@ impl Fetches {
             let asked = *asked.iter().find(|asked| asked.partition == found.partition_index)?;
             let result = match ResponseError::try_from_code(found.error_code) {
                 Some(error) => Err(error),
-                None if found.preferred_read_replica.0 >= 0 => Ok(Fetched::Nearer(found.preferred_read_replica.0)),
+                None if found.preferred_read_replica.0 >= 0 => {
+                    Ok(PartitionResponse::PreferredReplica(found.preferred_read_replica.0))
+                }
                 None if found.diverging_epoch.end_offset >= 0 => {
-                    Ok(Fetched::Diverged(found.diverging_epoch.epoch, found.diverging_epoch.end_offset))
+                    Ok(PartitionResponse::Diverged(found.diverging_epoch.epoch, found.diverging_epoch.end_offset))
                 }
                 None => {
                     let aborted = found.aborted_transactions.unwrap_or_default();
                     let batches = Batches::new(found.records.unwrap_or_default(), asked.from, aborted);
                     let stable = found.last_stable_offset;
-                    Ok(Fetched::Records(batches, stable, found.high_watermark > stable))
+                    Ok(PartitionResponse::Records(batches, stable, found.high_watermark > stable))
                 }
             };
             Some((asked, result))
@@ -149,18 +144,17 @@ impl Fetches {
         Ok(Some(answer.responses.into_iter().flat_map(|topic| topic.partitions).filter_map(fetched).collect()))
     }
 
-    /// Whether the broker should have answered by now, so that it is worth asking who leads.
+    /// Whether the response is late enough to justify a metadata refresh.
     pub(super) fn is_late(&self) -> bool {
-        self.due.is_some_and(|due| Instant::now() > due + DOUBT_AFTER)
+        self.due.is_some_and(|due| Instant::now() > due + REFRESH_METADATA_AFTER)
     }
 
-    /// Whether nobody counts on an answer any more.
-    pub(super) fn is_silent(&self) -> bool {
-        self.due.is_some_and(|due| Instant::now() > due + SILENT_MAX)
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.due.is_some_and(|due| Instant::now() > due + RESPONSE_TIMEOUT)
     }
 }
 
-impl AsFd for Fetches {
+impl AsFd for FetchConnection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.connection.as_fd()
     }

@@ -1,8 +1,7 @@
-//! Topics, as the replicas use them: ordered partitions that are read up to the last stable offset, and written in
-//! transactions of which the broker lets only the newest owner commit.
+//! The Kafka client of the replicas: `read_committed` consumers and transactional producers with fast fencing.
 //!
-//! [`Log`] is the seam: [`KafkaLog`] is the real one, `model` (feature `simulation`) has one in memory. All calls
-//! block, on purpose: they run on the threads of the partitions, never on the async runtime.
+//! Replicas use the [`Log`] trait. [`KafkaLog`] implements it for a real cluster, and `model` (feature `simulation`) in
+//! memory. All calls block, because they run on the partition threads and never on the async runtime.
 
 mod access;
 mod admin;
@@ -35,47 +34,43 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use admin::{Admin, Found, FoundTopic, NewTopic};
+pub use admin::{Admin, ClusterDescription, NewTopic, TopicDescription};
 pub use cut::cut;
 pub use error::{CommitError, LogError, forbidden};
 use hotspare_types::{Offset, PartitionId};
 pub use log::KafkaLog;
 pub use oauth::token;
-pub use options::{Clients, KafkaOptions, Kind};
+pub use options::{ClientKind, KafkaOptions, PropertySource};
 pub use read_back::{Chunk, LogEntry, OwnedRecord};
 pub use setting::Properties;
 
-/// How far ahead a reader is told of a key, so that it can have memory fetched for it.
-const LATER: usize = 5;
+/// How many records ahead a reader learns a key, so that it can prefetch the state for that key.
+const PREFETCH_DISTANCE: usize = 5;
 
-/// Who wrote a record: a fence gives the next writer of a partition another epoch.
+/// A producer id and epoch. Each fence gives the next writer of a partition a higher epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Producer {
-    /// Id that the broker gave; below 0 for none.
+    /// Negative for a producer that is not idempotent.
     pub id: i64,
-    /// Its epoch.
     pub epoch: i16,
 }
 
 /// One record of a topic, borrowed from the client that fetched it.
 #[derive(Debug)]
 pub struct Record<'a> {
-    /// Where it stands.
     pub offset: Offset,
-    /// Milliseconds since 1970; below 0 for none.
+    /// Unix time in milliseconds; negative if the record has no timestamp.
     pub timestamp_ms: i64,
-    /// Key, if it has one.
     pub key: Option<&'a [u8]>,
-    /// Value; none is a tombstone in a compacted topic.
+    /// `None` is a tombstone in a compacted topic.
     pub value: Option<&'a [u8]>,
-    /// Key of the record that stands `LATER` places behind it, where that is at hand.
+    /// The key of a record a few offsets ahead in the same batch, for prefetching.
     pub later_key: Option<&'a [u8]>,
-    /// Who wrote it, as far as the client tells.
+    /// The default value if the client does not expose producer ids.
     pub producer: Producer,
     headers: Headers<'a>,
 }
 
-/// What headers are read from.
 #[derive(Debug)]
 enum Headers<'a> {
     Batch(batches::Headers<'a>),
@@ -83,7 +78,7 @@ enum Headers<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// One that another client has read.
+    /// Wraps a record that another Kafka client has read.
     #[must_use]
     pub fn observed(
         offset: Offset,
@@ -96,7 +91,7 @@ impl<'a> Record<'a> {
         Self { offset, timestamp_ms, key, value, later_key: None, producer, headers }
     }
 
-    /// Names and values of the headers, in their order. Costs a walk over them, so ask only where they are needed.
+    /// Decodes the headers on each call, so avoid it in hot paths.
     #[must_use]
     pub fn headers(&self) -> Vec<(Cow<'a, str>, Option<&'a [u8]>)> {
         match &self.headers {
@@ -108,22 +103,20 @@ impl<'a> Record<'a> {
     }
 }
 
-/// What a [`Reader`] found.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// The next record of a partition.
     Record(PartitionId, Record<'a>),
-    /// The reader stands at the last stable offset, which is this one. Control records and aborted ones lie behind it.
+    /// The reader has reached this last stable offset.
     End(PartitionId, Offset),
-    /// Behind the end at which the reader stands are records of a transaction that nobody has ended yet. Told after the end, once for each.
+    /// An open transaction has records after this last stable offset. Reported once, after [`Event::End`].
     Undecided(PartitionId, Offset),
-    /// A partition cannot be read; the client goes on trying.
+    /// A partition cannot be read. The client keeps retrying.
     Error(PartitionId, LogError),
 }
 
 /// Reads partitions of one topic at offsets that the caller gives (no consumer group membership), committed records only.
 pub trait Reader: Send {
-    /// Begins to read a partition at an offset, which stays until [`Reader::unassign`].
+    /// Starts reading a partition at an offset.
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError>;
 
     /// Continues after an earlier reader whose last batch before `next` had this leader epoch. If the log has diverged from what was
@@ -139,45 +132,40 @@ pub trait Reader: Send {
         None
     }
 
-    /// Stops reading a partition.
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError>;
 
-    /// Hands up to a bounded number of events to the sink, waiting for the first one at most so long.
+    /// Passes a bounded number of events to the sink. Waits up to `timeout` for the first one.
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>));
 
-    /// First offset that the log still has, and the last stable offset.
+    /// The log start offset and the last stable offset.
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
 
-    /// Tells the broker how far the input was read, for lag tools only: nothing is ever resumed from it.
+    /// Stores an offset to commit for lag monitoring. Replicas never resume from committed group offsets.
     fn note_progress(&mut self, partition: PartitionId, next: Offset);
 
-    /// The id of the topic to which its offsets belong, which changes when that is created anew; empty if it is not known. Another
-    /// topic of the same name is never read: [`LogError::CreatedAnew`] is told, and the next [`Reader::assign`] is of the new one.
+    /// The id of the topic that is being read; empty if unknown. If the topic is recreated, the reader reports
+    /// [`LogError::TopicRecreated`] and reads the new topic only after the next [`Reader::assign`].
     fn topic_id(&self) -> String {
         String::new()
     }
 }
 
-/// One message to write.
 #[derive(Debug, Clone, Copy)]
 pub struct Message<'a> {
-    /// Which of our topics.
     pub topic: Topic,
-    /// Key, if any.
     pub key: Option<&'a [u8]>,
-    /// Value; none is a tombstone.
+    /// `None` is a tombstone.
     pub value: Option<&'a [u8]>,
-    /// Headers, in order.
     pub headers: &'a [(String, Option<Vec<u8>>)],
 }
 
 impl Message<'_> {
-    /// One that has the broker open a transaction in a topic, for nothing but to abort it.
+    /// A dummy record that opens a transaction in a topic, so that an abort writes a marker there.
     fn to_abort(topic: Topic) -> Self {
         Self { topic, key: Some(b"\xffaborted"), value: Some(b""), headers: &[] }
     }
 
-    /// Bytes that it takes, without the envelope.
+    /// The size of key, value and headers.
     pub fn bytes(&self) -> usize {
         let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value.as_deref())).sum();
@@ -185,16 +173,11 @@ impl Message<'_> {
     }
 }
 
-/// The topics of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topic {
-    /// Where readings come from.
     Input,
-    /// State changes, compacted.
     Changelog,
-    /// Windows.
     Output,
-    /// Records that did not count.
     DeadLetters,
 }
 
@@ -209,21 +192,15 @@ impl std::fmt::Display for Topic {
     }
 }
 
-/// What the topics of a cluster are called.
 #[derive(Debug, Clone, Default)]
 pub struct TopicNames {
-    /// Topic of the readings.
     pub input: String,
-    /// Topic of the state changes.
     pub changelog: String,
-    /// Topic of the windows.
     pub output: String,
-    /// Topic of the records that did not count.
     pub dead_letters: String,
 }
 
 impl TopicNames {
-    /// The name of one of them.
     #[must_use]
     pub fn of(&self, topic: Topic) -> &str {
         match topic {
@@ -235,9 +212,8 @@ impl TopicNames {
     }
 }
 
-/// A committed transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommitResult {
     /// The changelog offset after the last record of the transaction.
     pub changelog_next: Offset,
 }
@@ -248,49 +224,46 @@ pub trait Writer: Send {
     ///
     /// If a batch is appended below [`Writer::end`], the log has lost a marker or its tail, and the transaction is aborted. After any
     /// abort the caller reads back before it writes again, because an abort marker also aborts an earlier commit whose marker was lost.
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError>;
+    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError>;
 
     /// The lowest offset that the next record in a topic may get: the high watermark after the fence or the last abort, or the
     /// offset after the marker of the last commit to that topic. Sends no request.
     fn end(&self, topic: Topic) -> Offset;
 
-    /// The producer id.
     fn producer_id(&self) -> i64;
 }
 
-/// A fence: from here on nobody else commits for the partition.
-pub struct Fenced {
-    /// The only writer that can commit.
+/// The result of a fence. Earlier writers of the partition can no longer commit.
+pub struct FenceResult {
     pub writer: Box<dyn Writer>,
-    /// Last stable offset of the changelog partition; nobody but the writer can move it.
+    /// The last stable offset of the changelog partition. Only this writer can advance it.
     pub changelog_end: Offset,
-    /// `direct` or `hedged`.
+    /// The fencing method, as shown in the log.
     pub method: &'static str,
 }
 
-/// Which cluster and topic a log is, so that checkpoints of another one are refused.
+/// Identifies the Kafka cluster and the changelog topic, so that checkpoints of another one are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogIdentity {
-    /// Id of the Kafka cluster; empty if the broker does not tell.
+    /// Empty if the broker reports no cluster id.
     pub kafka_cluster_id: String,
-    /// Id of the changelog topic, which changes when it is created anew; empty if it is not known.
+    /// Changes when the topic is recreated. Empty if unknown.
     pub changelog_topic_id: String,
 }
 
-/// The topics of one cluster, to be read.
+/// Read access to the topics of one cluster.
 pub trait Topics: Send + Sync {
-    /// A reader of one topic.
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError>;
 
-    /// First offset and last stable offset of a partition of a topic.
+    /// The log start offset and the last stable offset.
     fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
 
-    /// Number of partitions of a topic; none if it does not exist.
+    /// The partition count, or `None` if the topic does not exist.
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError>;
 
-    /// An offset before which everything is older than this time in milliseconds since 1970: the last such one where the broker is
-    /// asked, else the first offset.
-    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+    /// An offset before which all records are older than this Unix time in milliseconds. Defaults to the log start
+    /// offset.
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
         let _ = time_ms;
         Ok(self.bounds(topic, partition)?.0)
     }
@@ -301,42 +274,40 @@ pub trait Log: Topics {
     /// A reader of the input for one partition, already connected where [`Log::keep_warm`] asked for it.
     fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
 
-    /// The last stable offset of a partition of the input, and the end of all that is written there, also by transactions that nobody
-    /// has ended.
+    /// The last stable offset and the high watermark of an input partition.
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
 
-    /// Connects what [`Log::fence`] will use, so that it is fast; the fence itself comes later.
+    /// Opens the connections for a later [`Log::fence`].
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError>;
 
     /// Fences every earlier writer of the partition.
-    fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError>;
+    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError>;
 
     /// Reads one chunk of each topic from the given offset, `read_uncommitted` and without waiting. An offset outside the log gives
     /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
 
-    /// Keeps a connected handle ready for a partition that this node may have to take over, and drops those of others.
+    /// Keeps connections open for the partitions that this node may have to take over, and closes the others.
     fn keep_warm(&self, partitions: &[PartitionId]);
 
-    /// Whether this client is let in wherever replicas need it. An error names what is missing, and the repair.
-    fn admission(&self) -> Result<(), LogError> {
+    /// Checks connectivity and all ACLs that replicas need. The error names the repair.
+    fn check_access(&self) -> Result<(), LogError> {
         Ok(())
     }
 
-    /// Pauses that brokers asked for of late, because of a quota, by their addresses.
+    /// The recent quota throttle times, by broker address.
     fn throttled(&self) -> BTreeMap<String, Duration> {
         BTreeMap::new()
     }
 
-    /// Round trips to brokers by their ids, as last measured; none where nothing measures them.
+    /// The last measured round-trip times, by broker id.
     fn round_trips(&self) -> BTreeMap<String, Duration> {
         BTreeMap::new()
     }
 
-    /// Which cluster and changelog this is.
     fn identity(&self) -> Result<LogIdentity, LogError>;
 }
 
-fn number(partition: PartitionId) -> i32 {
+fn partition_index(partition: PartitionId) -> i32 {
     i32::try_from(partition.0).unwrap_or(i32::MAX)
 }

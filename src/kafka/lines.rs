@@ -14,36 +14,33 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::brokers::{Brokers, Coordinated, Edge, edge_request, edges, topic_name};
+use crate::brokers::{Brokers, CoordinatorType, OffsetSpec, list_offsets_request, offsets_by_topic, topic_name};
 use crate::connection::Connection;
 use crate::error::{RequestError, check};
-use crate::versions::Spoken;
+use crate::versions::SupportedRequest;
 
-/// Between two times of asking who has to wait for something else: at first, and at most.
+/// The initial and the maximum backoff while the coordinator is busy.
 const RETRY_GAP: Duration = Duration::from_millis(2);
 const RETRY_GAP_MAX: Duration = Duration::from_millis(20);
-/// Brokers close connections that are silent for minutes.
-const SILENT_MAX: Duration = Duration::from_secs(60);
+/// Brokers close connections that are idle for minutes.
+const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Whom the broker lets write for a transactional id: the newest of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Owner {
+pub(super) struct ProducerIdAndEpoch {
     pub(super) id: i64,
     pub(super) epoch: i16,
 }
 
-/// Where a partition of a topic ends.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct End {
-    /// For `read_committed` readers.
+pub(super) struct EndOffsets {
+    /// The last stable offset.
     pub(super) stable: i64,
-    /// With what no transaction has decided yet.
-    pub(super) all: i64,
+    pub(super) high_watermark: i64,
 }
 
-/// Connections to the transaction coordinator of a partition and to the leaders of its topics. Opened before they are
-/// needed ([`Lines::warm_up`]), they save a fence the finding, the connecting and the login; one that broke is opened anew.
-pub(super) struct Lines {
+/// Connections to the transaction coordinator of a partition and to the leaders of its topics. Opening them early with
+/// [`Self::warm_up`] takes discovery, connecting and authentication out of a failover. Broken connections are reopened.
+pub(super) struct ProducerConnections {
     brokers: Arc<Brokers>,
     transactional_id: String,
     topics: Vec<String>,
@@ -55,14 +52,14 @@ pub(super) struct Lines {
     used: Instant,
 }
 
-/// A broker that leads the partition of some of the topics, by their places.
+/// A connection to a leader, and the indexes of the topics that it leads.
 struct Leader {
     connection: Connection,
     topics: Vec<usize>,
 }
 
-impl Lines {
-    /// For the writer of a partition with this transactional id, which waits so long for an answer; connects to nothing yet.
+impl ProducerConnections {
+    /// Connects lazily. `timeout` applies to each request.
     pub(super) fn new(
         brokers: Arc<Brokers>,
         transactional_id: String,
@@ -75,19 +72,18 @@ impl Lines {
         Self { brokers, transactional_id, topics, partition, patience, coordinator, leaders, opened: now, used: now }
     }
 
-    /// The name of the topic with this index.
     pub(super) fn topic(&self, index: usize) -> &str {
         &self.topics[index]
     }
 
-    /// When they were last found.
+    /// The time of the last warm-up.
     pub(super) fn opened(&self) -> Instant {
         self.opened
     }
 
-    /// Finds the brokers as they are now, and connects to them.
+    /// Looks up the current coordinator and leaders, and connects to them.
     pub(super) fn warm_up(&mut self) -> Result<(), RequestError> {
-        self.coordinator = match self.brokers.coordinator(Coordinated::Transactions, &self.transactional_id)? {
+        self.coordinator = match self.brokers.coordinator(CoordinatorType::Transactions, &self.transactional_id)? {
             Ok(address) => Some(self.brokers.open(&address, self.patience)?),
             Err(_) => None,
         };
@@ -97,44 +93,42 @@ impl Lines {
         Ok(())
     }
 
-    /// Lets go what was not used for so long that a broker may have closed it.
-    pub(super) fn refresh(&mut self) {
-        if self.used.elapsed() > SILENT_MAX {
+    /// Drops connections that have been idle so long that the broker may have closed them.
+    pub(super) fn drop_if_idle(&mut self) {
+        if self.used.elapsed() > IDLE_MAX {
             self.forget_leaders();
             self.coordinator = None;
         }
         self.used = Instant::now();
     }
 
-    // --- the coordinator
-
     fn id(&self) -> TransactionalId {
         TransactionalId(StrBytes::from_string(self.transactional_id.clone()))
     }
 
-    /// Makes every earlier writer with the transactional id unable to write, and waits until its open transaction is
-    /// aborted. Strictly one request at a time, so that it cannot race with itself. Who names itself goes on under a new
-    /// epoch, and is refused if there is a newer writer by now.
+    /// Fences every earlier producer of the transactional id and waits until its open transaction is aborted. Only one
+    /// request is in flight, so that retries cannot fence each other. With `before`, only bumps that producer's epoch,
+    /// and fails if a newer producer exists.
     pub(super) fn fence(
         &mut self,
-        before: Option<Owner>,
+        before: Option<ProducerIdAndEpoch>,
         transaction_timeout: Duration,
         within: Duration,
-    ) -> Result<Owner, RequestError> {
-        let Owner { id, epoch } = before.unwrap_or(Owner { id: -1, epoch: -1 });
+    ) -> Result<ProducerIdAndEpoch, RequestError> {
+        let ProducerIdAndEpoch { id, epoch } = before.unwrap_or(ProducerIdAndEpoch { id: -1, epoch: -1 });
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id()))
             .with_transaction_timeout_ms(i32::try_from(transaction_timeout.as_millis()).unwrap_or(i32::MAX))
             .with_producer_id(id.into())
             .with_producer_epoch(epoch);
-        let answer = self.ask_coordinator(within, &request, |answer| answer.error_code)?;
-        Ok(Owner { id: answer.producer_id.0, epoch: answer.producer_epoch })
+        let answer = self.call_coordinator(within, &request, |answer| answer.error_code)?;
+        Ok(ProducerIdAndEpoch { id: answer.producer_id.0, epoch: answer.producer_epoch })
     }
 
-    /// Tells the coordinator which topics, by their places, the next transaction writes to.
+    /// Adds the topics with these indexes to the transaction.
     pub(super) fn begin(
         &mut self,
-        owner: Owner,
+        owner: ProducerIdAndEpoch,
         topics: impl Iterator<Item = usize>,
         within: Duration,
     ) -> Result<(), RequestError> {
@@ -149,10 +143,10 @@ impl Lines {
             .with_v3_and_below_producer_id(owner.id.into())
             .with_v3_and_below_producer_epoch(owner.epoch)
             .with_v3_and_below_topics(topics.map(topic).collect());
-        let answer = self.ask_coordinator(within, &request, |answer| {
+        let answer = self.call_coordinator(within, &request, |answer| {
             let results = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
             let codes: Vec<_> = results.map(|result| result.partition_error_code).collect();
-            // Those of a topic are told below, by its name.
+            // Authorization errors are reported below, with the topic name.
             let of_topics =
                 [0, ResponseError::OperationNotAttempted.code(), ResponseError::TopicAuthorizationFailed.code()];
             codes.into_iter().find(|code| !of_topics.contains(code)).unwrap_or(0)
@@ -167,19 +161,24 @@ impl Lines {
         Ok(())
     }
 
-    /// Ends the transaction. Asking again what was done already is answered in the same way.
-    pub(super) fn end(&mut self, owner: Owner, committed: bool, within: Duration) -> Result<(), RequestError> {
+    /// Commits or aborts the transaction. The request is idempotent.
+    pub(super) fn end(
+        &mut self,
+        owner: ProducerIdAndEpoch,
+        committed: bool,
+        within: Duration,
+    ) -> Result<(), RequestError> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id())
             .with_producer_id(owner.id.into())
             .with_producer_epoch(owner.epoch)
             .with_committed(committed);
-        self.ask_coordinator(within, &request, |answer| answer.error_code)?;
+        self.call_coordinator(within, &request, |answer| answer.error_code)?;
         Ok(())
     }
 
-    /// Asks again while the coordinator is another one, is not ready or has to end something else.
-    fn ask_coordinator<R: Spoken>(
+    /// Retries while the coordinator is moving, loading or completing another transaction.
+    fn call_coordinator<R: SupportedRequest>(
         &mut self,
         within: Duration,
         request: &R,
@@ -189,7 +188,7 @@ impl Lines {
         loop {
             let found = match self.coordinator.take() {
                 Some(kept) => Ok((kept, true)),
-                None => match self.brokers.coordinator(Coordinated::Transactions, &self.transactional_id)? {
+                None => match self.brokers.coordinator(CoordinatorType::Transactions, &self.transactional_id)? {
                     Ok(address) => Ok((self.brokers.open(&address, self.patience)?, false)),
                     Err(error) => Err(error),
                 },
@@ -199,13 +198,12 @@ impl Lines {
                 Ok((mut connection, was_kept)) => {
                     let (brokers, id, address) =
                         (Arc::clone(&self.brokers), &self.transactional_id, connection.address().to_owned());
-                    // A coordinator that is silent may be dead, and then there will be another one.
-                    let mut is_it =
-                        || !matches!(brokers.coordinator(Coordinated::Transactions, id), Ok(Ok(now)) if now != address);
-                    let answer = match connection.ask_while(request, &mut is_it) {
+                    // Stop waiting if another broker has become the coordinator: this one may be dead.
+                    let mut is_it = || !matches!(brokers.coordinator(CoordinatorType::Transactions, id), Ok(Ok(now)) if now != address);
+                    let answer = match connection.call_while(request, &mut is_it) {
                         Ok(answer) => answer,
                         Err(error)
-                            if was_kept || (matches!(error, RequestError::Silent(_)) && begin.elapsed() < within) =>
+                            if was_kept || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within) =>
                         {
                             tracing::debug!(%error, "coordinator is found anew");
                             continue;
@@ -233,22 +231,20 @@ impl Lines {
             let waited = begin.elapsed();
             if waited > within {
                 let (of, waited_ms) = (self.transactional_id.clone(), waited.as_millis());
-                return Err(RequestError::TooSlow { what: R::NAME, of, waited_ms, error });
+                return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
             }
-            // Who waits long asks less often: a busy broker has the more to do the more ask.
+            // Back off, because frequent retries slow a busy coordinator down further.
             std::thread::sleep((waited / 4).clamp(RETRY_GAP, RETRY_GAP_MAX));
         }
     }
 
-    // --- the leaders
-
-    /// After an error of a connection or an answer that another broker leads: they are found anew.
+    /// Closes the leader connections, so that the next request looks the leaders up again.
     pub(super) fn forget_leaders(&mut self) {
         self.leaders = None;
     }
 
-    /// Where the partition of each topic ends, asked of its leader.
-    pub(super) fn ends(&mut self) -> Result<Vec<End>, RequestError> {
+    /// Fetches the end offsets of each topic from its leader.
+    pub(super) fn ends(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
         if let Some(mut leaders) = self.leaders.take() {
             match self.ends_of(&mut leaders) {
                 Ok(ends) => {
@@ -264,29 +260,33 @@ impl Lines {
         Ok(ends)
     }
 
-    fn ends_of(&self, leaders: &mut [Leader]) -> Result<Vec<End>, RequestError> {
+    fn ends_of(&self, leaders: &mut [Leader]) -> Result<Vec<EndOffsets>, RequestError> {
         for Leader { connection, topics } in &mut *leaders {
             let topics: Vec<_> = topics.iter().map(|topic| self.topics[*topic].as_str()).collect();
-            for edge in [Edge::End, Edge::Stable] {
-                connection.send(&edge_request(&topics, self.partition, edge))?;
+            for edge in [OffsetSpec::End, OffsetSpec::Stable] {
+                connection.send(&list_offsets_request(&topics, self.partition, edge))?;
             }
         }
         let (mut all, mut stable) = (BTreeMap::new(), BTreeMap::new());
         for Leader { connection, topics } in leaders {
             for found in [&mut all, &mut stable] {
-                let answer = self.hear::<ListOffsetsRequest>(connection, topics)?;
-                found.append(&mut edges(answer, self.partition)?);
+                let answer = self.await_response::<ListOffsetsRequest>(connection, topics)?;
+                found.append(&mut offsets_by_topic(answer, self.partition)?);
             }
         }
         let end = |topic: &String| match (all.get(topic), stable.get(topic)) {
-            (Some(&all), Some(&stable)) => Ok(End { stable, all }),
+            (Some(&all), Some(&stable)) => Ok(EndOffsets { stable, high_watermark: all }),
             _ => Err(self.no_leader(topic)),
         };
         self.topics.iter().map(end).collect()
     }
 
-    /// Waits for an answer of a leader, as long as it is one.
-    fn hear<R: Spoken>(&self, connection: &mut Connection, topics: &[usize]) -> Result<R::Response, RequestError> {
+    /// Waits for a response as long as the broker remains the leader.
+    fn await_response<R: SupportedRequest>(
+        &self,
+        connection: &mut Connection,
+        topics: &[usize],
+    ) -> Result<R::Response, RequestError> {
         let (address, topic) = (connection.address().to_owned(), topics.first().map(|topic| &self.topics[*topic]));
         connection.receive_while::<R>(&mut || {
             let Some(topic) = topic else { return true };
@@ -320,8 +320,8 @@ impl Lines {
         found.ok_or(RequestError::NoLeader { topic, partition })
     }
 
-    /// Sends a batch of records to each of some topics, by their places; what one broker leads goes in one request. Gives the topics of
-    /// each request. Each is answered, in their order by broker.
+    /// Sends one batch for each topic index, with one request for each leader. Returns the topic indexes of each
+    /// request.
     pub(super) fn send(&mut self, mut batches: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
         let mut requests = Vec::new();
         while let Some(&(first, _)) = batches.first() {
@@ -343,14 +343,14 @@ impl Lines {
         Ok(requests)
     }
 
-    /// Waits for the answer to the oldest request without one that was sent for these topics: the offset of the first record in each.
-    pub(super) fn sent(&mut self, topics: &[usize]) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
+    /// Waits for the response to the oldest produce request for these topics. Returns the base offset of each batch.
+    pub(super) fn await_produce(&mut self, topics: &[usize]) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
         let Some(&first) = topics.first() else { return Ok(Vec::new()) };
         let mut leaders = self.leaders.take().unwrap_or_default();
         let Some(leader) = leaders.iter_mut().find(|leader| leader.topics.contains(&first)) else {
             return Err(self.no_leader(&self.topics[first]));
         };
-        let answer = self.hear::<ProduceRequest>(&mut leader.connection, topics)?;
+        let answer = self.await_response::<ProduceRequest>(&mut leader.connection, topics)?;
         self.leaders = Some(leaders);
         let base = |topic: &usize| {
             let name = &self.topics[*topic];

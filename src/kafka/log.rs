@@ -9,52 +9,55 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::access::Access;
-use crate::brokers::{Brokers, Coordinated, Edge, found};
-use crate::fetcher::{Fetcher, Progress};
-use crate::lines::Lines;
+use crate::brokers::{Brokers, CoordinatorType, OffsetSpec, topic_metadata};
+use crate::fetcher::{ConsumedOffsets, Fetcher};
+use crate::lines::ProducerConnections;
 use crate::read_back::read_back;
-use crate::setting::unheeded;
-use crate::transaction::{OURS, TransactionWriter};
-use crate::warm::{Pool, Warm};
-use crate::{Chunk, Fenced, KafkaOptions, Kind, Log, LogError, LogIdentity, Reader, Topic, Topics, number, warm};
+use crate::setting::ignored_properties;
+use crate::transaction::{TransactionWriter, WRITTEN_TOPICS};
+use crate::warm::{Pool, WarmConnections};
+use crate::{
+    Chunk, ClientKind, FenceResult, KafkaOptions, Log, LogError, LogIdentity, Reader, Topic, Topics, partition_index,
+    warm,
+};
 
-/// So often what is open is aborted before the promotion is tried anew.
-const SETTLE_TRIES: usize = 5;
+/// How often a fence tries to abort a hanging transaction before the promotion fails.
+const ABORT_ATTEMPTS: usize = 5;
 
 /// The topics of one cluster on a real Kafka.
 pub struct KafkaLog {
-    clients: Arc<Clients>,
+    clients: Arc<ClientFactory>,
     warm: Arc<Pool>,
-    /// Connections for fences that were announced: no wish for other warm ones takes them away.
-    prepared: Mutex<BTreeMap<PartitionId, Lines>>,
-    /// One thread at a time warms up; what it wants is the newest wish.
+    /// Connections reserved by [`Log::prepare`]. The warm pool never evicts them.
+    prepared: Mutex<BTreeMap<PartitionId, ProducerConnections>>,
+    /// Allows only one warm-up thread at a time.
     warming: Arc<Mutex<()>>,
 }
 
-/// What readers and writers are made of. They may have different logins.
-pub(super) struct Clients {
+/// Creates readers and writers, which may use different credentials.
+pub(super) struct ClientFactory {
     options: KafkaOptions,
     reading: Arc<Brokers>,
     writing: Arc<Brokers>,
-    progress: Progress,
+    progress: ConsumedOffsets,
 }
 
-impl Clients {
+impl ClientFactory {
     pub(super) fn new(options: KafkaOptions) -> Result<Self, LogError> {
         let brokers = |kind| Brokers::new(Access::new(Arc::clone(&options.clients), kind), options.operation_timeout);
-        let (reading, writing) = (brokers(Kind::Consumer), brokers(Kind::Producer));
+        let (reading, writing) = (brokers(ClientKind::Consumer), brokers(ClientKind::Producer));
         for brokers in [&reading, &writing] {
             brokers.access.settings()?.check()?;
         }
         options.packer()?;
-        Ok(Self { options, reading, writing, progress: Progress::default() })
+        Ok(Self { options, reading, writing, progress: ConsumedOffsets::default() })
     }
 
     pub(super) fn reader(&self, topic: Topic) -> Result<Fetcher, LogError> {
-        Ok(Fetcher::new(self.options.source(topic, &self.reading, &self.progress)?))
+        Ok(Fetcher::new(self.options.fetcher_options(topic, &self.reading, &self.progress)?))
     }
 
-    /// A reader of the input that is connected.
+    /// An input reader that is already connected to the leader.
     pub(super) fn input_reader(&self, partition: PartitionId) -> Result<Fetcher, LogError> {
         let mut reader = self.reader(Topic::Input)?;
         reader.connect(partition)?;
@@ -63,24 +66,24 @@ impl Clients {
 
     /// Looks up the leaders and ids of the topics that are read back.
     pub(super) fn refresh_metadata(&self) -> Result<(), LogError> {
-        self.reading.metadata(&OURS.map(|topic| self.options.topics.of(topic)))?;
+        self.reading.metadata(&WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic)))?;
         Ok(())
     }
 
-    pub(super) fn lines(&self, partition: PartitionId) -> Lines {
-        let topics = OURS.map(|topic| self.options.topics.of(topic));
+    pub(super) fn lines(&self, partition: PartitionId) -> ProducerConnections {
+        let topics = WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic));
         let (id, timeout) = (self.options.transactional_id(partition), self.options.transaction_timeout);
-        Lines::new(Arc::clone(&self.writing), id, &topics, number(partition), timeout)
+        ProducerConnections::new(Arc::clone(&self.writing), id, &topics, partition_index(partition), timeout)
     }
 
-    /// Measures how far the brokers are, and tells them how far the input was read: for people only, nothing rests on it.
-    fn keep_up(clients: &Weak<Self>, interval: Duration) {
+    /// Periodically measures round trips and commits the input offsets. Both serve monitoring only.
+    fn run_monitoring(clients: &Weak<Self>, interval: Duration) {
         let mut said = false;
         while let Some(clients) = clients.upgrade() {
-            clients.reading.measure();
+            clients.reading.measure_round_trips();
             let progress = std::mem::take(&mut *clients.progress.lock());
             if !progress.is_empty() {
-                let Clients { options, reading, .. } = &*clients;
+                let ClientFactory { options, reading, .. } = &*clients;
                 let told = reading.commit_offsets(&options.group_id, &options.topics.input, &progress);
                 if let Err(error) = told
                     && !std::mem::replace(&mut said, true)
@@ -94,11 +97,11 @@ impl Clients {
     }
 }
 
-fn warn_of_unheeded(options: &KafkaOptions) -> Result<(), LogError> {
+fn warn_of_ignored_properties(options: &KafkaOptions) -> Result<(), LogError> {
     let mut names = BTreeSet::new();
-    for kind in [Kind::Consumer, Kind::Producer] {
+    for kind in [ClientKind::Consumer, ClientKind::Producer] {
         let properties = (options.clients)(kind).map_err(LogError::Configuration)?;
-        names.extend(unheeded(&properties).into_iter().map(str::to_owned));
+        names.extend(ignored_properties(&properties).into_iter().map(str::to_owned));
     }
     if !names.is_empty() {
         let names = Vec::from_iter(names).join(", ");
@@ -108,23 +111,20 @@ fn warn_of_unheeded(options: &KafkaOptions) -> Result<(), LogError> {
 }
 
 impl KafkaLog {
-    /// Connects to nobody yet.
-    ///
-    /// # Errors
-    /// A property has a value that cannot be used.
+    /// Validates the properties. Connections are opened on first use.
     pub fn new(options: KafkaOptions) -> Result<Self, LogError> {
         let interval = options.statistics_interval;
-        warn_of_unheeded(&options)?;
-        let clients = Arc::new(Clients::new(options)?);
+        warn_of_ignored_properties(&options)?;
+        let clients = Arc::new(ClientFactory::new(options)?);
         if !interval.is_zero() {
             let weak = Arc::downgrade(&clients);
-            std::thread::spawn(move || Clients::keep_up(&weak, interval));
+            std::thread::spawn(move || ClientFactory::run_monitoring(&weak, interval));
         }
         Ok(Self { clients, warm: Arc::default(), prepared: Mutex::default(), warming: Arc::default() })
     }
 
     /// Takes one of the warm handles of a partition, if it is there.
-    fn take_warm<T>(&self, partition: PartitionId, take: impl FnOnce(&mut Warm) -> Option<T>) -> Option<T> {
+    fn take_warm<T>(&self, partition: PartitionId, take: impl FnOnce(&mut WarmConnections) -> Option<T>) -> Option<T> {
         let mut pool = self.warm.lock();
         pool.get_mut(&partition).and_then(take)
     }
@@ -136,21 +136,21 @@ impl Topics for KafkaLog {
     }
 
     fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
-        let edges = [Edge::Start, Edge::Stable];
-        let [start, stable] = reading.bounds(options.topics.of(topic), number(partition), edges)?;
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let edges = [OffsetSpec::Start, OffsetSpec::Stable];
+        let [start, stable] = reading.bounds(options.topics.of(topic), partition_index(partition), edges)?;
         Ok((Offset(start), Offset(stable)))
     }
 
-    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
-        let edges = [Edge::Stable, Edge::Since(time_ms)];
-        let [stable, since] = reading.bounds(options.topics.of(topic), number(partition), edges)?;
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let edges = [OffsetSpec::Stable, OffsetSpec::Since(time_ms)];
+        let [stable, since] = reading.bounds(options.topics.of(topic), partition_index(partition), edges)?;
         Ok(Offset(if since < 0 { stable } else { since.min(stable) }))
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
+        let ClientFactory { options, reading, .. } = &*self.clients;
         let count = reading.partitions(options.topics.of(topic))?;
         if let Some(count) = count.filter(|_| topic == Topic::Input) {
             options.input_partitions.store(count, Ordering::Relaxed);
@@ -161,9 +161,9 @@ impl Topics for KafkaLog {
 
 impl Log for KafkaLog {
     fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
+        let ClientFactory { options, reading, .. } = &*self.clients;
         let id = reading.topic_id(&options.topics.input);
-        let warm = self.take_warm(partition, |warm| warm.input.take().filter(|input| input.is_of(id)));
+        let warm = self.take_warm(partition, |warm| warm.input.take().filter(|input| input.matches_topic(id)));
         Ok(Box::new(warm.map_or_else(|| self.clients.input_reader(partition), Ok)?))
     }
 
@@ -180,24 +180,26 @@ impl Log for KafkaLog {
         Ok(())
     }
 
-    /// One request, also where the broker has to abort what the dead active left open.
-    ///
-    /// A broker that stalled was seen to complete a fence without the abort marker of the open transaction: the records of
-    /// the dead active stood there undecided, and the first commit of its successor, which has the same producer id,
-    /// would have published them too, twice. So the ends are compared, and what is open is aborted.
-    fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
+    /// A stalled broker can complete a fence without writing the abort marker of the open transaction. The successor
+    /// has the same producer id, so its first commit would also publish the dead active's records. The fence therefore
+    /// compares the last stable offset with the high watermark and aborts any open transaction.
+    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
         let options = &self.clients.options;
         let prepared = self.prepared.lock().remove(&partition);
         let lines = prepared.or_else(|| self.take_warm(partition, |warm| warm.lines.take()));
         let lines = lines.unwrap_or_else(|| self.clients.lines(partition));
         let (timeout, within) = (options.transaction_timeout, options.operation_timeout);
         let (mut writer, mut ends) = TransactionWriter::fence(lines, partition, options.packer()?, timeout, within)?;
-        for _ in 0..SETTLE_TRIES {
-            let open: Vec<_> =
-                OURS.iter().zip(&ends).filter(|(_, end)| end.stable < end.all).map(|(topic, _)| *topic).collect();
+        for _ in 0..ABORT_ATTEMPTS {
+            let open: Vec<_> = WRITTEN_TOPICS
+                .iter()
+                .zip(&ends)
+                .filter(|(_, end)| end.stable < end.high_watermark)
+                .map(|(topic, _)| *topic)
+                .collect();
             if open.is_empty() {
                 let changelog_end = Offset(ends[0].stable);
-                return Ok(Fenced { writer: Box::new(writer), changelog_end, method: "direct" });
+                return Ok(FenceResult { writer: Box::new(writer), changelog_end, method: "direct" });
             }
             tracing::warn!(%partition, ?open, "the dead active's transaction is still open, aborting it");
             ends = writer.abort_leftovers(&open).map_err(|error| LogError::Unavailable(error.to_string()))?;
@@ -210,43 +212,44 @@ impl Log for KafkaLog {
     }
 
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
+        let ClientFactory { options, reading, .. } = &*self.clients;
         let wanted: Vec<_> = from.iter().map(|(topic, offset)| (options.topics.of(*topic), *offset)).collect();
-        read_back(reading, number(partition), &wanted).or_else(|_| {
+        read_back(reading, partition_index(partition), &wanted).or_else(|_| {
             // The cached leaders or topic ids may be stale.
             self.clients.refresh_metadata()?;
-            read_back(reading, number(partition), &wanted)
+            read_back(reading, partition_index(partition), &wanted)
         })
     }
 
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
-        let [stable, all] = reading.bounds(&options.topics.input, number(partition), [Edge::Stable, Edge::End])?;
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let [stable, all] =
+            reading.bounds(&options.topics.input, partition_index(partition), [OffsetSpec::Stable, OffsetSpec::End])?;
         Ok((Offset(stable), Offset(all)))
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {
         let (clients, pool, warming) = (Arc::clone(&self.clients), Arc::clone(&self.warm), Arc::clone(&self.warming));
         let wanted: Vec<_> = partitions.iter().copied().take(clients.options.warm_handles_max).collect();
-        // Connecting and closing take their time, and nobody waits for either.
+        // Connecting and closing are slow, so both run in the background.
         std::thread::spawn(move || {
             let _one_at_a_time = warming.lock();
-            warm::keep(&clients, &pool, &wanted);
+            warm::maintain(&clients, &pool, &wanted);
             // This only saves a promotion some requests; the promotion reports any error.
             let _ = clients.refresh_metadata();
         });
     }
 
-    fn admission(&self) -> Result<(), LogError> {
-        let Clients { options, reading, writing, .. } = &*self.clients;
-        reading.admit(&[Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic)), false)?;
-        writing.admit(&OURS.map(|topic| options.topics.of(topic)), true)?;
-        let _first = writing.coordinator(Coordinated::Transactions, &options.transactional_id(PartitionId(0)))?;
+    fn check_access(&self) -> Result<(), LogError> {
+        let ClientFactory { options, reading, writing, .. } = &*self.clients;
+        reading.check_access(&[Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic)), false)?;
+        writing.check_access(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)), true)?;
+        let _first = writing.coordinator(CoordinatorType::Transactions, &options.transactional_id(PartitionId(0)))?;
         Ok(())
     }
 
     fn throttled(&self) -> BTreeMap<String, Duration> {
-        let Clients { reading, writing, .. } = &*self.clients;
+        let ClientFactory { reading, writing, .. } = &*self.clients;
         let mut throttled = reading.access.throttled();
         throttled.append(&mut writing.access.throttled());
         throttled
@@ -257,11 +260,11 @@ impl Log for KafkaLog {
     }
 
     fn identity(&self) -> Result<LogIdentity, LogError> {
-        let Clients { options, reading, .. } = &*self.clients;
+        let ClientFactory { options, reading, .. } = &*self.clients;
         let name = &options.topics.changelog;
         let answer = reading.metadata(&[name])?;
-        // Brokers of before 2.8 have no ids of topics.
-        let id = found(&answer, name).map(|found| found.topic_id).filter(|id| !id.is_nil());
+        // Brokers before Kafka 2.8 have no topic ids.
+        let id = topic_metadata(&answer, name).map(|found| found.topic_id).filter(|id| !id.is_nil());
         Ok(LogIdentity {
             kafka_cluster_id: answer.cluster_id.as_deref().unwrap_or_default().to_owned(),
             changelog_topic_id: id.map(|id| id.to_string()).unwrap_or_default(),

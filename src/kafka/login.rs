@@ -1,4 +1,4 @@
-//! Logins at the brokers (SASL): what is sent, and what the answers must be. Who has the connection makes Kafka's frames.
+//! The SASL message exchanges. The connection wraps these messages in Kafka requests.
 
 use std::fmt;
 
@@ -12,7 +12,6 @@ mod scram;
 #[cfg(test)]
 mod tests;
 
-/// One login on one connection.
 pub(super) struct Login {
     mechanism: &'static str,
     exchange: Exchange,
@@ -20,26 +19,24 @@ pub(super) struct Login {
 }
 
 enum Exchange {
-    /// One message says all; what follows it is the broker's word.
     Plain(Vec<u8>),
     Bearer(Vec<u8>),
     Scram(Box<Scram>),
-    Over,
+    Complete,
 }
 
-/// Why a login failed, though the broker did not refuse it by an error of Kafka's.
+/// A SASL failure that is not reported by a Kafka error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum LoginError {
-    /// The broker has told it within the exchange.
     #[error(
         "the broker refuses the login: {0}. Repair: set sasl.username and sasl.password as they were given to the broker"
     )]
     Refused(String),
-    /// It is no broker that knows the password, or it is broken.
+    /// The server does not know the password or violates the protocol.
     #[error(
         "the broker's answer to the login cannot be right: {0}. Repair: check that bootstrap.servers names your brokers"
     )]
-    Wrong(&'static str),
+    InvalidResponse(&'static str),
 }
 
 impl fmt::Debug for Login {
@@ -49,7 +46,7 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// By the mechanism of the properties. With OAUTHBEARER it may ask a server for a token, and blocks.
+    /// Starts an exchange with the configured mechanism. OAUTHBEARER may block to request a token.
     pub(super) fn begin(properties: &Properties) -> Result<Login, SettingError> {
         let name = if text(properties, "sasl.mechanism").is_some() { "sasl.mechanism" } else { "sasl.mechanisms" };
         let wanted = text(properties, name).unwrap_or("GSSAPI");
@@ -73,43 +70,42 @@ impl Login {
                 let why = "hotspare does not speak this mechanism";
                 let repair =
                     "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, which a broker can offer beside others";
-                return Err(SettingError::new(name, why, repair).showing(other));
+                return Err(SettingError::new(name, why, repair).with_value(other));
             }
         };
         Ok(Login { mechanism, exchange, refusal: None })
     }
 
-    /// Its name in SaslHandshake.
+    /// The mechanism name for `SaslHandshake`.
     pub(super) fn mechanism(&self) -> &str {
         self.mechanism
     }
 
-    /// What is sent next, after the broker's last message; none of it begins the exchange. Nothing to send: it is over, and
-    /// the broker has taken the login.
+    /// Returns the next message to send, or `None` once the client is authenticated. The first call has no challenge.
     pub(super) fn step(&mut self, challenge: Option<&[u8]>) -> Result<Option<Vec<u8>>, LoginError> {
         match (&mut self.exchange, challenge) {
             (Exchange::Plain(first) | Exchange::Bearer(first), None) => Ok(Some(std::mem::take(first))),
-            (Exchange::Plain(_) | Exchange::Over, _) => Ok(None),
+            (Exchange::Plain(_) | Exchange::Complete, _) => Ok(None),
             (Exchange::Bearer(_), Some(challenge)) => match (&self.refusal, challenge) {
                 (Some(refusal), _) => Err(LoginError::Refused(refusal.clone())),
                 (None, []) => Ok(None),
                 (None, error) => {
                     self.refusal = Some(String::from_utf8_lossy(error).into_owned());
-                    // RFC 7628: the broker closes the exchange only after this.
+                    // RFC 7628 requires this acknowledgement before the broker fails the exchange.
                     Ok(Some(vec![1]))
                 }
             },
             (Exchange::Scram(scram), challenge) => {
                 let next = scram.step(challenge)?;
                 if next.is_none() {
-                    self.exchange = Exchange::Over;
+                    self.exchange = Exchange::Complete;
                 }
                 Ok(next)
             }
         }
     }
 
-    /// Why the broker refuses the token: it tells that before Kafka's error comes, which says less.
+    /// The broker's reason for rejecting the token, which has more detail than the Kafka error that follows.
     pub(super) fn refusal(&self) -> Option<&str> {
         self.refusal.as_deref()
     }

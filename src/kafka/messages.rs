@@ -1,12 +1,12 @@
-//! Messages in the formats 0 and 1, of before Kafka 0.11, which brokers hand out as they were stored
-//! (<https://kafka.apache.org/documentation/#messageset>). They are put into the form of today's records.
+//! Converts the message formats from before Kafka 0.11 (magic 0 and 1) into current records. Brokers return such
+//! messages as they were stored (<https://kafka.apache.org/documentation/#messageset>).
 
 use bytes::Bytes;
 use hotspare_types::bytes::{Reader, write_signed};
 
-use crate::records::{APPENDED, COMPRESSION};
+use crate::records::{COMPRESSION, LOG_APPEND_TIME};
 
-/// What the checksum covers begins here.
+/// The position of the first byte that the checksum covers.
 pub(super) const CHECKED_AT: usize = 16;
 
 struct Message<'a> {
@@ -47,7 +47,8 @@ impl<'a> Message<'a> {
     }
 }
 
-/// A message as records whose offsets and times count from 0, and their number. If it is compressed, it has others in it.
+/// Returns the records of a message, with absolute offsets and timestamps, and their count. A compressed message wraps
+/// several messages.
 pub(super) fn records(
     message: &[u8],
     unpack: impl Fn(i16, Bytes) -> anyhow::Result<Bytes>,
@@ -64,12 +65,12 @@ pub(super) fn records(
     while !rest.is_at_end() {
         inner.push(Message::read(&mut rest).ok_or_else(cut_off)?);
     }
-    // In format 1 they are counted from the first one, and the outer one has the offset of the last.
+    // With magic 1, inner offsets are relative, and the wrapper has the absolute offset of the last message.
     let last = inner.last().map_or(0, |last| last.offset);
     let first = if outer.magic == 0 { 0 } else { outer.offset.saturating_sub(last) };
     for message in &mut inner {
         message.offset = message.offset.saturating_add(first);
-        if outer.attributes & APPENDED != 0 {
+        if outer.attributes & LOG_APPEND_TIME != 0 {
             message.timestamp_ms = outer.timestamp_ms;
         }
         message.write(&mut records);
@@ -81,7 +82,7 @@ pub(super) fn records(
 pub(super) mod tests {
     use std::io::Write as _;
 
-    /// One that an old producer wrote.
+    /// Encodes a legacy message.
     pub(crate) fn message(magic: u8, attributes: u8, offset: i64, key: &[u8], value: &[u8]) -> Vec<u8> {
         let mut checked = vec![magic, attributes];
         if magic == 1 {

@@ -1,4 +1,4 @@
-//! Tokens for the mechanism OAUTHBEARER: from a server, from a file that something else renews, or unsecured ones for tests.
+//! OAUTHBEARER tokens: from a token endpoint, from a file that another program refreshes, or unsecured for tests.
 
 use std::fmt;
 use std::path::Path;
@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-use crate::setting::{Properties, SettingError, contents, flag, required, text};
+use crate::setting::{Properties, SettingError, flag, read_file, required, text};
 
 mod server;
 #[cfg(test)]
@@ -16,19 +16,16 @@ mod tests;
 mod unsecured;
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
-/// Life of a token that does not tell its own: librdkafka then asks for the next one in time, and reads the file again.
-const UNKNOWN_LIFE_MS: i64 = 5 * 60 * 1000;
+/// The assumed lifetime of a token without an expiry. librdkafka requests a new token before this time ends.
+const DEFAULT_LIFETIME_MS: i64 = 5 * 60 * 1000;
 
-/// What proves to a broker who we are.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
-    /// The secret itself.
     pub value: String,
     /// Milliseconds since 1970.
     pub expires_ms: i64,
-    /// Whose it is.
     pub principal: String,
-    /// More that brokers are told, by name.
+    /// SASL extensions.
     pub extensions: Vec<(String, String)>,
 }
 
@@ -41,7 +38,7 @@ impl fmt::Debug for Token {
     }
 }
 
-/// A token that is good now. It may ask a server, and blocks.
+/// Returns a valid token. May block to request one from the token endpoint.
 pub fn token(properties: &Properties) -> Result<Token, SettingError> {
     if let Some(path) = text(properties, URL).and_then(|url| url.strip_prefix("file:")) {
         return from_file(properties, path.strip_prefix("//").unwrap_or(path));
@@ -58,27 +55,27 @@ pub fn token(properties: &Properties) -> Result<Token, SettingError> {
             "write oidc, with client.id, client.secret and token.endpoint.url beside it; \
              or name a file with a token: sasl.oauthbearer.token.endpoint.url = \"file:///path\"",
         )),
-        Some(other) => Err(SettingError::new(METHOD, "there is no such method", "write oidc").showing(other)),
+        Some(other) => Err(SettingError::new(METHOD, "there is no such method", "write oidc").with_value(other)),
     }
 }
 
 fn from_file(properties: &Properties, path: &str) -> Result<Token, SettingError> {
-    let bytes = contents(URL, Path::new(path))?;
+    let bytes = read_file(URL, Path::new(path))?;
     let value = String::from_utf8_lossy(&bytes).trim().to_owned();
     if !is_token(&value) {
         let repair = "have the token written there alone, by a new file that is renamed to this one";
-        return Err(SettingError::new(URL, "there is no token in this file", repair).showing(path));
+        return Err(SettingError::new(URL, "there is no token in this file", repair).with_value(path));
     }
     let claims = Claims::of(&value);
     Ok(Token {
-        expires_ms: claims.expires_ms.unwrap_or_else(|| now_ms() + UNKNOWN_LIFE_MS),
+        expires_ms: claims.expires_ms.unwrap_or_else(|| now_ms() + DEFAULT_LIFETIME_MS),
         principal: claims.subject.unwrap_or_else(|| "token".to_owned()),
         extensions: extensions(properties)?,
         value,
     })
 }
 
-/// What a token tells of itself, if it is a JWT. Brokers judge it, so nothing is verified here.
+/// The claims of a JWT. They are not verified here, because the broker does that.
 #[derive(Default)]
 struct Claims {
     expires_ms: Option<i64>,
@@ -97,7 +94,7 @@ impl Claims {
     }
 }
 
-/// The characters of RFC 6750: others would end the message to the broker early.
+/// Allows only the characters of RFC 6750. Others could terminate the SASL message early.
 fn is_token(value: &str) -> bool {
     !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte))
 }
@@ -108,7 +105,7 @@ fn extensions(properties: &Properties) -> Result<Vec<(String, String)>, SettingE
     pairs.filter(|pair| !pair.is_empty()).map(|pair| extension(PROPERTY, pair)).collect()
 }
 
-/// A name and a value that fit into the message to the broker.
+/// Parses and validates a SASL extension of the form `name=value`.
 fn extension(property: &'static str, pair: &str) -> Result<(String, String), SettingError> {
     match pair.split_once('=') {
         Some((name, value))

@@ -10,7 +10,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use crate::batches::Batches;
-use crate::brokers::{Brokers, Edge, topic_name};
+use crate::brokers::{Brokers, OffsetSpec, topic_name};
 use crate::error::{RequestError, check};
 use crate::{LogError, Message, Topic};
 
@@ -45,22 +45,14 @@ pub enum LogEntry {
         producer_id: Option<i64>,
         /// The record's timestamp in milliseconds since 1970.
         timestamp_ms: i64,
-        /// Key, value and headers.
         record: OwnedRecord,
     },
     /// A marker. It decides all undecided records of its producer id, of whichever transaction or producer epoch.
-    Marker {
-        /// The producer id.
-        producer_id: i64,
-        /// Commit or abort.
-        is_commit: bool,
-    },
+    Marker { producer_id: i64, is_commit: bool },
 }
 
-/// The content of a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnedRecord {
-    /// The key, if any.
     pub key: Option<Vec<u8>>,
     /// The value; `None` is a tombstone.
     pub value: Option<Vec<u8>>,
@@ -107,7 +99,7 @@ pub(super) fn read_back(
         });
         // The defaults are `read_uncommitted`, no session and no wait.
         let request = FetchRequest::default().with_topics(topics.collect());
-        let mut response = brokers.ask(&leader, &request)?;
+        let mut response = brokers.call(&leader, &request)?;
         check("Fetch", &leader, response.error_code)?;
         for (index, requested) in indexes.into_iter().zip(&request.topics) {
             let ((topic, from), id) = (wanted[index], requested.topic_id);
@@ -126,7 +118,7 @@ fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: PartitionData
     let is_denied = data.error_code == ResponseError::TopicAuthorizationFailed.code();
     let (bounds, next, entries) = if is_denied || data.error_code == ResponseError::OffsetOutOfRange.code() {
         let [start, stable, end] =
-            brokers.bounds(topic, data.partition_index, [Edge::Start, Edge::Stable, Edge::End])?;
+            brokers.bounds(topic, data.partition_index, [OffsetSpec::Start, OffsetSpec::Stable, OffsetSpec::End])?;
         ([start, stable, end], if is_denied { end } else { from.0.max(start).min(end) }, Vec::new())
     } else {
         check("Fetch", topic, data.error_code)?;

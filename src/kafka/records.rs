@@ -1,4 +1,4 @@
-//! Records as brokers keep them: batches of format 2 (<https://kafka.apache.org/documentation/#recordbatch>).
+//! Encodes record batches with magic 2 (<https://kafka.apache.org/documentation/#recordbatch>).
 
 use std::io::Write as _;
 
@@ -7,44 +7,43 @@ use kafka_protocol::compression::{Compressor, Gzip, Snappy};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
 use crate::Message;
-use crate::lines::Owner;
+use crate::lines::ProducerIdAndEpoch;
 
 pub(super) const MAGIC: i8 = 2;
-/// Attributes: how it is compressed, whether the time is that of the broker, whether it belongs to a transaction or ends one.
+/// The bits of the batch attributes.
 pub(super) const COMPRESSION: i16 = 0x07;
-pub(super) const APPENDED: i16 = 0x08;
+pub(super) const LOG_APPEND_TIME: i16 = 0x08;
 pub(super) const IS_TRANSACTIONAL: i16 = 0x10;
 pub(super) const CONTROL: i16 = 0x20;
 pub(super) const GZIP: i16 = 1;
 pub(super) const SNAPPY: i16 = 2;
 pub(super) const LZ4: i16 = 3;
 pub(super) const ZSTD: i16 = 4;
-/// The place of the length, of what the length counts, and of what the checksum covers.
+/// Byte positions in the batch header.
 const LENGTH_AT: usize = 8;
-pub(super) const COUNTED_AT: usize = 12;
-/// The place of the format, which is the same in all formats.
+pub(super) const LENGTH_END: usize = 12;
+/// The magic byte has the same position in all formats.
 pub(super) const MAGIC_AT: usize = 16;
-pub(super) const CHECKED_AT: usize = 21;
+pub(super) const CHECKSUM_END: usize = 21;
 pub(super) const HEADER_BYTES: usize = 61;
 
-/// Compresses batches, one after the other.
-pub(super) enum Packer {
+pub(super) enum BatchCompressor {
     None,
     Gzip,
     Snappy,
-    /// In the same room again and again: this is what is used if nobody says otherwise.
+    /// The default codec. Its encoder is reused across batches.
     Lz4(Box<FrameEncoder<Vec<u8>>>),
     Zstd,
 }
 
-impl Packer {
-    /// By the names of `compression.type`; none for an unknown one.
+impl BatchCompressor {
+    /// Parses a value of `compression.type`.
     pub(super) fn named(compression: &str) -> Option<Self> {
         Some(match compression {
             "none" => Self::None,
             "gzip" => Self::Gzip,
             "snappy" => Self::Snappy,
-            // As Kafka's own clients: what is looked through for repetitions stays in the processor's cache.
+            // Use 64 KiB blocks like the Java client, so that the match window stays in the CPU cache.
             "lz4" => {
                 let blocks = FrameInfo::new().block_size(BlockSize::Max64KB);
                 Self::Lz4(Box::new(FrameEncoder::with_frame_info(blocks, Vec::new())))
@@ -54,8 +53,8 @@ impl Packer {
         })
     }
 
-    /// The number under which brokers know it; the header's room, and the records compressed.
-    fn pack(&mut self, batch: &[u8]) -> anyhow::Result<Option<(i16, BytesMut)>> {
+    /// Returns the codec id and the compressed records, preceded by space for the header.
+    fn compress(&mut self, batch: &[u8]) -> anyhow::Result<Option<(i16, BytesMut)>> {
         fn whole<C: Compressor<BytesMut>>(records: &[u8]) -> anyhow::Result<BytesMut>
         where
             C::BufMut: BufMut,
@@ -89,15 +88,14 @@ impl Packer {
     }
 }
 
-/// A batch that grows: its header, filled in at the end, and its records. Its room is used again.
+/// Builds a record batch in a reusable buffer. The header is filled in last.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct BatchBuilder {
     bytes: BytesMut,
     count: i32,
 }
 
-impl Batch {
-    /// Without records.
+impl BatchBuilder {
     pub(crate) fn new() -> Self {
         Self { bytes: BytesMut::zeroed(HEADER_BYTES), count: 0 }
     }
@@ -107,12 +105,11 @@ impl Batch {
         usize::try_from(self.count).unwrap_or(0)
     }
 
-    /// Bytes that it takes as long as it is not compressed.
+    /// The uncompressed size.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Adds a record.
     pub(crate) fn push(&mut self, message: &Message<'_>) {
         let (key, value) = (message.key, message.value);
         let headers = || message.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
@@ -135,24 +132,29 @@ impl Batch {
         self.count += 1;
     }
 
-    /// Without records again.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.resize(HEADER_BYTES, 0);
         self.count = 0;
     }
 
-    /// The batch as it is sent, with the number of its first record among all of its writer's. It is without records then.
-    pub(crate) fn finish(&mut self, owner: Owner, sequence: i32, now_ms: i64, packer: &mut Packer) -> Bytes {
+    /// Returns the encoded batch with this base sequence, and clears the builder.
+    pub(crate) fn finish(
+        &mut self,
+        owner: ProducerIdAndEpoch,
+        sequence: i32,
+        now_ms: i64,
+        packer: &mut BatchCompressor,
+    ) -> Bytes {
         let count = self.count;
-        // An encoder that failed may have left anything behind; writing to memory does not fail.
-        let packed = packer.pack(&self.bytes).ok().flatten();
+        // Compressing into memory should not fail. If it does, send the batch uncompressed.
+        let packed = packer.compress(&self.bytes).ok().flatten();
         let (compression, mut batch) = packed.unwrap_or_else(|| (0, self.bytes.split()));
         let attributes = IS_TRANSACTIONAL | compression;
         self.clear();
-        let length = i32::try_from(batch.len() - COUNTED_AT).unwrap_or(i32::MAX);
-        batch[LENGTH_AT..COUNTED_AT].copy_from_slice(&length.to_be_bytes());
-        let mut header = Vec::with_capacity(HEADER_BYTES - CHECKED_AT);
+        let length = i32::try_from(batch.len() - LENGTH_END).unwrap_or(i32::MAX);
+        batch[LENGTH_AT..LENGTH_END].copy_from_slice(&length.to_be_bytes());
+        let mut header = Vec::with_capacity(HEADER_BYTES - CHECKSUM_END);
         header.extend_from_slice(&attributes.to_be_bytes());
         header.extend_from_slice(&(count - 1).to_be_bytes());
         header.extend_from_slice(&now_ms.to_be_bytes());
@@ -161,12 +163,12 @@ impl Batch {
         header.extend_from_slice(&owner.epoch.to_be_bytes());
         header.extend_from_slice(&sequence.to_be_bytes());
         header.extend_from_slice(&count.to_be_bytes());
-        batch[CHECKED_AT..HEADER_BYTES].copy_from_slice(&header);
-        let checksum = crc32c::crc32c(&batch[CHECKED_AT..]);
-        // Whose leader's epoch it was written for is not known.
-        batch[COUNTED_AT..COUNTED_AT + 4].copy_from_slice(&(-1i32).to_be_bytes());
-        batch[COUNTED_AT + 4..COUNTED_AT + 5].copy_from_slice(&MAGIC.to_be_bytes());
-        batch[COUNTED_AT + 5..CHECKED_AT].copy_from_slice(&checksum.to_be_bytes());
+        batch[CHECKSUM_END..HEADER_BYTES].copy_from_slice(&header);
+        let checksum = crc32c::crc32c(&batch[CHECKSUM_END..]);
+        // The broker fills in the partition leader epoch.
+        batch[LENGTH_END..LENGTH_END + 4].copy_from_slice(&(-1i32).to_be_bytes());
+        batch[LENGTH_END + 4..LENGTH_END + 5].copy_from_slice(&MAGIC.to_be_bytes());
+        batch[LENGTH_END + 5..CHECKSUM_END].copy_from_slice(&checksum.to_be_bytes());
         batch.freeze()
     }
 }
@@ -228,15 +230,15 @@ mod tests {
 
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
-        /// By an implementation of others; the real broker takes it in the tests of the log room.
+        /// Decodes with an independent implementation. `tests/log/` covers a real broker.
         #[test]
         fn a_batch_is_read_as_it_was_written(
             given in vec((field(), field(), vec(("[a-zé]{0,9}", field()), 0..3)), 1..200)
         ) {
-            let (mut batch, messages) = (Batch::new(), given.iter().map(message).collect::<Vec<_>>());
+            let (mut batch, messages) = (BatchBuilder::new(), given.iter().map(message).collect::<Vec<_>>());
             messages.iter().for_each(|message| batch.push(message));
             prop_assert_eq!(batch.len(), messages.len());
-            let mut bytes = batch.finish(Owner { id: 7, epoch: 3 }, 40, 1_700_000_000_000, &mut Packer::None);
+            let mut bytes = batch.finish(ProducerIdAndEpoch { id: 7, epoch: 3 }, 40, 1_700_000_000_000, &mut BatchCompressor::None);
             prop_assert_eq!(batch.len(), 0);
             let found = RecordBatchDecoder::decode(&mut bytes).unwrap().records;
             prop_assert_eq!(found.len(), messages.len());
@@ -249,7 +251,7 @@ mod tests {
         }
 
         #[test]
-        fn numbers_take_the_bytes_that_were_counted_for_them(number: i64) {
+        fn varint_length_matches_the_encoding(number: i64) {
             let mut bytes = BytesMut::new();
             put_varint(&mut bytes, number);
             prop_assert_eq!(bytes.len(), varint_length(number));
@@ -259,20 +261,20 @@ mod tests {
     #[test]
     fn a_compressed_batch_holds_the_same_records() {
         let message = Message { topic: Topic::Changelog, key: Some(b"key"), value: Some(&[b'x'; 1000]), headers: &[] };
-        let mut batch = Batch::new();
-        let mut write = |packer: &mut Packer| {
+        let mut batch = BatchBuilder::new();
+        let mut write = |packer: &mut BatchCompressor| {
             (0..2000).for_each(|_| batch.push(&message));
-            batch.finish(Owner { id: 7, epoch: 3 }, 0, 1, packer)
+            batch.finish(ProducerIdAndEpoch { id: 7, epoch: 3 }, 0, 1, packer)
         };
-        let plain = write(&mut Packer::None);
+        let plain = write(&mut BatchCompressor::None);
         for (name, number) in [("gzip", GZIP), ("snappy", SNAPPY), ("lz4", LZ4), ("zstd", ZSTD)] {
-            let mut packer = Packer::named(name).unwrap();
+            let mut packer = BatchCompressor::named(name).unwrap();
             let (smaller, again) = (write(&mut packer), write(&mut packer));
             assert_eq!(smaller, again, "{name}");
             assert!(smaller.len() < plain.len() / 10, "{name}");
-            assert_eq!(smaller[CHECKED_AT..CHECKED_AT + 2], (IS_TRANSACTIONAL | number).to_be_bytes());
+            assert_eq!(smaller[CHECKSUM_END..CHECKSUM_END + 2], (IS_TRANSACTIONAL | number).to_be_bytes());
             let mut batches = crate::batches::Batches::new(smaller, 0, Vec::new());
-            let given = batches.hand_on(usize::MAX, &mut |record| {
+            let given = batches.deliver(usize::MAX, &mut |record| {
                 assert_eq!((record.key, record.value), (message.key, message.value), "{name}");
             });
             assert_eq!(given.unwrap(), 2000, "{name}");

@@ -1,14 +1,14 @@
-//! The user's properties for the Kafka client, and what is said of one that cannot be used.
+//! Reads and validates Kafka client properties.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-/// Properties of librdkafka by name, secrets among them.
+/// Client properties under librdkafka's names. Values may be secrets.
 pub type Properties = BTreeMap<String, String>;
 
-/// Those that replicas heed.
-const HEEDED: [&str; 43] = [
+/// The properties that this client supports.
+const SUPPORTED: [&str; 43] = [
     "bootstrap.servers",
     "broker.address.family",
     "client.id",
@@ -54,17 +54,16 @@ const HEEDED: [&str; 43] = [
     "ssl.keystore.password",
 ];
 
-/// Those that the user has set and replicas do not heed; librdkafka does in the commands that use it.
-pub(super) fn unheeded(properties: &Properties) -> Vec<&str> {
-    properties.keys().map(String::as_str).filter(|name| !HEEDED.contains(name)).collect()
+/// The configured properties that this client ignores. They still apply to commands that use librdkafka.
+pub(super) fn ignored_properties(properties: &Properties) -> Vec<&str> {
+    properties.keys().map(String::as_str).filter(|name| !SUPPORTED.contains(name)).collect()
 }
 
-/// Why a property cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("kafka property {property:?}{}: {why}. Repair: {repair}", shown(value.as_ref()))]
 pub struct SettingError {
     property: &'static str,
-    /// Never a secret.
+    /// The offending value, unless it may be a secret.
     value: Option<String>,
     why: String,
     repair: String,
@@ -75,25 +74,24 @@ fn shown(value: Option<&String>) -> String {
 }
 
 impl SettingError {
-    /// Of a property whose value may be a secret: it is not shown.
+    /// Creates an error that omits the property's value.
     pub(super) fn new(property: &'static str, why: impl Into<String>, repair: impl Into<String>) -> Self {
         Self { property, value: None, why: why.into(), repair: repair.into() }
     }
 
-    /// With the value, which is no secret.
-    pub(super) fn showing(mut self, value: &str) -> Self {
+    /// Adds the value to the message. Never call this with a secret.
+    pub(super) fn with_value(mut self, value: &str) -> Self {
         self.value = Some(value.to_owned());
         self
     }
 }
 
-/// The value of a property that says something: librdkafka takes an empty text as none.
+/// The value of a property. As in librdkafka, an empty string counts as unset.
 pub(super) fn text<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
-    debug_assert!(HEEDED.contains(&name), "{name} is heeded and not in the list of those that are");
+    debug_assert!(SUPPORTED.contains(&name), "{name} is heeded and not in the list of those that are");
     properties.get(name).map(String::as_str).filter(|text| !text.is_empty())
 }
 
-/// A property that must be there.
 pub(super) fn required<'a>(
     properties: &'a Properties,
     name: &'static str,
@@ -104,31 +102,29 @@ pub(super) fn required<'a>(
     })
 }
 
-/// Whether a property is on, in the words that librdkafka takes.
+/// Parses a boolean property as librdkafka does.
 pub(super) fn flag(properties: &Properties, name: &'static str, default: bool) -> Result<bool, SettingError> {
     match text(properties, name).map(str::to_ascii_lowercase).as_deref() {
         None => Ok(default),
         Some("true" | "t" | "1") => Ok(true),
         Some("false" | "f" | "0") => Ok(false),
         Some(other) => {
-            Err(SettingError::new(name, "it is neither true nor false", "write true or false").showing(other))
+            Err(SettingError::new(name, "it is neither true nor false", "write true or false").with_value(other))
         }
     }
 }
 
-/// What stands in the file that a property names.
-pub(super) fn contents(property: &'static str, path: &Path) -> Result<Vec<u8>, SettingError> {
+pub(super) fn read_file(property: &'static str, path: &Path) -> Result<Vec<u8>, SettingError> {
     fs::read(path).map_err(|error| unreadable(property, path, &error))
 }
 
-/// A file or folder that cannot be read.
 pub(super) fn unreadable(property: &'static str, path: &Path, error: &io::Error) -> SettingError {
     SettingError::new(
         property,
         format!("it cannot be read: {error}"),
         "name one that is there and that this user may read",
     )
-    .showing(&path.to_string_lossy())
+    .with_value(&path.to_string_lossy())
 }
 
 #[cfg(test)]
@@ -136,10 +132,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_heeded_stands_in_the_manual() {
+    fn every_supported_property_is_documented() {
         let manual = include_str!("../../docs/KAFKA.md");
         let is_named = |name: &str| ['`', '"'].iter().any(|quote| manual.contains(&format!("{quote}{name}{quote}")));
-        let missing: Vec<_> = HEEDED.iter().filter(|name| !is_named(name)).collect();
+        let missing: Vec<_> = SUPPORTED.iter().filter(|name| !is_named(name)).collect();
         assert!(missing.is_empty(), "docs/KAFKA.md does not name {missing:?}");
     }
 }

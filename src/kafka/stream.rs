@@ -1,4 +1,4 @@
-//! The bytes to and from a broker, plain or under TLS.
+//! The socket to a broker, with or without TLS.
 
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -13,10 +13,9 @@ use crate::access::Settings;
 use crate::cut;
 use crate::error::RequestError;
 
-/// rustls asks for 4 KiB at a time.
+/// Without a buffer, rustls reads only 4 KiB for each system call.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// A connection that waits, as long as it was told to.
 pub(super) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream>),
@@ -28,7 +27,7 @@ pub(super) struct TlsStream {
 }
 
 impl Stream {
-    /// Connects to `host:port`, and shakes hands where the connection is to be encrypted.
+    /// Connects to `host:port` and completes the TLS handshake, if any.
     pub(super) fn connect(address: &str, settings: &Settings, within: Duration) -> Result<Self, RequestError> {
         let until = Instant::now() + within;
         let socket = cut::wait(within)
@@ -36,14 +35,13 @@ impl Stream {
             .map_err(|source| RequestError::Unreachable { address: address.to_owned(), source })?;
         let Some(config) = settings.tls()? else { return Ok(Self::Plain(socket)) };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        match TlsStream::shake_hands(config, host, socket) {
+        match TlsStream::handshake(config, host, socket) {
             Ok(stream) => Ok(Self::Tls(Box::new(stream))),
-            Err(error) => Err(settings.no_handshake(address, host, &error)),
+            Err(error) => Err(settings.explain_handshake_error(address, host, &error)),
         }
     }
 
-    /// From now on nobody waits longer for anything to be read, or to be taken by the other side.
-    pub(super) fn wait_at_most(&self, reading: Duration, writing: Duration) -> io::Result<()> {
+    pub(super) fn set_timeouts(&self, reading: Duration, writing: Duration) -> io::Result<()> {
         self.socket().set_read_timeout(Some(reading))?;
         self.socket().set_write_timeout(Some(writing))
     }
@@ -62,14 +60,14 @@ impl Stream {
         }
     }
 
-    /// Reads what is there. Where nothing is, waits for it if that is allowed; none: nothing can be read yet.
+    /// Reads the available bytes, and blocks only if `may_wait` is set. `None` means that no bytes are available yet.
     pub(super) fn read(&mut self, into: &mut [u8], may_wait: bool) -> io::Result<Option<usize>> {
         let read = match self {
             Self::Plain(_) if !may_wait => return Ok(None),
             Self::Plain(socket) => socket.read(into).map(Some),
             Self::Tls(tls) => tls.read(into, may_wait),
         };
-        // So a wait ends in a process that was stopped and goes on.
+        // SIGSTOP followed by SIGCONT interrupts a blocking read.
         read.or_else(|error| if error.kind() == io::ErrorKind::Interrupted { Ok(None) } else { Err(error) })
     }
 }
@@ -82,7 +80,7 @@ impl AsFd for Stream {
 
 fn connect(address: &str, settings: &Settings, until: Instant) -> io::Result<TcpStream> {
     let mut last = io::Error::other("the name has no address");
-    for place in address.to_socket_addrs()?.filter(|place| settings.takes(place)) {
+    for place in address.to_socket_addrs()?.filter(|place| settings.allows(place)) {
         let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         match TcpStream::connect_timeout(&place, left) {
             Ok(socket) => {
@@ -98,7 +96,7 @@ fn connect(address: &str, settings: &Settings, until: Instant) -> io::Result<Tcp
 }
 
 impl TlsStream {
-    fn shake_hands(config: Arc<ClientConfig>, host: &str, mut socket: TcpStream) -> io::Result<Self> {
+    fn handshake(config: Arc<ClientConfig>, host: &str, mut socket: TcpStream) -> io::Result<Self> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
         while session.is_handshaking() {
@@ -136,7 +134,7 @@ impl TlsStream {
                 return Ok(Some(0));
             }
             self.session.process_new_packets().map_err(io::Error::other)?;
-            // An answer to what is no data, such as new keys.
+            // TLS control messages, such as key updates, may need a response.
             self.flush()?;
         }
     }

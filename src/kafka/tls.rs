@@ -1,4 +1,4 @@
-//! TLS to the brokers: from the properties of librdkafka to settings of rustls.
+//! Builds the rustls configuration from librdkafka's TLS properties.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hotspare_system::sync::Mutex;
 use hotspare_system::tls::provider;
-use own::Own;
+use own::ClientIdentity;
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -15,7 +15,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use verifier::{Verifier, public_key};
 
-use crate::setting::{Properties, SettingError, contents, flag, text};
+use crate::setting::{Properties, SettingError, flag, read_file, text};
 
 pub(super) mod authorities;
 mod explain;
@@ -26,18 +26,18 @@ mod verifier;
 
 pub(super) use explain::explain;
 
-/// The settings of all connections to brokers. They are made anew when a property or a file changes.
+/// Caches the TLS configuration until a property or a file changes.
 #[derive(Debug, Default)]
 pub(super) struct TlsSettings {
-    /// With the digest of what they were made of.
-    made: Mutex<Option<(u64, Arc<ClientConfig>)>>,
+    /// The configuration and the digest of its inputs.
+    cached: Mutex<Option<(u64, Arc<ClientConfig>)>>,
 }
 
 impl TlsSettings {
-    /// Settings for a new connection. While nothing changes they are the same, so that TLS sessions are resumed.
+    /// The configuration for a new connection. Sharing it enables TLS session resumption.
     pub(super) fn client(&self, properties: &Properties) -> Result<Arc<ClientConfig>, SettingError> {
         let now = digest(properties);
-        let mut made = self.made.lock();
+        let mut made = self.cached.lock();
         if let Some((then, config)) = &*made
             && *then == now
         {
@@ -49,7 +49,7 @@ impl TlsSettings {
     }
 }
 
-/// Tells properties and the files that they name from others. What cannot be read is reported by who needs it.
+/// Hashes the properties and the files that they name. Read errors are reported later, when the file is loaded.
 fn digest(properties: &Properties) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (name, value) in properties.iter().filter(|(name, _)| name.contains("ssl.")) {
@@ -70,7 +70,7 @@ fn config(properties: &Properties) -> Result<ClientConfig, SettingError> {
             |error| SettingError::new("security.protocol", error.to_string(), "use plaintext or sasl_plaintext"),
         )?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier(properties)?));
-    let Some(own) = Own::read(properties)? else { return Ok(builder.with_no_client_auth()) };
+    let Some(own) = ClientIdentity::read(properties)? else { return Ok(builder.with_no_client_auth()) };
     let unusable = |error: rustls::Error| {
         SettingError::new(
             own.property,
@@ -87,14 +87,14 @@ fn config(properties: &Properties) -> Result<ClientConfig, SettingError> {
             "put certificate and key of the same request there, both at once",
         ));
     }
-    // rustls' own way refuses certificates of version 1, which brokers take.
+    // The default resolver of rustls rejects X.509 v1 certificates, which brokers accept.
     let own = SingleCertAndKey::from(CertifiedKey::new(own.chain, key));
     Ok(builder.with_client_cert_resolver(Arc::new(own)))
 }
 
 fn verifier(properties: &Properties) -> Result<Verifier, SettingError> {
     if !flag(properties, "enable.ssl.certificate.verification", true)? {
-        return Ok(Verifier::of_any_certificate());
+        return Ok(Verifier::disabled());
     }
     const ALGORITHM: &str = "ssl.endpoint.identification.algorithm";
     let checks_name = match text(properties, ALGORITHM).map(str::to_ascii_lowercase).as_deref() {
@@ -102,7 +102,7 @@ fn verifier(properties: &Properties) -> Result<Verifier, SettingError> {
         Some("none") => false,
         Some(other) => {
             return Err(
-                SettingError::new(ALGORITHM, "there is no such algorithm", "write https or none").showing(other)
+                SettingError::new(ALGORITHM, "there is no such algorithm", "write https or none").with_value(other)
             );
         }
     };
@@ -113,7 +113,7 @@ fn verifier(properties: &Properties) -> Result<Verifier, SettingError> {
     let revoked = text(properties, "ssl.crl.location").map(revocations).transpose()?;
     let lists = revoked.is_some();
     if let Some(revoked) = revoked {
-        // As OpenSSL is told by librdkafka: only the broker's own certificate, by a list that is not too old.
+        // Like librdkafka, check only the broker's own certificate, and reject an expired CRL.
         builder = builder.with_crls(revoked).only_check_end_entity_revocation().enforce_revocation_expiration();
     }
     let webpki = builder.build().map_err(|error| match error {
@@ -131,13 +131,13 @@ fn verifier(properties: &Properties) -> Result<Verifier, SettingError> {
 
 fn revocations(path: &str) -> Result<Vec<CertificateRevocationListDer<'static>>, SettingError> {
     const PROPERTY: &str = "ssl.crl.location";
-    let bytes = contents(PROPERTY, Path::new(path))?;
+    let bytes = read_file(PROPERTY, Path::new(path))?;
     match CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>() {
         Ok(lists) if !lists.is_empty() => Ok(lists),
         _ => {
             let repair = "put a list there that begins with -----BEGIN X509 CRL-----";
             Err(SettingError::new(PROPERTY, "there is no list of revoked certificates in PEM form in it", repair)
-                .showing(path))
+                .with_value(path))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Writing transactions: whole batches as they were encoded, with nothing done for each message but that.
+//! The transactional producer. Messages are encoded directly into batches, without per-message queues or callbacks.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -10,95 +10,91 @@ use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 
 use crate::error::RequestError;
-use crate::lines::{End, Lines, Owner};
-use crate::records::{Batch, Packer};
-use crate::{CommitError, Committed, Message, Topic, Writer};
+use crate::lines::{EndOffsets, ProducerConnections, ProducerIdAndEpoch};
+use crate::records::{BatchBuilder, BatchCompressor};
+use crate::{CommitError, CommitResult, Message, Topic, Writer};
 
-/// What a partition's writer writes to, in the order of the places in its lines.
-pub(super) const OURS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
+/// The topics that a writer produces to. A topic index refers to this array.
+pub(super) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
 
-/// Below the megabyte that topics take if nobody says otherwise.
+/// Stays below Kafka's default `max.message.bytes` of 1 MB.
 const BATCH_BYTES_MAX: usize = 900_000;
-/// Batches that are sent before the first of them is answered.
-const UNANSWERED_MAX: usize = 4;
-/// Between two times of asking again: at first, and at most.
+const IN_FLIGHT_MAX: usize = 4;
 const RETRY_GAP: Duration = Duration::from_millis(5);
 const RETRY_GAP_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct TransactionWriter {
-    lines: Lines,
-    owner: Owner,
+    lines: ProducerConnections,
+    owner: ProducerIdAndEpoch,
     partition: PartitionId,
-    packer: Packer,
+    packer: BatchCompressor,
     transaction_timeout: Duration,
-    /// What is written next, by topic.
-    batches: [Batch; OURS.len()],
-    /// For each topic the number of its next record: the broker takes none twice and leaves none out.
-    sequences: [i32; OURS.len()],
-    /// What was sent and not answered, the oldest first.
-    unanswered: VecDeque<Request>,
-    /// Whether there are answers that will never be heard: such batches may still arrive.
-    has_lost: bool,
+    /// The open batch of each topic.
+    batches: [BatchBuilder; WRITTEN_TOPICS.len()],
+    /// The next sequence number of each topic. The broker rejects gaps and ignores duplicates.
+    sequences: [i32; WRITTEN_TOPICS.len()],
+    /// The requests that await a response, oldest first.
+    in_flight: VecDeque<Request>,
+    /// Whether a response was lost. The broker may still append that batch later.
+    lost_response: bool,
     /// By topic, see [`Writer::end`].
-    ends: [i64; OURS.len()],
-    /// A topic that refused a batch for its size, and how many messages go into one since.
-    careful: Option<(usize, usize)>,
+    ends: [i64; WRITTEN_TOPICS.len()],
+    /// The index of a topic that rejected a batch as too large, and its reduced message limit for each batch.
+    batch_limit: Option<(usize, usize)>,
 }
 
-/// A batch on its way.
-struct Sent {
+struct InFlightBatch {
     topic: usize,
-    /// To be sent again where another broker leads by now.
+    /// Kept for a retry after a leader change.
     batch: Bytes,
-    /// The first message of it, among all of the transaction.
+    /// The index of the batch's first message in the transaction.
     first: usize,
     count: usize,
 }
 
-/// Batches that went in one request.
-type Request = Vec<Sent>;
+/// The batches of one produce request.
+type Request = Vec<InFlightBatch>;
 
-/// A transaction on its way.
-struct Sending {
+struct SendState {
     begin: Instant,
-    /// The first message of each batch that grows.
-    first: [usize; OURS.len()],
+    /// The index of the first message in each open batch.
+    first: [usize; WRITTEN_TOPICS.len()],
     /// By topic, the offset after the last acknowledged batch.
-    next: [Option<i64>; OURS.len()],
+    next: [Option<i64>; WRITTEN_TOPICS.len()],
 }
 
-/// Why a transaction is not written to its end.
-enum Stopped {
-    /// The broker found a batch too large that has more than one message: it is written again with smaller ones.
-    Careful(usize, usize),
+enum SendError {
+    /// A batch of several messages was too large. Holds the topic index and the message limit for the retry.
+    BatchTooLarge(usize, usize),
     Error(CommitError),
 }
 
-impl From<CommitError> for Stopped {
+impl From<CommitError> for SendError {
     fn from(error: CommitError) -> Self {
-        Stopped::Error(error)
+        SendError::Error(error)
     }
 }
 
-impl From<RequestError> for Stopped {
+impl From<RequestError> for SendError {
     fn from(error: RequestError) -> Self {
-        Stopped::Error(error.into())
+        SendError::Error(error.into())
     }
 }
 
-fn place(topic: Topic) -> usize {
-    OURS.iter().position(|ours| *ours == topic).unwrap_or(0)
+fn topic_index(topic: Topic) -> usize {
+    WRITTEN_TOPICS.iter().position(|ours| *ours == topic).unwrap_or(0)
 }
 
 impl TransactionWriter {
-    /// Fences every earlier writer of the partition. Gives also where the topics end now, for nobody else moves that any more.
+    /// Fences every earlier writer of the partition. Also returns the end offsets, which only this writer can now
+    /// advance.
     pub(super) fn fence(
-        mut lines: Lines,
+        mut lines: ProducerConnections,
         partition: PartitionId,
-        packer: Packer,
+        packer: BatchCompressor,
         transaction_timeout: Duration,
         within: Duration,
-    ) -> Result<(Self, Vec<End>), RequestError> {
+    ) -> Result<(Self, Vec<EndOffsets>), RequestError> {
         let begin = Instant::now();
         let owner = lines.fence(None, transaction_timeout, within)?;
         let request_us = begin.elapsed().as_micros();
@@ -110,57 +106,58 @@ impl TransactionWriter {
             partition,
             packer,
             transaction_timeout,
-            batches: std::array::from_fn(|_| Batch::new()),
-            sequences: [0; OURS.len()],
-            unanswered: VecDeque::new(),
-            has_lost: false,
-            ends: std::array::from_fn(|topic| ends[topic].all),
-            careful: None,
+            batches: std::array::from_fn(|_| BatchBuilder::new()),
+            sequences: [0; WRITTEN_TOPICS.len()],
+            in_flight: VecDeque::new(),
+            lost_response: false,
+            ends: std::array::from_fn(|topic| ends[topic].high_watermark),
+            batch_limit: None,
         };
         Ok((writer, ends))
     }
 
-    /// Ends what an earlier writer left open in these topics although the broker has fenced it: begins a transaction in
-    /// each and aborts it, for the abort counts for all of this writer's identity. Nothing of it is ever visible.
-    /// Gives where the topics end then.
-    pub(super) fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<End>, CommitError> {
+    /// Aborts a fenced writer's hanging transaction in these topics and returns the new end offsets. It aborts a dummy
+    /// record in each topic, because an abort marker covers all open records of the producer id.
+    pub(super) fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<EndOffsets>, CommitError> {
         let messages: Vec<_> = topics.iter().map(|topic| Message::to_abort(*topic)).collect();
         let sent = self.send_all(&messages);
         let ends = self.abort()?;
         match sent {
-            Err(Stopped::Error(error)) => Err(error),
-            Ok(_) | Err(Stopped::Careful(..)) => Ok(ends),
+            Err(SendError::Error(error)) => Err(error),
+            Ok(_) | Err(SendError::BatchTooLarge(..)) => Ok(ends),
         }
     }
 
-    /// Aborts what this writer has open, and continues under a new epoch. Returns the ends of the topics after the abort.
+    /// Aborts the open transaction and bumps the epoch. Returns the end offsets after the abort.
     ///
-    /// The transaction is ended by its own request: where brokers have the transactions of before Kafka 4, a new epoch that has to end
-    /// one fences the writer that asks for it.
-    fn abort(&mut self) -> Result<Vec<End>, CommitError> {
+    /// `EndTxn` comes first: with `transaction.version` below 2, a producer that bumps its epoch during a transaction
+    /// fences itself.
+    fn abort(&mut self) -> Result<Vec<EndOffsets>, CommitError> {
         self.await_responses();
         self.end_aborted()?;
-        if self.has_lost {
-            self.ends = [0; OURS.len()];
-            // Brokers of before 3.6 take a batch that comes late, and the next commit would publish it. Each of them learns of the new
-            // epoch by a record, which is then aborted with all that came before it.
-            match self.send_all(&OURS.map(Message::to_abort)) {
+        if self.lost_response {
+            self.ends = [0; WRITTEN_TOPICS.len()];
+            // Brokers before 3.6 accept a delayed batch, which the next commit would publish. Write and abort a dummy
+            // record in each topic, so that every leader learns the new epoch and rejects such a batch.
+            match self.send_all(&WRITTEN_TOPICS.map(Message::to_abort)) {
                 Ok(_) => self.end_aborted()?,
-                Err(Stopped::Error(error)) => return Err(error),
-                Err(Stopped::Careful(..)) => return Err(CommitError::Aborted("refused for its size".to_owned())),
+                Err(SendError::Error(error)) => return Err(error),
+                Err(SendError::BatchTooLarge(..)) => {
+                    return Err(CommitError::Aborted("refused for its size".to_owned()));
+                }
             }
-            self.has_lost = false;
+            self.lost_response = false;
         }
         let ends = self.lines.ends()?;
-        self.ends = std::array::from_fn(|topic| ends[topic].all);
+        self.ends = std::array::from_fn(|topic| ends[topic].high_watermark);
         Ok(ends)
     }
 
     /// Waits for the responses to all produce requests in flight, and closes their connections.
     fn await_responses(&mut self) {
-        while let Some(request) = self.unanswered.pop_front() {
+        while let Some(request) = self.in_flight.pop_front() {
             let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-            self.has_lost |= self.lines.sent(&topics).is_err();
+            self.lost_response |= self.lines.await_produce(&topics).is_err();
         }
         self.lines.forget_leaders();
     }
@@ -168,22 +165,22 @@ impl TransactionWriter {
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
     fn end_aborted(&mut self) -> Result<(), CommitError> {
         let (owner, timeout) = (self.owner, self.transaction_timeout);
-        self.insist("abort", |lines| match lines.end(owner, false, timeout) {
-            // There is none: the broker never heard of it.
+        self.retry_until_resolved("abort", |lines| match lines.end(owner, false, timeout) {
+            // The coordinator never saw the transaction.
             Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
             ended => ended,
         })?;
-        self.owner = self.insist("new epoch", |lines| lines.fence(Some(owner), timeout, timeout))?;
-        self.sequences = [0; OURS.len()];
+        self.owner = self.retry_until_resolved("new epoch", |lines| lines.fence(Some(owner), timeout, timeout))?;
+        self.sequences = [0; WRITTEN_TOPICS.len()];
         Ok(())
     }
 
-    /// Asks again as long as nobody answers: only so does it become certain. After twice the transaction timeout the broker has
-    /// ended the transaction itself, and the log tells how.
-    fn insist<T>(
+    /// Retries until the coordinator responds, because only a response settles the outcome. After twice the transaction
+    /// timeout, the coordinator has ended the transaction itself, and the log shows the outcome.
+    fn retry_until_resolved<T>(
         &mut self,
         what: &'static str,
-        mut ask: impl FnMut(&mut Lines) -> Result<T, RequestError>,
+        mut ask: impl FnMut(&mut ProducerConnections) -> Result<T, RequestError>,
     ) -> Result<T, CommitError> {
         let (begin, mut said) = (Instant::now(), false);
         loop {
@@ -209,8 +206,8 @@ impl TransactionWriter {
         }
     }
 
-    /// Begins a transaction. Brokers forget a transactional id that nobody has used for a week (`transactional.id.expiration.ms`), and
-    /// answer as if another writer had it. If nobody has written since, this one takes it anew.
+    /// Begins a transaction. An expired transactional id (`transactional.id.expiration.ms`) causes the same error as
+    /// fencing. If no other writer has written since, this writer registers the id again.
     fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
         let timeout = self.transaction_timeout;
         let begun = self.lines.begin(self.owner, topics.iter().copied(), timeout);
@@ -219,10 +216,12 @@ impl TransactionWriter {
         };
         match begun {
             Err(error) if is_forgotten(&error) => {
-                let end = self.ends[place(Topic::Changelog)];
-                let has_moved =
-                    |lines: &mut Lines| Ok::<_, RequestError>(lines.ends()?.first().is_none_or(|now| now.all != end));
-                // Before, so that a successor is not disturbed, and again when nobody else can write any more.
+                let end = self.ends[topic_index(Topic::Changelog)];
+                let has_moved = |lines: &mut ProducerConnections| {
+                    Ok::<_, RequestError>(lines.ends()?.first().is_none_or(|now| now.high_watermark != end))
+                };
+                // Check for other writers before the fence, to avoid disturbing a successor, and again after it, to
+                // close the race.
                 if has_moved(&mut self.lines)? {
                     return Err(error.into());
                 }
@@ -231,7 +230,7 @@ impl TransactionWriter {
                     return Err(error.into());
                 }
                 tracing::info!(partition = %self.partition, "kafka had forgotten the transactional id, it is taken anew");
-                (self.owner, self.sequences) = (owner, [0; OURS.len()]);
+                (self.owner, self.sequences) = (owner, [0; WRITTEN_TOPICS.len()]);
                 Ok(self.lines.begin(owner, topics.iter().copied(), timeout)?)
             }
             begun => Ok(begun?),
@@ -239,20 +238,22 @@ impl TransactionWriter {
     }
 
     /// Writes all messages into a transaction that stays open; returns the offset after the last one in each topic.
-    fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; OURS.len()], Stopped> {
-        self.lines.refresh();
-        let topics = (0..OURS.len()).filter(|topic| messages.iter().any(|message| place(message.topic) == *topic));
+    fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; WRITTEN_TOPICS.len()], SendError> {
+        self.lines.drop_if_idle();
+        let topics = (0..WRITTEN_TOPICS.len())
+            .filter(|topic| messages.iter().any(|message| topic_index(message.topic) == *topic));
         self.begin(&topics.collect::<Vec<_>>())?;
-        self.batches.iter_mut().for_each(Batch::clear);
-        let mut sending = Sending { begin: Instant::now(), first: [0; OURS.len()], next: [None; OURS.len()] };
+        self.batches.iter_mut().for_each(BatchBuilder::clear);
+        let mut sending =
+            SendState { begin: Instant::now(), first: [0; WRITTEN_TOPICS.len()], next: [None; WRITTEN_TOPICS.len()] };
         for (index, message) in messages.iter().enumerate() {
-            let topic = place(message.topic);
-            let most = self.careful.filter(|(careful, _)| *careful == topic).map_or(usize::MAX, |(_, most)| most);
+            let topic = topic_index(message.topic);
+            let most = self.batch_limit.filter(|(careful, _)| *careful == topic).map_or(usize::MAX, |(_, most)| most);
             let batch = &self.batches[topic];
             if batch.len() >= most || batch.bytes() + message.bytes() > BATCH_BYTES_MAX {
                 self.send(&mut sending, [topic])?;
-                while self.unanswered.len() > UNANSWERED_MAX {
-                    self.hear(&mut sending, messages)?;
+                while self.in_flight.len() > IN_FLIGHT_MAX {
+                    self.await_response(&mut sending, messages)?;
                 }
             }
             let batch = &mut self.batches[topic];
@@ -261,16 +262,16 @@ impl TransactionWriter {
             }
             batch.push(message);
         }
-        self.send(&mut sending, 0..OURS.len())?;
+        self.send(&mut sending, 0..WRITTEN_TOPICS.len())?;
         fail_point!("mid_produce");
-        while !self.unanswered.is_empty() {
-            self.hear(&mut sending, messages)?;
+        while !self.in_flight.is_empty() {
+            self.await_response(&mut sending, messages)?;
         }
         Ok(sending.next)
     }
 
-    /// Sends the batches of these topics that have anything in them.
-    fn send(&mut self, sending: &mut Sending, topics: impl IntoIterator<Item = usize>) -> Result<(), Stopped> {
+    /// Sends the non-empty batches of these topics.
+    fn send(&mut self, sending: &mut SendState, topics: impl IntoIterator<Item = usize>) -> Result<(), SendError> {
         let mut sent = Vec::new();
         for topic in topics {
             let batch = &mut self.batches[topic];
@@ -279,53 +280,54 @@ impl TransactionWriter {
                 continue;
             }
             let sequence = self.sequences[topic];
-            // After the largest number comes 0.
+            // Sequence numbers wrap around to 0.
             let next = (i64::from(sequence) + i64::try_from(count).unwrap_or(0)) % (i64::from(i32::MAX) + 1);
             self.sequences[topic] = i32::try_from(next).unwrap_or(0);
             let batch = batch.finish(self.owner, sequence, wall_clock_ms(), &mut self.packer);
-            sent.push(Sent { topic, batch, first: sending.first[topic], count });
+            sent.push(InFlightBatch { topic, batch, first: sending.first[topic], count });
         }
-        match self.hand_over(&mut sent) {
+        match self.transmit(&mut sent) {
             Ok(()) => Ok(()),
             Err(error) => {
-                // Some of it may have gone.
-                self.has_lost = true;
-                self.unanswered.push_back(sent);
-                self.send_again(sending, error)
+                // Part of the request may have been sent.
+                self.lost_response = true;
+                self.in_flight.push_back(sent);
+                self.resend(sending, error)
             }
         }
     }
 
-    /// Sends batches of different topics; those that went leave the list.
-    fn hand_over(&mut self, sent: &mut Vec<Sent>) -> Result<(), RequestError> {
+    /// Sends batches of different topics and moves them from `sent` to the in-flight queue.
+    fn transmit(&mut self, sent: &mut Vec<InFlightBatch>) -> Result<(), RequestError> {
         if sent.is_empty() {
             return Ok(());
         }
         let requests = self.lines.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect())?;
         for together in requests {
             let request = sent.extract_if(.., |sent| together.contains(&sent.topic)).collect();
-            self.unanswered.push_back(request);
+            self.in_flight.push_back(request);
         }
         Ok(())
     }
 
-    /// Sends what has no answer to whoever leads by now, the oldest first. Brokers know batches by their numbers, and take none twice.
+    /// Resends all in-flight batches to the current leaders, oldest first. Brokers deduplicate them by sequence number.
     ///
-    /// For half of the transaction timeout: after all of it the broker ends the transaction, and this writer with it.
-    fn send_again(&mut self, sending: &Sending, mut error: RequestError) -> Result<(), Stopped> {
+    /// Gives up after half of the transaction timeout, because the coordinator fences this writer when the timeout
+    /// expires.
+    fn resend(&mut self, sending: &SendState, mut error: RequestError) -> Result<(), SendError> {
         let mut lost = Vec::new();
-        while error.may_pass() && sending.begin.elapsed() < self.transaction_timeout / 2 {
+        while error.is_retriable() && sending.begin.elapsed() < self.transaction_timeout / 2 {
             tracing::debug!(partition = %self.partition, %error, "sending again");
-            lost.extend(self.unanswered.drain(..).flatten());
-            // They may still arrive.
-            self.has_lost = true;
+            lost.extend(self.in_flight.drain(..).flatten());
+            // The original requests may still reach the broker.
+            self.lost_response = true;
             self.lines.forget_leaders();
             std::thread::sleep((sending.begin.elapsed() / 4).clamp(RETRY_GAP, RETRY_GAP_MAX));
             let sent: Result<(), _> =
                 lost.iter().try_for_each(|sent| self.lines.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
             match sent {
                 Ok(()) => {
-                    self.unanswered.extend(lost.into_iter().map(|sent| vec![sent]));
+                    self.in_flight.extend(lost.into_iter().map(|sent| vec![sent]));
                     return Ok(());
                 }
                 Err(again) => error = again,
@@ -334,20 +336,20 @@ impl TransactionWriter {
         Err(error.into())
     }
 
-    /// Waits for what the broker says of the oldest request without an answer.
-    fn hear(&mut self, sending: &mut Sending, messages: &[Message<'_>]) -> Result<(), Stopped> {
-        let Some(request) = self.unanswered.pop_front() else { return Ok(()) };
+    /// Waits for the response to the oldest request in flight.
+    fn await_response(&mut self, sending: &mut SendState, messages: &[Message<'_>]) -> Result<(), SendError> {
+        let Some(request) = self.in_flight.pop_front() else { return Ok(()) };
         let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-        let results = match self.lines.sent(&topics) {
+        let results = match self.lines.await_produce(&topics) {
             Ok(results) => results,
             Err(error) => {
-                self.unanswered.push_front(request);
-                return self.send_again(sending, error);
+                self.in_flight.push_front(request);
+                return self.resend(sending, error);
             }
         };
         let mut refused = None;
         for (sent, result) in request.into_iter().zip(results) {
-            let Sent { topic, first, count, .. } = sent;
+            let InFlightBatch { topic, first, count, .. } = sent;
             let expected = sending.next[topic].unwrap_or(self.ends[topic]);
             match result {
                 Ok(base) if base < expected => {
@@ -361,12 +363,12 @@ impl TransactionWriter {
                     ..
                 }) => {
                     return Err(if count > 1 {
-                        Stopped::Careful(topic, count / 2)
+                        SendError::BatchTooLarge(topic, count / 2)
                     } else {
                         CommitError::TooLarge { index: first, bytes: messages[first].bytes() }.into()
                     });
                 }
-                Err(error) if !error.may_pass() => return Err(error.into()),
+                Err(error) if !error.is_retriable() => return Err(error.into()),
                 Err(error) => {
                     let (batches, _) = refused.get_or_insert_with(|| (Vec::new(), error));
                     batches.push(sent);
@@ -374,43 +376,44 @@ impl TransactionWriter {
             }
         }
         let Some((batches, error)) = refused else { return Ok(()) };
-        self.unanswered.push_front(batches);
-        self.send_again(sending, error)
+        self.in_flight.push_front(batches);
+        self.resend(sending, error)
     }
 
-    fn write(&mut self, messages: &[Message<'_>]) -> Result<Committed, Stopped> {
+    fn write(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, SendError> {
         let next = self.send_all(messages)?;
         fail_point!("before_commit");
         let (owner, timeout) = (self.owner, self.transaction_timeout);
-        self.insist("commit", |lines| lines.end(owner, true, timeout))?;
+        self.retry_until_resolved("commit", |lines| lines.end(owner, true, timeout))?;
         // The commit marker follows the last record.
         self.ends = std::array::from_fn(|topic| next[topic].map_or(self.ends[topic], |next| next + 1));
         fail_point!("after_commit");
-        Ok(Committed { changelog_next: Offset(next[place(Topic::Changelog)].unwrap_or(0)) })
+        Ok(CommitResult { changelog_next: Offset(next[topic_index(Topic::Changelog)].unwrap_or(0)) })
     }
 }
 
 impl Writer for TransactionWriter {
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
+    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         loop {
             let (error, may_retry) = match self.write(messages) {
                 Ok(committed) => {
-                    self.careful = self.careful.map(|(topic, most)| (topic, most.saturating_mul(2)));
+                    self.batch_limit = self.batch_limit.map(|(topic, most)| (topic, most.saturating_mul(2)));
                     return Ok(committed);
                 }
-                Err(Stopped::Careful(topic, most)) => {
-                    self.careful = Some((topic, most));
+                Err(SendError::BatchTooLarge(topic, most)) => {
+                    self.batch_limit = Some((topic, most));
                     // A retry without reading back is safe only if no marker is missing, before and after the abort.
                     self.await_responses();
-                    let is_stable = |ends: Vec<End>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
+                    let is_stable =
+                        |ends: Vec<EndOffsets>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
                     (CommitError::Aborted("a batch is too large".to_owned()), self.lines.ends().is_ok_and(is_stable))
                 }
-                Err(Stopped::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
-                Err(Stopped::Error(error)) => (error, false),
+                Err(SendError::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
+                Err(SendError::Error(error)) => (error, false),
             };
             // Abort at once: readers cannot pass an open transaction.
             match self.abort() {
-                Ok(ends) if may_retry && ends.iter().all(|end| end.stable >= end.all) => {}
+                Ok(ends) if may_retry && ends.iter().all(|end| end.stable >= end.high_watermark) => {}
                 Ok(_) => return Err(error),
                 Err(fenced @ CommitError::Fenced(_)) => return Err(fenced),
                 Err(abort) => return Err(CommitError::Fatal(format!("{error}; the abort failed: {abort}"))),
@@ -419,7 +422,7 @@ impl Writer for TransactionWriter {
     }
 
     fn end(&self, topic: Topic) -> Offset {
-        Offset(self.ends[place(topic)])
+        Offset(self.ends[topic_index(topic)])
     }
 
     fn producer_id(&self) -> i64 {

@@ -1,4 +1,4 @@
-//! Which requests are spoken, and in which versions.
+//! The Kafka requests that this client sends, and their supported versions.
 
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
@@ -10,17 +10,14 @@ use kafka_protocol::protocol::{Request, VersionRange};
 
 use crate::error::RequestError;
 
-/// A request of ours.
-pub(super) trait Spoken: Request {
-    /// Its name in Kafka's protocol.
+pub(super) trait SupportedRequest: Request {
     const NAME: &'static str;
-    /// The oldest version that has what is needed, and the newest one that means the same.
+    /// From the oldest version with the required fields to the newest version with the same semantics.
     const RANGE: VersionRange;
 
-    /// For how many milliseconds the broker wants no more requests.
     fn throttle_ms(answer: &Self::Response) -> i32;
 
-    /// The newest version that both sides know.
+    /// The newest version that both sides support.
     fn version(address: &str, theirs: Option<&VersionRange>) -> Result<i16, RequestError> {
         match theirs.map(|theirs| theirs.intersect(&Self::RANGE)) {
             Some(both) if !both.is_empty() => Ok(both.max),
@@ -36,7 +33,7 @@ pub(super) trait Spoken: Request {
 
 macro_rules! spoken {
     ($($request:ident $name:literal $min:literal..$max:literal;)*) => {
-        $(impl Spoken for $request {
+        $(impl SupportedRequest for $request {
             const NAME: &'static str = $name;
             const RANGE: VersionRange = VersionRange { min: $min, max: $max };
 
@@ -48,27 +45,27 @@ macro_rules! spoken {
 }
 
 spoken! {
-    // 4: committed records only; 11: which replica is nearer; 13: topics by their ids.
+    // v4 adds `read_committed`, v11 the preferred read replica, and v13 topic ids.
     FetchRequest "Fetch" 4..13;
-    // 3: transactions. From 12 on the broker adds partitions to transactions itself.
+    // v3 adds transactions. From v12, the broker adds partitions to a transaction implicitly.
     ProduceRequest "Produce" 3..8;
-    // 8: what this client may do; 10: the ids of topics.
+    // v8 adds authorized operations, and v10 topic ids.
     MetadataRequest "Metadata" 8..10;
     ListOffsetsRequest "ListOffsets" 2..5;
     OffsetCommitRequest "OffsetCommit" 2..7;
-    // 2: all topics of a group. From 8 on it takes several groups.
+    // v2 can fetch all topics of a group. v8 changes to a list of groups.
     OffsetFetchRequest "OffsetFetch" 2..7;
-    // From 4 on it takes several keys.
+    // v4 changes to a list of keys.
     FindCoordinatorRequest "FindCoordinator" 1..3;
-    // 3: a writer can go on under a new epoch.
+    // v3 lets a producer bump its own epoch.
     InitProducerIdRequest "InitProducerId" 3..4;
     AddPartitionsToTxnRequest "AddPartitionsToTxn" 0..3;
-    // From 5 on it gives the writer a new epoch each time.
+    // From v5, every transaction bumps the producer epoch.
     EndTxnRequest "EndTxn" 0..3;
     DescribeConfigsRequest "DescribeConfigs" 1..4;
     CreateTopicsRequest "CreateTopics" 2..7;
     IncrementalAlterConfigsRequest "IncrementalAlterConfigs" 0..1;
     CreatePartitionsRequest "CreatePartitions" 0..3;
-    // From 6 on topics have ids there.
+    // v6 changes to topic ids.
     DeleteTopicsRequest "DeleteTopics" 1..5;
 }

@@ -1,4 +1,4 @@
-//! Certificates of this node: read at the start, and again on SIGHUP or when the files change.
+//! Loads the node's certificates at start-up and reloads them on SIGHUP or when the files change.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,13 +11,10 @@ use tokio::signal::unix::Signal;
 
 use crate::http::HttpTls;
 
-/// How often the files are looked at. There is no hurry: certificates are renewed long before they expire.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// Polling can be slow, because certificates are renewed long before they expire.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// TLS towards peers, as configured; none: plaintext.
-///
-/// # Errors
-/// A file cannot be used. The text names the key, the file, what is wrong and the repair.
+/// Loads the certificates for peer connections. `None` means plaintext.
 pub fn peers(config: &Config) -> Result<Option<Arc<PeerTls>>, TlsError> {
     let tls = &config.tls;
     if tls.peer_cert.as_os_str().is_empty() {
@@ -32,10 +29,7 @@ pub fn peers(config: &Config) -> Result<Option<Arc<PeerTls>>, TlsError> {
     Ok(Some(Arc::new(loaded.with_plaintext(config.peers.plaintext))))
 }
 
-/// The certificate under which HTTP is served; none: plaintext.
-///
-/// # Errors
-/// As [`peers`].
+/// Loads the HTTP server's certificate. `None` means plaintext.
 pub(crate) fn http(config: &Config) -> Result<Option<Arc<HttpTls>>, TlsError> {
     let tls = &config.tls;
     if tls.http_cert.as_os_str().is_empty() {
@@ -46,17 +40,17 @@ pub(crate) fn http(config: &Config) -> Result<Option<Arc<HttpTls>>, TlsError> {
     HttpTls::load(cert, key).map(|loaded| Some(Arc::new(loaded)))
 }
 
-/// Certificates that can be read again: what they are for, and how.
-type Renewable = (&'static str, Box<dyn Fn() -> Result<bool, TlsError> + Send + Sync>);
+/// A name for the log, and a function that reloads certificates and returns whether they changed.
+type Reloader = (&'static str, Box<dyn Fn() -> Result<bool, TlsError> + Send + Sync>);
 
-/// Reads the files again until `stop` resolves. SIGHUP does no harm where there are none.
-pub(super) async fn keep_current(
+/// Reloads the certificates until `stop` resolves. Also consumes SIGHUP when no certificates are configured.
+pub(super) async fn reload_until(
     peers: Option<Arc<PeerTls>>,
     http: Option<Arc<HttpTls>>,
     mut hangup: Signal,
     stop: impl Future<Output = ()>,
 ) {
-    let mut all: Vec<Renewable> = Vec::new();
+    let mut all: Vec<Reloader> = Vec::new();
     if let Some(tls) = peers {
         all.push(("peers", Box::new(move || tls.reload())));
     }
@@ -69,7 +63,7 @@ pub(super) async fn keep_current(
         let asked = tokio::select! {
             () = &mut stop => return,
             _ = hangup.recv() => true,
-            () = tokio::time::sleep(LOOK_EVERY), if !all.is_empty() => false,
+            () = tokio::time::sleep(POLL_INTERVAL), if !all.is_empty() => false,
         };
         if all.is_empty() {
             tracing::info!("nothing is read again on SIGHUP: no certificates are configured");
@@ -88,7 +82,7 @@ pub(super) async fn keep_current(
                 }
                 Err(error) => Some(error),
             };
-            // Once for each error, for the files are looked at again and again.
+            // Log each error once instead of at every poll.
             if let Some(error) = error.as_ref().filter(|error| asked || told.as_ref() != Some(*error)) {
                 tracing::error!(of = what, %error, "certificates cannot be read again: those read before are used further");
             }

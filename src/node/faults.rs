@@ -1,5 +1,5 @@
-//! What a drill has this process do to itself. It needs no right that the process does not have, works for the first process of
-//! a container too, and ends by itself.
+//! Faults that a node injects into itself during a drill. They need no extra privileges, work for PID 1 of a container,
+//! and end on their own.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -10,17 +10,15 @@ use hotspare_config::sections::DrillSection;
 use hotspare_replica::drilled;
 use rustix::process::Signal;
 
-/// Between the answer and what happens, so that whoever asked has the answer and knows the moment.
-const LEAD: Duration = Duration::from_millis(100);
-/// The longest freeze, cut or wait for a promotion.
-const LASTS_MAX: Duration = Duration::from_secs(300);
+/// The delay before a fault starts, so that the caller receives the response first and knows the fault's time.
+const START_DELAY: Duration = Duration::from_millis(100);
+/// The limit for a freeze, a Kafka disconnection or the wait for a promotion.
+const DURATION_MAX: Duration = Duration::from_secs(300);
 /// The exit code that a shell gives for SIGKILL.
 const KILLED: i32 = 137;
 
-/// Has this process do it a moment from now: the milliseconds until then.
-///
-/// # Errors
-/// The configuration does not allow it, or it would last too long.
+/// Schedules the fault and returns the milliseconds until it starts. Fails if drills are disabled or the fault would
+/// last too long.
 pub(super) fn inject(fault: &Fault, rules: &DrillSection) -> Result<u64, String> {
     if let Some(why) = rules.refusal() {
         return Err(why.to_owned());
@@ -31,22 +29,22 @@ pub(super) fn inject(fault: &Fault, rules: &DrillSection) -> Result<u64, String>
             Duration::from_millis(for_ms)
         }
     };
-    if lasts > LASTS_MAX {
-        return Err(format!("{} s is too long: at most {} s are allowed", lasts.as_secs(), LASTS_MAX.as_secs()));
+    if lasts > DURATION_MAX {
+        return Err(format!("{} s is too long: at most {} s are allowed", lasts.as_secs(), DURATION_MAX.as_secs()));
     }
     tracing::warn!(?fault, "a drill has this node do this to itself");
     let fault = fault.clone();
     let run = move || {
-        std::thread::sleep(LEAD);
-        if let Err(error) = begin(&fault, lasts) {
+        std::thread::sleep(START_DELAY);
+        if let Err(error) = trigger(&fault, lasts) {
             tracing::error!(%error, ?fault, "the fault of the drill did not happen");
         }
     };
     let spawned = std::thread::Builder::new().name("drill".to_owned()).spawn(run);
-    spawned.map(|_| u64::try_from(LEAD.as_millis()).unwrap_or(u64::MAX)).map_err(|error| error.to_string())
+    spawned.map(|_| u64::try_from(START_DELAY.as_millis()).unwrap_or(u64::MAX)).map_err(|error| error.to_string())
 }
 
-fn begin(fault: &Fault, lasts: Duration) -> io::Result<()> {
+fn trigger(fault: &Fault, lasts: Duration) -> io::Result<()> {
     match fault {
         Fault::Exit => exit(),
         Fault::Terminate => rustix::process::kill_process(rustix::process::getpid(), Signal::TERM)?,
@@ -65,24 +63,23 @@ fn begin(fault: &Fault, lasts: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends the process without a last word. Its sockets are closed as by SIGKILL, which the first process of a container cannot send
-/// to itself.
+/// Exits immediately, without cleanup. This imitates SIGKILL, which PID 1 of a container cannot send to itself.
 #[allow(unsafe_code)]
 fn exit() {
-    // SAFETY: it takes a number, and nothing runs after it.
+    // SAFETY: `_exit` takes no pointers and never returns.
     unsafe { libc::_exit(KILLED) }
 }
 
 /// When the freeze ends, in nanoseconds of the monotonic clock.
 static FROZEN_UNTIL: AtomicI64 = AtomicI64::new(0);
 
-/// Stops every thread of this process where it is, for so long: as SIGSTOP does, which nobody would end.
+/// Suspends every thread of this process for the given time. SIGSTOP would need another process to resume this one.
 #[allow(unsafe_code)]
 fn freeze(lasts: Duration) -> io::Result<()> {
     let until = now_ns().saturating_add(i64::try_from(lasts.as_nanos()).unwrap_or(i64::MAX));
     FROZEN_UNTIL.store(until, Ordering::SeqCst);
     let signal = libc::SIGRTMIN() + 2;
-    // SAFETY: the struct is plain data, and zeros are a valid value of it. The handler calls the kernel only.
+    // SAFETY: all zeros are a valid `sigaction`, and the handler only makes system calls.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = stand_still as extern "C" fn(libc::c_int) as libc::sighandler_t;
@@ -93,7 +90,7 @@ fn freeze(lasts: Duration) -> io::Result<()> {
     }
     let (process, this) = (rustix::process::getpid(), rustix::thread::gettid());
     let mut stopped = std::collections::BTreeSet::from([this.as_raw_nonzero().get()]);
-    // Until no thread is left that another one has started meanwhile.
+    // Repeat until no new thread appears, because a running thread may spawn another.
     loop {
         let threads =
             fs::read_dir("/proc/self/task")?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
@@ -102,7 +99,7 @@ fn freeze(lasts: Duration) -> io::Result<()> {
             break;
         }
         for thread in new {
-            // SAFETY: it takes numbers only; a thread that is gone is no error.
+            // SAFETY: `tgkill` takes no pointers, and signalling a thread that has exited is harmless.
             unsafe { libc::syscall(libc::SYS_tgkill, process.as_raw_nonzero().get(), thread, signal) };
         }
     }
@@ -115,7 +112,7 @@ fn now_ns() -> i64 {
     now.tv_sec.saturating_mul(1_000_000_000).saturating_add(now.tv_nsec)
 }
 
-/// Runs in whatever the thread was doing, so it takes no lock and no memory.
+/// The signal handler that sleeps until the freeze ends. It must not lock or allocate.
 extern "C" fn stand_still(_: libc::c_int) {
     loop {
         let left_ns = FROZEN_UNTIL.load(Ordering::SeqCst).saturating_sub(now_ns());

@@ -1,4 +1,4 @@
-//! Whether Kafka answers, how many partitions the input has, and whether the topics are as exactness needs them.
+//! Monitors Kafka's reachability, the input's partition count and the topic settings.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -7,55 +7,59 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Topic};
-use hotspare_replica::status::OF_LATE;
+use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::thread;
-use hotspare_types::Longest;
+use hotspare_types::RecentMax;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT, TOPIC_SETTING_WRONG};
 use tokio::sync::watch;
 
 use crate::http::Health;
-use crate::topics::{Ready, Severity, TopicProblem};
+use crate::topics::{Severity, TopicProblem, TopicsReport};
 use crate::{NodeError, topics};
 
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const OK_WITHIN: Duration = Duration::from_secs(3);
-/// A longer time without an answer is a gap.
+/// A longer time between two responses counts as an interruption of contact.
 const GAP: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a node checks that the changelog exists.
 const CHANGELOG_EVERY: Duration = Duration::from_secs(2);
-/// So long after its start a node knows the cluster, if there is one.
+/// How long a starting node may take to learn the cluster's partition count.
 const CLUSTER_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 
-/// Asks Kafka four times a second, so that a node that is cut off from it is known soon, on a thread of its own because the question blocks.
+/// Polls Kafka four times a second to detect quickly that this node is cut off. Uses its own thread because the request
+/// blocks.
 pub(super) struct KafkaWatch {
     partitions: AtomicU32,
-    answered: Mutex<Answered>,
+    contact: Mutex<Contact>,
     problem: Mutex<Option<String>>,
 }
 
-/// When Kafka answered.
+/// The times of Kafka's responses.
 #[derive(Clone, Copy)]
-struct Answered {
+struct Contact {
     last: Instant,
-    /// The first answer after the last gap.
+    /// The first response since contact was last interrupted.
     first: Instant,
-    /// Whether it ever did.
-    ever: bool,
-    /// The time from one to the next.
-    gap: Longest<Instant>,
+    has_responded: bool,
+    /// The longest recent time between two responses.
+    gap: RecentMax<Instant>,
 }
 
 impl KafkaWatch {
     pub(super) fn start(log: Arc<dyn Log>, health: Arc<Health>, meters: Meters) -> std::io::Result<Arc<Self>> {
         let long_ago = Instant::now() - OK_WITHIN;
-        let answered =
-            Mutex::new(Answered { last: long_ago, first: long_ago, ever: false, gap: Longest::new(OF_LATE, long_ago) });
-        let watch = Arc::new(Self { partitions: AtomicU32::new(0), answered, problem: Mutex::default() });
+        let answered = Mutex::new(Contact {
+            last: long_ago,
+            first: long_ago,
+            has_responded: false,
+            gap: RecentMax::new(RECENT_PERIOD, long_ago),
+        });
+        let watch = Arc::new(Self { partitions: AtomicU32::new(0), contact: answered, problem: Mutex::default() });
         let this = Arc::downgrade(&watch);
-        thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || ask(&this, &log, &health, &meters))?;
+        thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &log, &health, &meters))?;
         Ok(watch)
     }
 
@@ -63,11 +67,11 @@ impl KafkaWatch {
         Some(self.partitions.load(Ordering::Relaxed)).filter(|count| *count > 0)
     }
 
-    fn answered(&self) -> MutexGuard<'_, Answered> {
-        self.answered.lock()
+    fn contact(&self) -> MutexGuard<'_, Contact> {
+        self.contact.lock()
     }
 
-    /// What Kafka lacks for this node.
+    /// The current Kafka error or throttling on this node.
     pub(super) fn problem(&self) -> Option<String> {
         self.problem.lock().clone()
     }
@@ -76,32 +80,32 @@ impl KafkaWatch {
         *self.problem.lock() = problem;
     }
 
-    fn note_answer(&self) {
+    fn record_response(&self) {
         let now = Instant::now();
-        let mut answered = self.answered();
+        let mut answered = self.contact();
         let gap = now.duration_since(answered.last);
         if gap > GAP {
             answered.first = now;
         }
-        if std::mem::replace(&mut answered.ever, true) {
-            answered.gap.note(now, gap);
+        if std::mem::replace(&mut answered.has_responded, true) {
+            answered.gap.record(now, gap);
         }
         answered.last = now;
     }
 
     fn age(&self) -> Duration {
-        self.answered().last.elapsed()
+        self.contact().last.elapsed()
     }
 
-    /// Milliseconds from the first answer after the last gap to the last answer.
+    /// How long contact with Kafka had been uninterrupted at the last response.
     pub(super) fn heard_ms(&self) -> u64 {
-        let Answered { last, first, .. } = *self.answered();
+        let Contact { last, first, .. } = *self.contact();
         last.duration_since(first).as_millis().try_into().unwrap_or(u64::MAX)
     }
 
-    /// The longest time between two answers of late, in milliseconds.
+    /// The longest recent time between two responses.
     pub(super) fn gap_ms(&self) -> u64 {
-        self.answered().gap.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX)
+        self.contact().gap.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX)
     }
 
     pub(super) fn is_ok(&self) -> bool {
@@ -113,14 +117,14 @@ impl KafkaWatch {
     }
 }
 
-fn ask(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &Meters) {
+fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &Meters) {
     let mut silent = false;
     while let Some(watch) = watch.upgrade() {
         match log.partitions(Topic::Input) {
             Ok(count) => {
-                watch.note_answer();
+                watch.record_response();
                 watch.partitions.store(count.unwrap_or(0), Ordering::Relaxed);
-                health.kafka_answered();
+                health.record_kafka_response();
                 watch.set_problem(throttling(&log.throttled()));
                 let round_trips = log.round_trips();
                 let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
@@ -138,11 +142,11 @@ fn ask(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &M
             }
         }
         drop(watch);
-        thread::sleep(ASK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Quotas that slow this node down.
+/// Describes the quota throttling that brokers apply to this node, if any.
 fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
     let texts: Vec<_> = pauses.iter().map(|(broker, pause)| format!("{broker} {} ms", pause.as_millis())).collect();
     (!texts.is_empty()).then(|| {
@@ -153,11 +157,10 @@ fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
     })
 }
 
-/// Waits until the topics can be used, and creates ours where that is allowed.
+/// Waits until the topics are usable, creating the missing ones if `topics.create` allows it.
 ///
-/// # Errors
-/// A topic has settings with which the result would be wrong; waiting does not help.
-pub(super) async fn usable_topics(
+/// Fails if a topic has a setting that would make results wrong, because waiting does not fix that.
+pub(super) async fn wait_for_topics(
     config: &Arc<Config>,
     log: &Arc<dyn Log>,
     health: &Health,
@@ -168,18 +171,18 @@ pub(super) async fn usable_topics(
     loop {
         let (asked, settings) = (Arc::clone(log), Arc::clone(config));
         let ensured = tokio::task::spawn_blocking(move || {
-            asked.admission().map_err(|error| error.to_string())?;
+            asked.check_access().map_err(|error| error.to_string())?;
             topics::ensure(&settings, settings.topics.create).map_err(|error| error.to_string())
         });
         let ensured = ensured.await.unwrap_or_else(|error| Err(error.to_string()));
         if let Ok(ready) = &ensured {
-            show_topics(config, ready, known(), meters);
+            update_topic_gauges(config, ready, known(), meters);
         }
         let problem = match ensured {
-            // What was made just now may be forbidden to this client.
+            // Check again: this client may lack permissions on the new topics.
             Ok(ready) if !ready.created.is_empty() => continue,
             Ok(ready) if blocking(&ready.problems, known()).is_empty() => {
-                health.set_topics(None);
+                health.set_topic_problem(None);
                 for problem in &ready.problems {
                     tracing::warn!(%problem, "topic setting");
                 }
@@ -188,8 +191,8 @@ pub(super) async fn usable_topics(
             Ok(ready) => {
                 let texts: Vec<_> = ready.problems.iter().map(ToString::to_string).collect();
                 let text = texts.join("; ");
-                // A missing topic may come, and another node may be creating ours just now; a wrong setting stays. Whether
-                // the input has grown since the cluster was made is known when the cluster is.
+                // A missing topic may still appear, but a wrong setting will not fix itself. Extra input partitions can
+                // be judged only once the node knows the cluster's partition count.
                 let may_change = |problem: &TopicProblem| {
                     problem.setting == "exists" || (has_grown(problem) && begin.elapsed() < CLUSTER_KNOWN_WITHIN)
                 };
@@ -202,7 +205,7 @@ pub(super) async fn usable_topics(
         };
         if said != problem {
             tracing::warn!(problem, "waiting for usable topics");
-            health.set_topics(Some(problem.clone()));
+            health.set_topic_problem(Some(problem.clone()));
             said = problem;
         }
         tokio::time::sleep(RETRY_AFTER).await;
@@ -215,9 +218,10 @@ fn has_grown(problem: &TopicProblem) -> bool {
     problem.setting == "partitions" && number(&problem.value) < number(&problem.wanted)
 }
 
-/// What keeps a node from working on a cluster with so many partitions; 0: not known. Partitions that were added to the
-/// input later are not read: a reading's partition comes from its key and their number, so its window would go on elsewhere
-/// from nothing. That is said, and the others go on.
+/// The problems that prevent work in a cluster of `known` partitions (0 if not known yet).
+///
+/// Partitions added to the input later do not block the others. They are reported but not consumed, because keys that
+/// moved to them would restart their windows from an empty state.
 fn blocking(problems: &[TopicProblem], known: u32) -> Vec<&TopicProblem> {
     let covers = |problem: &TopicProblem| known > 0 && problem.value.parse::<u32>().is_ok_and(|found| found >= known);
     let blocks =
@@ -225,7 +229,7 @@ fn blocking(problems: &[TopicProblem], known: u32) -> Vec<&TopicProblem> {
     problems.iter().filter(blocks).collect()
 }
 
-/// Looks at the topics again and again while the node works. A deleted changelog is recreated, so that the actives can reseed it.
+/// Checks the topics periodically. Recreates a deleted changelog so that the actives can reseed it.
 pub(super) async fn check_topics(
     config: Arc<Config>,
     log: Arc<dyn Log>,
@@ -252,24 +256,24 @@ pub(super) async fn check_topics(
         let ensured =
             ensured.map_err(|error| error.to_string()).and_then(|ensured| ensured.map_err(|error| error.to_string()));
         if let Ok(ready) = &ensured {
-            show_topics(&config, ready, known(), &meters);
+            update_topic_gauges(&config, ready, known(), &meters);
         }
         match ensured {
-            Ok(ready) if blocking(&ready.problems, known()).is_empty() => health.set_topics(None),
+            Ok(ready) if blocking(&ready.problems, known()).is_empty() => health.set_topic_problem(None),
             Ok(ready) => {
                 let texts: Vec<_> = ready.problems.iter().map(ToString::to_string).collect();
                 tracing::error!(problems = texts.join("; "), "a topic was changed");
-                health.set_topics(Some(texts.join("; ")));
+                health.set_topic_problem(Some(texts.join("; ")));
             }
-            // Whether Kafka answers is watched elsewhere.
+            // `KafkaWatch` already reports an unreachable Kafka.
             Err(error) => tracing::debug!(%error, "topics not checked"),
         }
     }
 }
 
-/// Sets the gauge of each setting that is checked: 1 where it is wrong. So is an input with more partitions than the cluster was made for,
-/// whatever the changelog has.
-fn show_topics(config: &Config, ready: &Ready, known: u32, meters: &Meters) {
+/// Sets `topic_setting_wrong` for each checked setting. An input with more partitions than the cluster also counts as
+/// wrong.
+fn update_topic_gauges(config: &Config, ready: &TopicsReport, known: u32, meters: &Meters) {
     for wanted in topics::wanted(config, None) {
         let settings = wanted.settings.iter().map(|setting| setting.name);
         for setting in settings.chain(["exists", "partitions", "replication.factor", "message.timestamp.type"]) {

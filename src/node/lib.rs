@@ -1,4 +1,4 @@
-//! A node: wires replicas, control plane and servers together, and ends them in order.
+//! A node: wires the replicas, the control plane and the servers together, and shuts them down in order.
 
 pub mod backup;
 pub mod certificates;
@@ -22,13 +22,13 @@ use hotspare_cluster::{Cluster, Fault, NodeReport, Replicas, StartError, TokenHa
 use hotspare_config::Config;
 use hotspare_config::sections::DrillSection;
 use hotspare_kafka::{KafkaLog, Log, LogError};
-use hotspare_replica::checkpoint::Lender;
+use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_replica::status::Statuses;
 use hotspare_system::failpoints;
-use hotspare_system::failpoints::Pretended;
-use hotspare_types::{IncidentReport, Piece, PieceAsk};
+use hotspare_system::failpoints::VersionOverride;
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport};
 use kafka_watch::KafkaWatch;
-use supervisor::{Parts, Supervisor};
+use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -36,49 +36,42 @@ use tokio::task::JoinHandle;
 use crate::http::{App, Auth, Health};
 
 const TICK: Duration = Duration::from_millis(100);
-/// So long a node that ends waits at least for its last commits.
-const LAST_COMMIT: Duration = Duration::from_secs(1);
+/// The minimum time that a shutdown waits for the final commits.
+const FINAL_COMMIT_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// Why a node ends with an error. The text says what to do.
+/// An error that stops the node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// Failpoints that cannot be armed.
     #[error(transparent)]
     Failpoints(#[from] failpoints::BadFailpoint),
-    /// A pretence that is not understood.
     #[error(transparent)]
-    Pretence(#[from] failpoints::BadPretence),
-    /// The Kafka client cannot be made.
+    Pretence(#[from] failpoints::BadVersionOverride),
     #[error("{0}. Repair: correct [kafka.properties]")]
     Kafka(#[from] LogError),
-    /// The collector's address is none.
     #[error("traces.endpoint: {0}. Repair: write a URL such as http://127.0.0.1:4318/v1/traces")]
     Traces(#[from] opentelemetry_otlp::ExporterBuildError),
-    /// A topic is not as exactness needs it.
+    /// A topic has a setting that would make results wrong.
     #[error("{0}")]
     Topics(String),
-    /// A certificate or a key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The control plane cannot start.
     #[error(transparent)]
     Cluster(#[from] StartError),
-    /// An HTTP address cannot be used.
     #[error(transparent)]
     Http(#[from] http::BindError),
-    /// The system refuses a signal handler or a thread.
+    /// A signal handler or thread could not be created.
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
 
-/// What the node tells its peers of its replicas.
+/// The control plane's access to this node's replicas.
 struct Reporter {
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
     health: Arc<Health>,
     semantics_hash: u64,
     config_hash: u64,
-    lender: Lender,
+    lender: CheckpointServer,
     drill: DrillSection,
     http_address: Option<String>,
     auth: Auth,
@@ -113,23 +106,20 @@ impl Replicas for Reporter {
         self.statuses.set_format_level(level);
     }
 
-    fn checkpoint_piece(&self, ask: &PieceAsk) -> Option<Piece> {
-        self.lender.piece(ask)
+    fn checkpoint_chunk(&self, ask: &ChunkRequest) -> Option<CheckpointChunk> {
+        self.lender.chunk(ask)
     }
 
     fn inject(&self, fault: &Fault) -> Result<u64, String> {
         faults::inject(fault, &self.drill)
     }
 
-    fn operator(&self, token: TokenHash, act: &str) -> Result<String, String> {
-        self.auth.check_passed_on(token, act)
+    fn authorize(&self, token: TokenHash, act: &str) -> Result<String, String> {
+        self.auth.check_forwarded(token, act)
     }
 }
 
-/// Runs a node until SIGTERM or SIGINT, which hand its roles over first.
-///
-/// # Errors
-/// See [`NodeError`].
+/// Runs a node until SIGTERM or SIGINT, then hands its active roles over.
 pub async fn run(config: Config) -> Result<(), NodeError> {
     if config.drill.enabled
         && let Ok(text) = std::env::var(failpoints::VARIABLE)
@@ -137,8 +127,8 @@ pub async fn run(config: Config) -> Result<(), NodeError> {
         failpoints::arm(&text)?;
     }
     let pretended = match std::env::var(failpoints::PRETEND) {
-        Ok(text) if config.drill.enabled => Pretended::parse(&text)?,
-        _ => Pretended::default(),
+        Ok(text) if config.drill.enabled => VersionOverride::parse(&text)?,
+        _ => VersionOverride::default(),
     };
     let config = Arc::new(config);
     let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -153,7 +143,7 @@ pub async fn run(config: Config) -> Result<(), NodeError> {
     let listeners = http::bind(&config.http).await?;
     let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
-    let mut parts = begin(&config, log, &health, &pretended, tls.clone()).await?;
+    let mut parts = start_control_plane(&config, log, &health, &pretended, tls.clone()).await?;
     parts.restore.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
     let cluster = parts.cluster.clone();
     let app = App {
@@ -170,11 +160,11 @@ pub async fn run(config: Config) -> Result<(), NodeError> {
     };
     let traces = traces.map(|traces| tokio::spawn(traces.run(cluster.clone(), http_ended.clone())));
     let server = tokio::spawn(http::run(listeners, app, http_tls.clone(), until(http_ended.clone())));
-    tokio::spawn(certificates::keep_current(tls, http_tls, hangup, until(http_ended.clone())));
-    tokio::spawn(beat(Arc::clone(&health), http_ended));
+    tokio::spawn(certificates::reload_until(tls, http_tls, hangup, until(http_ended.clone())));
+    tokio::spawn(record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
     tracing::info!(slot = config.node.slot, version = env!("CARGO_PKG_VERSION"), "node started");
-    let result = work(&config, parts, &health, asked_to_stop).await;
+    let result = run_replicas(&config, parts, &health, asked_to_stop).await;
     end_http.send_replace(true);
     if let Some(traces) = traces
         && let Err(error) = traces.await
@@ -188,14 +178,14 @@ pub async fn run(config: Config) -> Result<(), NodeError> {
     result
 }
 
-/// Starts the control plane, with all that it tells of this node.
-async fn begin(
+/// Starts the control plane and the Kafka monitor that feeds its heartbeats.
+async fn start_control_plane(
     config: &Config,
     log: Arc<dyn Log>,
     health: &Arc<Health>,
-    pretended: &Pretended,
+    pretended: &VersionOverride,
     tls: Option<Arc<PeerTls>>,
-) -> Result<Parts, NodeError> {
+) -> Result<SupervisorOptions, NodeError> {
     let statuses = Statuses::default();
     let reporter = Reporter {
         statuses: statuses.clone(),
@@ -209,22 +199,19 @@ async fn begin(
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),
     };
     let cluster = Cluster::start(options::cluster(config, pretended, tls), Arc::new(reporter)).await?;
-    Ok(Parts {
+    Ok(SupervisorOptions {
         cluster,
         restore: options::restore(config, &log, &statuses),
         rules: options::active(config),
         name: format!("{} at {}", config.node.slot, config.peers.advertise),
         log,
         statuses,
-        handover_within: config.node.shutdown_timeout.get() / 2,
+        handover_timeout: config.node.shutdown_timeout.get() / 2,
     })
 }
 
-/// Runs a node on these topics, which are not looked at, until `stop` resolves, and hands over: no servers, no signals. Tells
-/// the control plane and the status of the replicas when they have started.
-///
-/// # Errors
-/// The control plane or a thread does not start.
+/// Runs a node without HTTP servers, signals or topic checks until `stop` resolves. Calls `started` once the control
+/// plane is running.
 #[cfg(feature = "simulated-system")]
 pub async fn run_simulated(
     config: &Config,
@@ -233,21 +220,21 @@ pub async fn run_simulated(
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
-    let parts = begin(config, log, &health, &Pretended::default(), None).await?;
+    let parts = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
     started(&parts.cluster, &parts.statuses);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = watch::channel(false);
     let supervisor = tokio::spawn(Supervisor::new(parts)?.run(until(work_ended)));
     stop.await;
-    leave(config, &cluster, &health, &end_work, Some(supervisor)).await;
+    shut_down(config, &cluster, &health, &end_work, Some(supervisor)).await;
     cluster.shutdown().await;
     Ok(())
 }
 
-/// Waits for usable topics, works until it is asked to stop, and hands over.
-async fn work(
+/// Waits for usable topics, runs the replicas until shutdown is requested, then hands over.
+async fn run_replicas(
     config: &Arc<Config>,
-    parts: Parts,
+    parts: SupervisorOptions,
     health: &Arc<Health>,
     asked_to_stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
@@ -256,9 +243,9 @@ async fn work(
     let mut supervisor = None;
     let (end_work, work_ended) = watch::channel(false);
     if config.node.replicas {
-        health.set_topics(Some("the topics were not looked at yet".to_owned()));
+        health.set_topic_problem(Some("the topics were not looked at yet".to_owned()));
         tokio::select! {
-            usable = kafka_watch::usable_topics(config, &parts.log, health, parts.statuses.meters(), known(&cluster)) => usable?,
+            usable = kafka_watch::wait_for_topics(config, &parts.log, health, parts.statuses.meters(), partition_count(&cluster)) => usable?,
             () = &mut asked_to_stop => return Ok(()),
         }
         let meters = parts.statuses.meters().clone();
@@ -268,19 +255,19 @@ async fn work(
             Arc::clone(&parts.log),
             health,
             meters,
-            known(&cluster),
+            partition_count(&cluster),
             work_ended.clone(),
         ));
         let running = Supervisor::new(parts)?;
         supervisor = Some(tokio::spawn(running.run(until(work_ended))));
     }
     asked_to_stop.await;
-    leave(config, &cluster, health, &end_work, supervisor).await;
+    shut_down(config, &cluster, health, &end_work, supervisor).await;
     Ok(())
 }
 
-/// Hands over, lets the replicas end, and says so.
-async fn leave(
+/// Hands the active roles over and stops the replicas.
+async fn shut_down(
     config: &Config,
     cluster: &Cluster,
     health: &Health,
@@ -296,8 +283,8 @@ async fn leave(
     }
     end_work.send_replace(true);
     if let Some(supervisor) = supervisor {
-        // A commit waits for Kafka as long as that takes, a node that ends does not.
-        let rest = config.node.shutdown_timeout.get().saturating_sub(begin.elapsed()).max(LAST_COMMIT);
+        // A commit may wait for Kafka indefinitely, so the shutdown needs its own timeout.
+        let rest = config.node.shutdown_timeout.get().saturating_sub(begin.elapsed()).max(FINAL_COMMIT_WAIT_MIN);
         match tokio::time::timeout(rest, supervisor).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "supervisor ended badly"),
@@ -308,22 +295,22 @@ async fn leave(
     tracing::info!(took_ms = left.took.as_millis(), "stopped");
 }
 
-/// The number of partitions for which the cluster was made, as far as this node knows; 0: not yet.
-fn known(cluster: &Cluster) -> impl Fn() -> u32 + Send + 'static {
+/// Returns a getter for the cluster's partition count, which is 0 until this node knows it.
+fn partition_count(cluster: &Cluster) -> impl Fn() -> u32 + Send + 'static {
     let cluster = cluster.clone();
     move || cluster.assignments().borrow().by_partition.len().try_into().unwrap_or(u32::MAX)
 }
 
 async fn until(mut flag: watch::Receiver<bool>) {
-    // A sender that is gone means the same.
+    // A dropped sender also means stop.
     let _ = flag.wait_for(|set| *set).await;
 }
 
-/// The runtime's own sign of life.
-async fn beat(health: Arc<Health>, ended: watch::Receiver<bool>) {
+/// Records that the async runtime is making progress, for the liveness probe.
+async fn record_runtime_ticks(health: Arc<Health>, ended: watch::Receiver<bool>) {
     let mut tick = tokio::time::interval(TICK);
     while !*ended.borrow() {
         tick.tick().await;
-        health.beat();
+        health.record_tick();
     }
 }

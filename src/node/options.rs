@@ -1,4 +1,4 @@
-//! What the rooms need of the configuration.
+//! Derives each component's options from the configuration.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -7,19 +7,19 @@ use hotspare_cluster::tls::PeerTls;
 use hotspare_cluster::{Options, Settings};
 use hotspare_config::Config;
 use hotspare_kafka::Log;
-use hotspare_replica::active::ActiveRules;
+use hotspare_replica::active::ActiveOptions;
 use hotspare_replica::checkpoint;
-use hotspare_replica::restore::Restore;
-use hotspare_replica::snapshot::CheckpointRules;
+use hotspare_replica::restore::Restorer;
+use hotspare_replica::snapshot::CheckpointOptions;
 use hotspare_replica::status::Statuses;
-use hotspare_system::failpoints::Pretended;
+use hotspare_system::failpoints::VersionOverride;
 use hotspare_types::{FORMAT_LEVEL, Slot};
 use hotspare_windows::store::Backing;
 
-/// A changelog record has about so many bytes; the bound in bytes is kept by counting records.
+/// The typical size of a changelog record, used to convert `checkpoint.changelog_bytes` into a record count.
 const CHANGELOG_RECORD_BYTES: u64 = 128;
 
-pub(super) fn cluster(config: &Config, pretended: &Pretended, tls: Option<Arc<PeerTls>>) -> Options {
+pub(super) fn cluster(config: &Config, pretended: &VersionOverride, tls: Option<Arc<PeerTls>>) -> Options {
     let (failover, raft, planner) = (&config.failover, &config.raft, &config.planner);
     let settings = Settings {
         heartbeat_interval: failover.heartbeat_interval.get(),
@@ -72,8 +72,8 @@ pub(super) fn cluster(config: &Config, pretended: &Pretended, tls: Option<Arc<Pe
     }
 }
 
-pub(super) fn active(config: &Config) -> ActiveRules {
-    ActiveRules {
+pub(super) fn active(config: &Config) -> ActiveOptions {
+    ActiveOptions {
         input_start: config.input.start,
         commit_interval: config.active.commit_interval.get(),
         commit_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
@@ -83,21 +83,21 @@ pub(super) fn active(config: &Config) -> ActiveRules {
     }
 }
 
-pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses) -> Restore {
-    let rules = CheckpointRules {
+pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses) -> Restorer {
+    let rules = CheckpointOptions {
         folder: config.node.data_dir.join("checkpoints"),
         cluster: config.cluster.name.clone(),
         interval: config.checkpoint.interval.get(),
         changelog_records: i64::try_from(config.checkpoint.changelog_bytes.get() / CHANGELOG_RECORD_BYTES)
             .unwrap_or(i64::MAX),
-        files: checkpoint::Settings {
+        files: checkpoint::DirectoryOptions {
             keep: config.checkpoint.keep as usize,
             bytes_per_s_max: config.checkpoint.bytes_per_s_max.get(),
             read_back: true,
         },
         age_max: config.topics.changelog_delete_retention.get(),
     };
-    Restore {
+    Restorer {
         log: Arc::clone(log),
         semantics: Arc::clone(config.semantics()),
         rules,
@@ -112,19 +112,18 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses) 
     }
 }
 
-/// Where checkpoints are, and how fast peers get them.
-pub(super) fn lender(config: &Config) -> checkpoint::Lender {
+pub(super) fn lender(config: &Config) -> checkpoint::CheckpointServer {
     let rate = config.peers.snapshot_bytes_per_s_max.get();
-    checkpoint::Lender::new(config.node.data_dir.join("checkpoints"), rate)
+    checkpoint::CheckpointServer::new(config.node.data_dir.join("checkpoints"), rate)
 }
 
-/// Where clients on the hosts of the other nodes reach the HTTP server of this one; none if they do not.
+/// The URL under which the other nodes' hosts can reach this node's HTTP server, if they can.
 pub(super) fn http_address(config: &Config) -> Option<String> {
     let scheme = if config.tls.http_cert.as_os_str().is_empty() { "http" } else { "https" };
     Some(format!("{scheme}://{}", reachable(&config.http.listen, &config.peers.advertise)?))
 }
 
-/// Where others reach a server that listens there, on a host that they know by its address for peers.
+/// Derives an externally usable address from the HTTP listen address and the advertised peer address.
 fn reachable(listen: &str, advertise: &str) -> Option<String> {
     let is_local = |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let (peers_host, _) = advertise.rsplit_once(':')?;
@@ -132,7 +131,7 @@ fn reachable(listen: &str, advertise: &str) -> Option<String> {
     let peers_host = peers_host.trim_matches(['[', ']']);
     let host = match listen.ip() {
         ip if ip.is_unspecified() => peers_host.to_owned(),
-        // The nodes may be on one host.
+        // A loopback address is usable only if the peers run on the same host.
         ip if ip.is_loopback() && !is_local(peers_host) => return None,
         ip => ip.to_string(),
     };

@@ -1,23 +1,22 @@
-//! Peers as a restore asks them: from a thread, through the control plane's connections.
+//! Lets restore threads fetch checkpoints from peers over the control plane's connections.
 
 use std::time::Duration;
 
 use hotspare_cluster::Cluster;
 use hotspare_replica::fetch::Peers;
-use hotspare_types::{PartitionId, Piece, PieceAsk, Slot};
+use hotspare_types::{CheckpointChunk, ChunkRequest, PartitionId, Slot};
 use tokio::runtime::Handle;
 
-/// Longest wait for a piece; a peer may hold it back for its rate.
-const PIECE_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout is generous because a peer may delay a chunk to keep its rate limit.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The peers of this node.
 pub(super) struct ClusterPeers {
     cluster: Cluster,
     runtime: Handle,
 }
 
 impl ClusterPeers {
-    /// To be called on the runtime.
+    /// Must be called inside the tokio runtime.
     pub(super) fn new(cluster: Cluster) -> Self {
         Self { cluster, runtime: Handle::current() }
     }
@@ -28,7 +27,7 @@ impl Peers for ClusterPeers {
         self.cluster.checkpoint_holders(partition).into_iter().map(|slot| slot.0).collect()
     }
 
-    fn piece(&self, from: &str, ask: PieceAsk) -> Result<Option<Piece>, String> {
-        self.runtime.block_on(self.cluster.checkpoint_piece(&Slot(from.to_owned()), ask, PIECE_WITHIN))
+    fn chunk(&self, from: &str, ask: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
+        self.runtime.block_on(self.cluster.fetch_checkpoint_chunk(&Slot(from.to_owned()), ask, CHUNK_TIMEOUT))
     }
 }

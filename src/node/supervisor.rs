@@ -1,4 +1,4 @@
-//! Makes this node's replicas what the cluster has assigned: restores, follows, promotes, deposes, lets go.
+//! Reconciles this node's replicas with the cluster's assignments: restores, promotes, demotes and releases them.
 
 mod handing;
 
@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use handing::Leaving;
+use handing::OutgoingHandover;
 use hotspare_cluster::{
-    Act, Assignment, Assignments, Cluster, EventKind, PromotionOutcome, PromotionResult, Task, View,
+    Assignment, Assignments, Cluster, EventKind, OperationKind, PromotionOutcome, PromotionResult, Task, View,
 };
 use hotspare_kafka::{Log, LogError};
-use hotspare_replica::active::{ActiveRules, End, Tenure};
-use hotspare_replica::control::{Begun, Control, Left, TenureNews, all_nodes_know_rules};
-use hotspare_replica::restore::Restore;
-use hotspare_replica::standby::{Standbys, Told};
+use hotspare_replica::active::{ActiveOptions, Tenure, TenureEnd};
+use hotspare_replica::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent, all_nodes_know_rules};
+use hotspare_replica::restore::Restorer;
+use hotspare_replica::standby::{StandbyEvent, Standbys};
 use hotspare_replica::status::Statuses;
 use hotspare_system::thread;
 use hotspare_types::metrics::catalogue::FENCED;
@@ -24,37 +24,37 @@ use hotspare_windows::changelog::Origin;
 use hotspare_windows::settings::InputStart;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// A node that was fenced tries again at most so often, for it may have been a successor that fenced it.
+/// Minimum delay before a fenced active tries again, because a legitimate successor may have fenced it.
 const RENEW_AFTER: Duration = Duration::from_secs(1);
-/// What could not be warmed is tried again.
+/// How often to retry opening the standbys' warm connections.
 const WARM_EVERY: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(200);
-/// Between attempts to build a replica that come to nothing: the first pause and the longest.
+/// Initial and maximum backoff between failed rebuilds of a replica.
 const REBUILD_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 
-enum News {
+enum SupervisorEvent {
     Restored(PartitionId),
-    Begun(PartitionId, Epoch, Begun),
-    Left(PartitionId, Left),
+    Begun(PartitionId, Epoch, PromotionStats),
+    Left(PartitionId, HandoverResult),
     TaskEnded(PartitionId, OperationId, Result<String, String>),
-    Ended(PartitionId, Epoch, End),
-    Standby(Told),
+    Ended(PartitionId, Epoch, TenureEnd),
+    Standby(StandbyEvent),
 }
 
-/// What this node holds of a partition.
-struct Held {
+/// The supervisor's record of one local replica.
+struct SupervisedReplica {
     state: State,
     wanted: Arc<AtomicBool>,
-    /// The last tenure that this process was ordered to and tried: not to be tried again by itself, unless `renew_at`.
-    tried: Epoch,
-    /// When a tenure that was fenced, perhaps by nobody, may be tried again; one that was barred, once nothing bars it.
+    /// The last epoch for which this process attempted a promotion. That epoch is retried only if `renew_at` is set.
+    attempted_epoch: Epoch,
+    /// When a fenced or failed tenure may be retried. A barred replica also waits until the bar is lifted.
     renew_at: Option<Instant>,
-    /// How long it was waited before the replica was built again.
-    pause: Duration,
-    /// Who asked this node's tenure to leave, for which epoch, and what it was when it had.
-    leaving: Option<Leaving>,
-    /// The operation whose task its tenure was told.
-    told: Option<OperationId>,
+    /// The backoff before the last rebuild.
+    rebuild_backoff: Duration,
+    /// The switchover in which this node gives up the active role, if any.
+    leaving: Option<OutgoingHandover>,
+    /// The last operation whose task was passed to the active.
+    dispatched_operation: Option<OperationId>,
 }
 
 enum State {
@@ -62,53 +62,43 @@ enum State {
     Following,
     Tenure {
         epoch: Epoch,
-        control: Arc<Control>,
+        control: Arc<TenureControl>,
         since: Instant,
     },
-    /// Until it is built again.
-    Pausing(Instant),
+    /// Waiting until this time before rebuilding the replica.
+    BackingOff(Instant),
     Unusable,
 }
 
-/// What it needs.
-pub(super) struct Parts {
-    /// The control plane.
+pub(super) struct SupervisorOptions {
     pub(super) cluster: Cluster,
-    /// The topics.
     pub(super) log: Arc<dyn Log>,
-    /// How replicas are restored.
-    pub(super) restore: Restore,
-    /// Bounds of actives.
-    pub(super) rules: ActiveRules,
-    /// Where replicas tell their status.
+    pub(super) restore: Restorer,
+    pub(super) rules: ActiveOptions,
     pub(super) statuses: Statuses,
-    /// Slot and address, for people.
+    /// This node's slot and address, for display.
     pub(super) name: String,
-    /// At the end successors of this node's actives are waited for so long.
-    pub(super) handover_within: Duration,
+    /// How long a shutdown waits for the successors of this node's actives.
+    pub(super) handover_timeout: Duration,
 }
 
-/// The supervisor of a node's replicas.
 pub(super) struct Supervisor {
-    parts: Parts,
+    parts: SupervisorOptions,
     me: NodeId,
     standbys: Standbys,
-    held: BTreeMap<PartitionId, Held>,
-    news: UnboundedSender<News>,
-    inbox: UnboundedReceiver<News>,
+    held: BTreeMap<PartitionId, SupervisedReplica>,
+    events: UnboundedSender<SupervisorEvent>,
+    inbox: UnboundedReceiver<SupervisorEvent>,
     warm: Vec<PartitionId>,
     warmed_at: Instant,
 }
 
 impl Supervisor {
-    /// Starts the standby thread.
-    ///
-    /// # Errors
-    /// The reader of the changelog cannot be made.
-    pub(super) fn new(parts: Parts) -> Result<Self, LogError> {
+    /// Starts the standby thread. Fails if the changelog reader cannot be created.
+    pub(super) fn new(parts: SupervisorOptions) -> Result<Self, LogError> {
         let (news, inbox) = unbounded_channel();
         let tell = news.clone();
-        let told = move |told| drop(tell.send(News::Standby(told)));
+        let told = move |told| drop(tell.send(SupervisorEvent::Standby(told)));
         let standbys = Standbys::start(Arc::clone(&parts.log), parts.statuses.clone(), told)?;
         let me = parts.cluster.identity().node_id;
         Ok(Self {
@@ -116,32 +106,33 @@ impl Supervisor {
             me,
             standbys,
             held: BTreeMap::new(),
-            news,
+            events: news,
             inbox,
             warm: Vec::new(),
             warmed_at: Instant::now(),
         })
     }
 
-    /// Runs until `stop` resolves, then ends all threads; what actives have read is committed first.
+    /// Runs until `stop` resolves, then stops all replica threads. Actives first commit the input that they have read.
     pub(super) async fn run(mut self, stop: impl Future<Output = ()>) {
         tokio::pin!(stop);
         let mut assignments = self.parts.cluster.assignments();
         let mut tick = tokio::time::interval(TICK);
-        // There is one supervisor, so it is the first that takes them.
+        // The handover receiver can be taken only once. There is only one supervisor, so the spare channel is never
+        // used.
         let (_spare, spare) = tokio::sync::mpsc::channel(1);
         let mut words = self.parts.cluster.take_handovers().unwrap_or(spare);
         let mut stopping: Option<Instant> = None;
-        while stopping.is_none_or(|since| self.is_handing_over() && since.elapsed() < self.parts.handover_within) {
+        while stopping.is_none_or(|since| self.is_handing_over() && since.elapsed() < self.parts.handover_timeout) {
             tokio::select! {
                 () = &mut stop, if stopping.is_none() => stopping = Some(Instant::now()),
-                Some((from, word)) = words.recv() => self.hear_word(from, &word),
+                Some((from, word)) = words.recv() => self.on_handover_message(from, &word),
                 changed = assignments.changed() => if changed.is_err() { break },
-                news = self.inbox.recv() => if let Some(news) = news { self.hear(news) },
+                news = self.inbox.recv() => if let Some(news) = news { self.handle_event(news) },
                 _ = tick.tick() => {}
             }
             let now = assignments.borrow_and_update().clone();
-            self.settle(&now);
+            self.reconcile(&now);
         }
         self.stop().await;
     }
@@ -155,15 +146,15 @@ impl Supervisor {
         }
         while self.held.values().any(|held| matches!(held.state, State::Tenure { .. })) {
             match self.inbox.recv().await {
-                Some(news) => self.hear(news),
+                Some(news) => self.handle_event(news),
                 None => break,
             }
         }
         self.standbys.end().await;
     }
 
-    /// Compares what is assigned with what is held, and does the next step of each partition.
-    fn settle(&mut self, assignments: &Assignments) {
+    /// Compares the assignments with the local replicas and takes the next step for each partition.
+    fn reconcile(&mut self, assignments: &Assignments) {
         self.me = self.parts.cluster.identity().node_id;
         if self.me == NodeId(0) {
             return;
@@ -177,7 +168,7 @@ impl Supervisor {
             .map(|(partition, _)| *partition)
             .collect();
         for partition in gone {
-            self.let_go(partition);
+            self.release(partition);
         }
         let (me, mut tasks) = (self.me, self.parts.cluster.tasks());
         for (partition, assignment) in &assignments.by_partition {
@@ -210,35 +201,36 @@ impl Supervisor {
                 }
                 control.set_checkpoint(alone);
                 control.allow_new_rules(knows_rules);
-                if let Some(task) = task.filter(|task| held.told != Some(task.operation)) {
-                    held.told = Some(task.operation);
-                    control.ask(task);
+                if let Some(task) = task.filter(|task| held.dispatched_operation != Some(task.operation)) {
+                    held.dispatched_operation = Some(task.operation);
+                    control.submit(task);
                 }
             }
             State::Following if ordered => {
-                let new = assignment.epoch > held.tried;
-                let may_restart = task.as_ref().is_some_and(|task| matches!(task.act, Act::RestartInput { .. }));
+                let new = assignment.epoch > held.attempted_epoch;
+                let may_restart =
+                    task.as_ref().is_some_and(|task| matches!(task.act, OperationKind::RestartInput { .. }));
                 let is_free = || self.parts.statuses.get(partition).is_none_or(|status| status.barred.is_none());
                 let renewed = held.renew_at.is_some_and(|at| at <= Instant::now()) && (may_restart || is_free());
                 if new || renewed {
                     self.promote(partition, assignment, task, !new);
                 }
             }
-            State::Pausing(until) if *until <= Instant::now() => self.restore_again(partition),
-            State::Following | State::Restoring | State::Pausing(_) | State::Unusable => {}
+            State::BackingOff(until) if *until <= Instant::now() => self.restore_again(partition),
+            State::Following | State::Restoring | State::BackingOff(_) | State::Unusable => {}
         }
     }
 
     fn restore(&mut self, partition: PartitionId) {
         let wanted = Arc::new(AtomicBool::new(true));
-        let held = Held {
+        let held = SupervisedReplica {
             state: State::Restoring,
             wanted,
-            tried: Epoch(0),
+            attempted_epoch: Epoch(0),
             renew_at: None,
-            pause: Duration::ZERO,
+            rebuild_backoff: Duration::ZERO,
             leaving: None,
-            told: None,
+            dispatched_operation: None,
         };
         self.held.insert(partition, held);
         self.restore_again(partition);
@@ -248,11 +240,11 @@ impl Supervisor {
         let Some(held) = self.held.get_mut(&partition) else { return };
         held.state = State::Restoring;
         let wanted = Arc::clone(&held.wanted);
-        let (restore, link, news) = (self.parts.restore.clone(), self.standbys.link(), self.news.clone());
+        let (restore, link, news) = (self.parts.restore.clone(), self.standbys.link(), self.events.clone());
         thread::spawn(move || {
             if let Some((replica, checkpoints)) = restore.run(partition, || wanted.load(Ordering::Acquire)) {
                 link.follow((Box::new(replica), checkpoints));
-                drop(news.send(News::Restored(partition)));
+                drop(news.send(SupervisorEvent::Restored(partition)));
             }
         });
     }
@@ -261,12 +253,12 @@ impl Supervisor {
         let epoch = assignment.epoch;
         let predecessor = self.predecessor(partition, assignment).filter(|_| !renewed);
         let Some(held) = self.held.get_mut(&partition) else { return };
-        let control = Arc::new(Control::default());
+        let control = Arc::new(TenureControl::default());
         held.state = State::Tenure { epoch, control: Arc::clone(&control), since: Instant::now() };
-        held.tried = epoch;
+        held.attempted_epoch = epoch;
         (held.renew_at, held.leaving) = (None, None);
-        held.told = task.as_ref().map(|task| task.operation);
-        task.into_iter().for_each(|task| control.ask(task));
+        held.dispatched_operation = task.as_ref().map(|task| task.operation);
+        task.into_iter().for_each(|task| control.submit(task));
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed, "promoting");
         let input_start = if assignment.adopted { InputStart::Earliest } else { self.parts.rules.input_start };
         let tenure = Tenure {
@@ -281,33 +273,35 @@ impl Supervisor {
             },
             log: Arc::clone(&self.parts.log),
             standbys: self.standbys.link(),
-            rules: ActiveRules { input_start, ..self.parts.rules },
+            rules: ActiveOptions { input_start, ..self.parts.rules },
             statuses: self.parts.statuses.clone(),
             control,
             predecessor,
         };
-        let news = self.news.clone();
+        let news = self.events.clone();
         let spawned = thread::Builder::new().name(format!("active-{partition}")).spawn(move || {
             let told = news.clone();
             let end = tenure.run(move |what| {
                 drop(told.send(match what {
-                    TenureNews::Begun(begun) => News::Begun(partition, epoch, begun),
-                    TenureNews::Left(left) => News::Left(partition, left),
-                    TenureNews::TaskEnded(operation, result) => News::TaskEnded(partition, operation, result),
+                    TenureEvent::Started(begun) => SupervisorEvent::Begun(partition, epoch, begun),
+                    TenureEvent::Finished(left) => SupervisorEvent::Left(partition, left),
+                    TenureEvent::TaskEnded(operation, result) => {
+                        SupervisorEvent::TaskEnded(partition, operation, result)
+                    }
                 }));
             });
-            drop(news.send(News::Ended(partition, epoch, end)));
+            drop(news.send(SupervisorEvent::Ended(partition, epoch, end)));
         });
         if let Err(error) = spawned {
-            drop(self.news.send(News::Ended(partition, epoch, End::Failed(error.to_string()))));
+            drop(self.events.send(SupervisorEvent::Ended(partition, epoch, TenureEnd::Failed(error.to_string()))));
         }
     }
 
-    fn let_go(&mut self, partition: PartitionId) {
+    fn release(&mut self, partition: PartitionId) {
         let Some(held) = self.held.get_mut(&partition) else { return };
         held.wanted.store(false, Ordering::Release);
         if let State::Tenure { control, .. } = &held.state {
-            // It comes back as a standby first.
+            // The active first becomes a standby; a later call releases the replica.
             control.stop();
             return;
         }
@@ -316,13 +310,13 @@ impl Supervisor {
         self.held.remove(&partition);
     }
 
-    fn hear(&mut self, news: News) {
+    fn handle_event(&mut self, news: SupervisorEvent) {
         match news {
-            News::Restored(partition) => match self.held.get_mut(&partition) {
+            SupervisorEvent::Restored(partition) => match self.held.get_mut(&partition) {
                 Some(held) => held.state = State::Following,
                 None => self.standbys.forget(partition),
             },
-            News::Begun(partition, epoch, begun) => self.parts.cluster.report_promotion(PromotionOutcome {
+            SupervisorEvent::Begun(partition, epoch, begun) => self.parts.cluster.report_promotion(PromotionOutcome {
                 partition,
                 epoch,
                 result: PromotionResult::Ok,
@@ -331,15 +325,15 @@ impl Supervisor {
                 readings_replayed: begun.readings_replayed,
                 pause_ms: begun.pause.map(|pause| pause.as_secs_f64() * 1000.0),
             }),
-            News::Left(partition, left) => self.left(partition, left),
-            News::TaskEnded(partition, operation, result) => {
+            SupervisorEvent::Left(partition, left) => self.on_active_stopped(partition, left),
+            SupervisorEvent::TaskEnded(partition, operation, result) => {
                 self.parts.cluster.report_task(operation, partition, result);
             }
-            News::Ended(partition, epoch, end) => self.ended(partition, epoch, end),
-            News::Standby(Told::Rebuild { partition, distrust, was_level }) => {
+            SupervisorEvent::Ended(partition, epoch, end) => self.on_tenure_ended(partition, epoch, end),
+            SupervisorEvent::Standby(StandbyEvent::Rebuild { partition, distrust, was_in_sync: was_level }) => {
                 self.rebuild(partition, distrust, was_level);
             }
-            News::Standby(Told::Unusable(partition)) => {
+            SupervisorEvent::Standby(StandbyEvent::Unusable(partition)) => {
                 if let Some(held) = self.held.get_mut(&partition) {
                     held.state = State::Unusable;
                 }
@@ -347,11 +341,11 @@ impl Supervisor {
         }
     }
 
-    fn ended(&mut self, partition: PartitionId, epoch: Epoch, end: End) {
+    fn on_tenure_ended(&mut self, partition: PartitionId, epoch: Epoch, end: TenureEnd) {
         let Some(held) = self.held.get_mut(&partition) else { return };
-        // What is refused again and again must not be ordered again at once.
+        // A tenure that ends right after it starts must not be retried immediately.
         let had_lasted = matches!(held.state, State::Tenure { since, .. } if since.elapsed() >= RENEW_AFTER);
-        // Else the standby thread has given the replica up, and has told more.
+        // In any other state, the standby thread has already dropped the replica and reported a more precise reason.
         let has_replica = matches!(held.state, State::Tenure { .. });
         if has_replica {
             held.state = State::Following;
@@ -367,12 +361,12 @@ impl Supervisor {
             pause_ms: None,
         };
         match end {
-            End::Stopped => {}
-            End::Interrupted(reason) => {
+            TenureEnd::Stopped => {}
+            TenureEnd::Interrupted(reason) => {
                 self.parts.statuses.update(partition, |status| status.failure = Some(reason));
                 held.renew_at = Some(Instant::now() + if had_lasted { Duration::ZERO } else { TICK });
             }
-            End::Fenced { reason, timed_out } => {
+            TenureEnd::Fenced { reason, timed_out } => {
                 let cause = fence_cause(cluster, partition, epoch, timed_out);
                 self.parts.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);
                 tracing::warn!(event_id = %EventId(partition, epoch), %partition, %epoch, reason, "fenced");
@@ -383,18 +377,18 @@ impl Supervisor {
                 }
                 cluster.report_fenced(partition, epoch, had_lasted);
             }
-            End::Barred(bar) => {
+            TenureEnd::Barred(bar) => {
                 tracing::error!(event_id = %EventId(partition, epoch), %partition, %epoch, why = bar.why, "must not be active");
                 let error = bar.why.clone();
                 self.parts.statuses.update(partition, |status| status.barred = Some(bar));
                 held.renew_at = Some(Instant::now() + RENEW_AFTER);
                 cluster.report_promotion(outcome(PromotionResult::Failed { error }));
             }
-            End::Overtaken(seen) => {
+            TenureEnd::Overtaken(seen) => {
                 cluster.report_promotion(outcome(PromotionResult::Superseded { seen }));
                 cluster.report_epoch_seen(partition, seen);
             }
-            End::Failed(error) => {
+            TenureEnd::Failed(error) => {
                 tracing::error!(event_id = %EventId(partition, epoch), %partition, %epoch, error, "tenure failed");
                 if has_replica {
                     self.parts.statuses.update(partition, |status| status.failure = Some(error.clone()));
@@ -405,11 +399,12 @@ impl Supervisor {
         }
     }
 
-    /// At once if the replica was right before, else after a pause that grows, for then it likely ends the same way.
+    /// Schedules a rebuild: immediately if the replica had caught up, otherwise with exponential backoff, because the
+    /// rebuild is likely to fail again.
     fn rebuild(&mut self, partition: PartitionId, distrust: bool, was_level: bool) {
         let Some(held) = self.held.get_mut(&partition) else { return };
-        held.pause = next_pause(held.pause, was_level);
-        held.state = State::Pausing(Instant::now() + held.pause);
+        held.rebuild_backoff = next_backoff(held.rebuild_backoff, was_level);
+        held.state = State::BackingOff(Instant::now() + held.rebuild_backoff);
         if distrust {
             self.parts.restore.distrust(partition);
         }
@@ -447,7 +442,7 @@ fn fence_cause(cluster: &Cluster, partition: PartitionId, epoch: Epoch, timed_ou
     }
 }
 
-fn next_pause(last: Duration, was_level: bool) -> Duration {
+fn next_backoff(last: Duration, was_level: bool) -> Duration {
     let (first, longest) = REBUILD_AFTER;
     if was_level { Duration::ZERO } else { (last * 2).clamp(first, longest) }
 }
@@ -457,11 +452,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_cannot_be_built_is_tried_more_and_more_rarely() {
-        let mut pause = next_pause(Duration::from_mins(1), true);
+    fn failed_rebuilds_back_off_exponentially() {
+        let mut pause = next_backoff(Duration::from_mins(1), true);
         let mut pauses = vec![pause.as_secs()];
         for _ in 0..8 {
-            pause = next_pause(pause, false);
+            pause = next_backoff(pause, false);
             pauses.push(pause.as_secs());
         }
         assert_eq!(pauses, [0, 1, 2, 4, 8, 16, 32, 60, 60]);

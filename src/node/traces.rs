@@ -1,8 +1,8 @@
-//! Failovers as OpenTelemetry traces: one span for the whole and one for each phase, sent over OTLP/HTTP.
+//! Exports failovers as OpenTelemetry traces over OTLP/HTTP: a root span and one span per phase.
 //!
-//! Spans are made from the replicated history, not from clocks of those who took part: the successor sends the whole and its
-//! own phases, the Raft leader those that passed before the order. The ids follow from cluster, partition and epoch, so
-//! that the spans of both nodes are one trace.
+//! Spans are built from the replicated history, not from local clocks. The Raft leader exports the phases up to its
+//! decision; the successor exports the later phases and the root span. Ids are derived from cluster, partition and
+//! epoch, so the spans of both nodes form one trace.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -21,34 +21,34 @@ use opentelemetry_sdk::trace::{
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// For how long spans wait to be sent together: a process that is killed next loses what still waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The batching delay is short because a killed process loses its unsent spans.
 const SEND_EVERY: Duration = Duration::from_millis(500);
-const SEND_WITHIN: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who tells of what: its own part of each event.
+/// Builds this node's share of an event's spans.
 #[derive(Clone, Debug)]
-struct Teller {
+struct SpanBuilder {
     cluster_id: String,
     slot: String,
     is_leader: bool,
 }
 
-/// Sends spans of the events that end from now on.
+/// Exports spans for the history events that end after start-up.
 pub(super) struct Traces {
     processor: BatchSpanProcessor,
-    /// Numbers of the events that are done with.
-    told: Option<BTreeSet<u64>>,
+    /// Sequence numbers of the events that were exported or skipped; `None` until the history is loaded.
+    exported: Option<BTreeSet<u64>>,
 }
 
 impl Traces {
-    /// Towards the collector at a URL such as `http://127.0.0.1:4318/v1/traces`.
-    ///
-    /// # Errors
-    /// The URL is none.
+    /// `endpoint` is the collector's URL, such as `http://127.0.0.1:4318/v1/traces`.
     pub(super) fn new(endpoint: &str, cluster: &str, slot: &str) -> Result<Self, ExporterBuildError> {
-        let exporter =
-            SpanExporter::builder().with_http().with_http_client(Sender::new()).with_endpoint(endpoint).build()?;
+        let exporter = SpanExporter::builder()
+            .with_http()
+            .with_http_client(BlockingClient::new())
+            .with_endpoint(endpoint)
+            .build()?;
         let batches = BatchConfigBuilder::default().with_scheduled_delay(SEND_EVERY).build();
         let mut processor = BatchSpanProcessor::builder(exporter).with_batch_config(batches).build();
         processor.set_resource(
@@ -61,34 +61,34 @@ impl Traces {
                 ])
                 .build(),
         );
-        Ok(Self { processor, told: None })
+        Ok(Self { processor, exported: None })
     }
 
-    /// Looks at the history now and then until `ended` is set, then sends what is left.
+    /// Polls the history until `ended` is set, then flushes the remaining spans.
     pub(super) async fn run(mut self, cluster: Cluster, mut ended: watch::Receiver<bool>) {
-        let mut tick = tokio::time::interval(LOOK_EVERY);
+        let mut tick = tokio::time::interval(POLL_INTERVAL);
         loop {
             tokio::select! {
                 _ = ended.wait_for(|ended| *ended) => break,
-                _ = tick.tick() => self.look(&cluster),
+                _ = tick.tick() => self.export_new_events(&cluster),
             }
         }
-        self.look(&cluster);
-        let flush = tokio::task::spawn_blocking(move || self.processor.shutdown_with_timeout(SEND_WITHIN));
+        self.export_new_events(&cluster);
+        let flush = tokio::task::spawn_blocking(move || self.processor.shutdown_with_timeout(SEND_TIMEOUT));
         if let Ok(Err(error)) = flush.await {
             tracing::warn!(%error, "traces are lost");
         }
     }
 
-    fn look(&mut self, cluster: &Cluster) {
+    fn export_new_events(&mut self, cluster: &Cluster) {
         let (view, events) = (cluster.view(), cluster.history());
-        let teller = Teller { cluster_id: view.cluster_id, slot: view.slot, is_leader: view.is_leader };
+        let teller = SpanBuilder { cluster_id: view.cluster_id, slot: view.slot, is_leader: view.is_leader };
         let ended = events.iter().filter(|event| event.result != EventResult::Pending);
-        let Some(told) = &mut self.told else {
-            // What ended before this process began was told by others, or by nobody. It is read only once the log that tells of
-            // it has been applied.
+        let Some(told) = &mut self.exported else {
+            // Skip events that ended before this process started. They are known only once the Raft log has been
+            // applied.
             if view.leader.is_some() && view.applied_index == view.committed_index {
-                self.told = Some(ended.map(|event| event.seq).collect());
+                self.exported = Some(ended.map(|event| event.seq).collect());
             }
             return;
         };
@@ -103,8 +103,7 @@ impl Traces {
     }
 }
 
-impl Teller {
-    /// The spans of an event that this node sends.
+impl SpanBuilder {
     fn spans(&self, event: &HistoryEvent) -> Vec<SpanData> {
         if event.kind == EventKind::Initial {
             return Vec::new();
@@ -120,7 +119,7 @@ impl Teller {
         ];
         let after = [("fence", phases.fence), ("catch_up", phases.catch_up), ("first_output", phases.first_output)];
         let is_successor = event.to.slot.0 == self.slot;
-        // `at` is when the leader decided: what came before it ends there.
+        // `event.at` is the time of the leader's decision, so the earlier phases end at that time.
         let decided_ms = millis(event.at.0);
         let begin_ms = decided_ms - phases.prepare - phases.last_commit - phases.detect - phases.held - phases.elect;
         let mut spans = Vec::new();
@@ -140,21 +139,21 @@ impl Teller {
         spans
     }
 
-    /// A phase, or the whole if the name is empty.
+    /// Builds the span of a phase, or the root span if `phase` is empty.
     fn span(&self, event: &HistoryEvent, phase: &str, begin_ms: f64, end_ms: f64) -> SpanData {
         let event_id = EventId(event.partition, event.epoch).to_string();
         let id = |name: &str| Sha256::digest(format!("{}/{event_id}/{name}", self.cluster_id));
         let (trace, whole, own) = (id("trace"), id(""), id(phase));
-        let span_id = |digest: &[u8]| SpanId::from_bytes(first(digest));
+        let span_id = |digest: &[u8]| SpanId::from_bytes(truncate(digest));
         let is_whole = phase.is_empty();
-        let kind = word(&event.kind);
+        let kind = serialized_name(&event.kind);
         let mut attributes = vec![KeyValue::new("hotspare.event_id", event_id)];
         if is_whole {
             attributes.extend([
                 KeyValue::new("hotspare.partition", i64::from(event.partition.0)),
                 KeyValue::new("hotspare.epoch", event.epoch.0.cast_signed()),
-                KeyValue::new("hotspare.reason", word(&event.reason)),
-                KeyValue::new("hotspare.result", word(&event.result)),
+                KeyValue::new("hotspare.reason", serialized_name(&event.reason)),
+                KeyValue::new("hotspare.result", serialized_name(&event.result)),
                 KeyValue::new("hotspare.from", event.from.as_ref().map_or(String::new(), |from| from.slot.0.clone())),
                 KeyValue::new("hotspare.to", event.to.slot.0.clone()),
                 KeyValue::new("hotspare.records_caught_up", event.records_caught_up.cast_signed()),
@@ -167,7 +166,7 @@ impl Teller {
         };
         SpanData {
             span_context: SpanContext::new(
-                TraceId::from_bytes(first(&trace)),
+                TraceId::from_bytes(truncate(&trace)),
                 span_id(&own),
                 TraceFlags::SAMPLED,
                 false,
@@ -189,13 +188,12 @@ impl Teller {
     }
 }
 
-/// The first bytes of a digest; it is longer than any id.
-fn first<const N: usize>(digest: &[u8]) -> [u8; N] {
+/// Truncates a digest to the length of an id.
+fn truncate<const N: usize>(digest: &[u8]) -> [u8; N] {
     digest.first_chunk().copied().unwrap_or([1; N])
 }
 
-/// The name that a value has in JSON.
-fn word(value: &impl serde::Serialize) -> String {
+fn serialized_name(value: &impl serde::Serialize) -> String {
     let value = serde_json::to_value(value).ok();
     value.as_ref().and_then(serde_json::Value::as_str).unwrap_or("unknown").to_owned()
 }
@@ -209,19 +207,19 @@ fn time(time_ms: f64) -> SystemTime {
     UNIX_EPOCH + Duration::try_from_secs_f64(time_ms / 1000.0).unwrap_or_default()
 }
 
-/// HTTP by the client that the command line uses. It blocks the thread of the processor, which has nothing else to do.
+/// A blocking HTTP client. Blocking is harmless because the span processor has its own thread.
 #[derive(Debug)]
-struct Sender(ureq::Agent);
+struct BlockingClient(ureq::Agent);
 
-impl Sender {
+impl BlockingClient {
     fn new() -> Self {
-        let config = ureq::Agent::config_builder().timeout_global(Some(SEND_WITHIN)).http_status_as_error(false);
+        let config = ureq::Agent::config_builder().timeout_global(Some(SEND_TIMEOUT)).http_status_as_error(false);
         Self(config.build().into())
     }
 }
 
 #[async_trait]
-impl HttpClient for Sender {
+impl HttpClient for BlockingClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let (parts, body) = request.into_parts();
         let (parts, mut body) = self.0.run(Request::from_parts(parts, body.to_vec()))?.into_parts();

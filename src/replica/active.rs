@@ -1,4 +1,4 @@
-//! One tenure of an active: fence, catch up, aggregate and commit until it is over. A thread of its own; its calls block.
+//! One tenure of an active: fence, catch up, then process input and commit. Each tenure runs on its own thread.
 
 mod committing;
 mod promotion;
@@ -8,7 +8,7 @@ mod tasks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use committing::Underway;
+use committing::InFlightCommit;
 use fail::fail_point;
 use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
 use hotspare_system::{thread, wall_clock_ms};
@@ -17,143 +17,135 @@ use hotspare_types::{Epoch, EventId, Offset, PartitionId, PromotionPhases, Promo
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::InputStart;
-use promotion::Promoted;
+use promotion::PromotionResult;
 use recovery::EndWatch;
 
-use crate::control::{Begun, Control, Left, TenureNews};
+use crate::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent};
 use crate::drilled;
-use crate::handover::{Handed, Predecessor};
-use crate::machine::{Panicked, Replica};
-use crate::quiet::Quiet;
-use crate::standby::{Link, Owned};
-use crate::status::{Bar, Statuses};
+use crate::handover::{Handover, Predecessor};
+use crate::machine::{ApplyPanic, Replica};
+use crate::quiet::IdleClock;
+use crate::standby::{OwnedReplica, StandbyHandle};
+use crate::status::{PromotionBar, Statuses};
 
 const POLL: Duration = Duration::from_millis(20);
-/// While clients ask for windows.
-const POLL_ASKED: Duration = Duration::from_millis(2);
-/// The first transaction of a tenure waits at most so long for a first reading.
+/// The poll timeout while clients are sending queries.
+const POLL_WHILE_QUERIED: Duration = Duration::from_millis(2);
+/// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
-const NOTE_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// Bounds of the loop.
 #[derive(Debug, Clone, Copy)]
-pub struct ActiveRules {
-    /// Where the input begins for a changelog without a commit.
+pub struct ActiveOptions {
+    /// Where to start reading the input if the changelog has no commit.
     pub input_start: InputStart,
     /// Longest time between commits while there is something to commit.
     pub commit_interval: Duration,
-    /// Changed entries of one transaction.
+    /// The max number of changed entries in one transaction.
     pub commit_entries_max: usize,
-    /// Bytes of one transaction.
+    /// The max size of one transaction.
     pub commit_bytes_max: usize,
-    /// Longest time of a promotion.
+    /// A promotion fails if it takes longer than this.
     pub promote_timeout: Duration,
-    /// After so long the broker ends a transaction that nobody ends.
+    /// The broker aborts a transaction that stays open for longer than this.
     pub transaction_timeout: Duration,
 }
 
 /// How a tenure ended.
 #[derive(Debug, Clone)]
-pub enum End {
-    /// Somebody asked for it.
+pub enum TenureEnd {
+    /// The node requested the stop.
     Stopped,
-    /// The broker refused the writer; that does not prove that there is a successor.
+    /// The broker refused the writer. This does not prove that a successor exists.
     Fenced {
-        /// What the client says.
         reason: String,
         /// Whether the transaction had been open for longer than the broker allows.
         timed_out: bool,
     },
     /// The writer broke, or Kafka may have lost a commit. The node promotes the replica again in the same epoch, which repairs the loss.
     Interrupted(String),
-    /// The changelog holds this epoch, at or above the one ordered.
+    /// The changelog already contains this epoch, which is at or above the assigned epoch.
     Overtaken(Epoch),
-    /// It must not begin until an operator has changed something.
-    Barred(Bar),
-    /// It did not begin, or could not go on.
+    /// The tenure must not start until an operator intervenes.
+    Barred(PromotionBar),
+    /// The tenure could not start or continue.
     Failed(String),
 }
 
-/// An order to be the active.
+/// An assignment to be the active of a partition for one epoch.
 pub struct Tenure {
-    /// The partition.
     pub partition: PartitionId,
-    /// Its number.
     pub epoch: Epoch,
-    /// Whether this process had it before and was fenced.
+    /// Whether this process was already the active in this epoch.
     pub renewed: bool,
     /// Whether the partition has ever had a commit, so that it must not start empty.
     pub had_state: bool,
-    /// Who writes: its cluster and its node.
+    /// The cluster id and node name to record in each commit.
     pub writer: Origin,
-    /// The topics.
     pub log: Arc<dyn Log>,
-    /// Where the replica comes from and goes to.
-    pub standbys: Link,
-    /// Bounds.
-    pub rules: ActiveRules,
-    /// Where the status is told.
+    /// The standby thread, which owns the replica before and after the tenure.
+    pub standbys: StandbyHandle,
+    pub rules: ActiveOptions,
     pub statuses: Statuses,
-    /// What others ask.
-    pub control: Arc<Control>,
-    /// Of a switchover: the active before, which works until this one is ready.
+    pub control: Arc<TenureControl>,
+    /// In a switchover, the old active, which keeps working until this node is ready.
     pub predecessor: Option<Predecessor>,
 }
 
-struct Running {
+struct ActiveLoop {
     tenure: Tenure,
-    owned: Owned,
-    /// None while a transaction is on its way.
+    owned: OwnedReplica,
+    /// `None` while the commit thread holds the writer.
     writer: Option<Box<dyn Writer>>,
-    underway: Option<Underway>,
+    in_flight: Option<InFlightCommit>,
     input: Box<dyn Reader>,
     next_input: Offset,
     /// The first input offset of the open batch.
     batch_begin: Offset,
-    /// Next input offset at the last commit that the broker took.
+    /// The next input offset of the last acknowledged commit.
     committed_input: Offset,
     /// When the last commit began.
     committed_at: Instant,
-    noted_at: Instant,
-    quiet: Quiet,
+    reported_at: Instant,
+    quiet: IdleClock,
     watch: EndWatch,
     /// Timestamp of the oldest record since the last commit.
     oldest_ms: Option<i64>,
-    /// That of the oldest record in the first commit that had any.
-    begun_ms: Option<i64>,
+    /// The oldest record timestamp in the first commit that consumed input.
+    first_record_ms: Option<i64>,
 }
 
-enum Read {
+enum ReadOutcome {
     More,
-    /// So much is to be closed before the next record that it takes a transaction of its own.
+    /// The next record's timestamp makes so much work due that the batch must be committed first.
     Full,
-    Again(Panicked),
+    Again(ApplyPanic),
     /// The input has lost its records from this offset on.
     Truncated(Offset),
     Lost(String),
 }
 
 impl Tenure {
-    /// Runs it to its end.
-    pub fn run(self, tell: impl Fn(TenureNews)) -> End {
+    /// Runs the tenure until it ends.
+    pub fn run(self, tell: impl Fn(TenureEvent)) -> TenureEnd {
         let (partition, epoch) = (self.partition, self.epoch);
         let role_before = self.statuses.all().get(&partition).map_or(Role::Standby, |status| status.role);
         let standbys = self.standbys.clone();
         let statuses = self.statuses.clone();
         let end = match self.promote() {
             Err(end) => {
-                standbys.keep(partition);
+                standbys.cancel_request(partition);
                 statuses.update(partition, |status| {
                     if status.role == Role::Promoting {
-                        // One that is divergent stays so: it must not look like a candidate again.
+                        // A divergent replica must not look like a promotion candidate again.
                         status.role = if role_before == Role::Divergent { role_before } else { Role::Standby };
                     }
                 });
                 end
             }
             Ok((mut running, promoted)) => {
-                let end = running.aggregate(&promoted, &tell);
+                let end = running.run(&promoted, &tell);
                 running.hand_back(&end);
                 end
             }
@@ -163,22 +155,22 @@ impl Tenure {
     }
 }
 
-impl Running {
+impl ActiveLoop {
     fn replica(&mut self) -> &mut Replica {
         &mut self.owned.0
     }
 
-    fn aggregate(&mut self, promoted: &Promoted, tell: &impl Fn(TenureNews)) -> End {
-        let end = self.turn_until_end(promoted, tell);
-        // Only now it is known up to where this active has come.
+    fn run(&mut self, promoted: &PromotionResult, tell: &impl Fn(TenureEvent)) -> TenureEnd {
+        let end = self.run_loop(promoted, tell);
+        // The final input position is known only after the in-flight commit has finished.
         match self.await_commit().err().unwrap_or(end) {
-            End::Interrupted(reason) => self.tenure.await_kafka(reason),
+            TenureEnd::Interrupted(reason) => self.tenure.await_kafka(reason),
             end => end,
         }
     }
 
-    fn turn_until_end(&mut self, promoted: &Promoted, tell: &impl Fn(TenureNews)) -> End {
-        let readings = match self.first(promoted, tell) {
+    fn run_loop(&mut self, promoted: &PromotionResult, tell: &impl Fn(TenureEvent)) -> TenureEnd {
+        let readings = match self.first_commit(promoted, tell) {
             Ok(readings) => readings,
             Err(end) => return end,
         };
@@ -186,42 +178,42 @@ impl Running {
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, method, readings, "active");
         loop {
             if self.tenure.control.stopped() {
-                return End::Stopped;
+                return TenureEnd::Stopped;
             }
             if self.tenure.control.finishing() {
                 return self.finish(tell);
             }
             fail_point!("active_turn");
-            if let Err(end) = self.do_task(tell).and_then(|()| self.turn(POLL, false)) {
+            if let Err(end) = self.do_task(tell).and_then(|()| self.step(POLL, false)) {
                 return end;
             }
         }
     }
 
-    /// Commits what was read, and tells where the input goes on.
-    fn finish(&mut self, tell: &impl Fn(TenureNews)) -> End {
+    /// Commits the open batch and reports the next input offset for the successor.
+    fn finish(&mut self, tell: &impl Fn(TenureEvent)) -> TenureEnd {
         let stopped_at = Instant::now();
         fail_point!("handover_before_last_commit");
         let pending = !self.replica().pending().is_empty();
-        let end = if pending { self.commit(true) } else { self.await_commit() }.err().unwrap_or(End::Stopped);
+        let end = if pending { self.commit(true) } else { self.await_commit() }.err().unwrap_or(TenureEnd::Stopped);
         fail_point!("handover_after_last_commit");
-        let next_input = Some(self.batch_begin).filter(|_| matches!(end, End::Stopped));
-        tell(TenureNews::Left(Left { next_input, stopped_at, last_commit: stopped_at.elapsed() }));
+        let next_input = Some(self.batch_begin).filter(|_| matches!(end, TenureEnd::Stopped));
+        tell(TenureEvent::Finished(HandoverResult { next_input, stopped_at, last_commit: stopped_at.elapsed() }));
         end
     }
 
-    fn first(&mut self, promoted: &Promoted, tell: &impl Fn(TenureNews)) -> Result<u64, End> {
-        let readings = self.turn(FIRST_POLL, true)?;
+    fn first_commit(&mut self, promoted: &PromotionResult, tell: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
+        let readings = self.step(FIRST_POLL, true)?;
         if let Some((operation, restart)) = &promoted.restarted {
-            let words = restart.describe(self.begun_ms);
+            let words = restart.describe(self.first_record_ms);
             tracing::warn!(partition = %self.tenure.partition, words, "input lost");
             self.tenure.control.take_task();
-            tell(TenureNews::TaskEnded(*operation, Ok(words)));
+            tell(TenureEvent::TaskEnded(*operation, Ok(words)));
         }
-        drilled::pass(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch);
+        drilled::trigger(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch);
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
-        let Handed { prepare, last_commit, stopped_at, .. } = promoted.handed;
-        tell(TenureNews::Begun(Begun {
+        let Handover { prepare, last_commit, stopped_at, .. } = promoted.handover;
+        tell(TenureEvent::Started(PromotionStats {
             phases: PromotionPhases {
                 prepare: ms(prepare),
                 last_commit: ms(last_commit),
@@ -236,36 +228,36 @@ impl Running {
         Ok(readings)
     }
 
-    /// Reads what there is, and commits if it is time. Returns the records of the transaction.
-    fn turn(&mut self, wait: Duration, at_once: bool) -> Result<u64, End> {
-        self.look_at_commit()?;
+    /// Polls the input once and commits if a commit is due. Returns the number of input records committed.
+    fn step(&mut self, wait: Duration, at_once: bool) -> Result<u64, TenureEnd> {
+        self.poll_commit()?;
         self.check_if_suspicious()?;
-        self.note();
+        self.report_position();
         let queries = self.tenure.statuses.queries();
-        queries.answer(&self.owned.0);
-        let wait = queries.patience(wait, POLL_ASKED);
+        queries.serve(&self.owned.0);
+        let wait = queries.poll_timeout(wait, POLL_WHILE_QUERIED);
         let interval = self.tenure.rules.commit_interval;
         let pending = !self.replica().pending().is_empty();
         let wait = if pending { wait.min(interval.saturating_sub(self.committed_at.elapsed())) } else { wait };
         match self.read(wait) {
-            Read::More => {}
-            Read::Full => {
+            ReadOutcome::More => {}
+            ReadOutcome::Full => {
                 let records = self.replica().pending().records;
                 self.commit(at_once)?;
                 self.seek(self.next_input)?;
                 return Ok(records);
             }
-            Read::Again(panicked) => {
+            ReadOutcome::Again(panicked) => {
                 tracing::error!(partition = %self.tenure.partition, offset = %panicked.offset,
                     "internal error on an input record; it goes to the dead letters");
-                self.seek(panicked.again_from)?;
+                self.seek(panicked.replay_from)?;
                 return Ok(0);
             }
-            Read::Truncated(offset) => return self.resume_truncated_input(offset).map(|()| 0),
-            Read::Lost(error) => return Err(End::Failed(error)),
+            ReadOutcome::Truncated(offset) => return self.resume_truncated_input(offset).map(|()| 0),
+            ReadOutcome::Lost(error) => return Err(TenureEnd::Failed(error)),
         }
         fail_point!("after_decode");
-        self.tell_log_time();
+        self.advance_idle_time();
         let pending = self.replica().pending();
         if !pending.is_empty() {
             self.tenure.statuses.update(self.tenure.partition, |status| {
@@ -282,23 +274,23 @@ impl Running {
         Ok(0)
     }
 
-    fn read(&mut self, wait: Duration) -> Read {
+    fn read(&mut self, wait: Duration) -> ReadOutcome {
         let (replica, next_input) = (&mut self.owned.0, &mut self.next_input);
         let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
         let (batch_begin, acts_max) = (self.batch_begin, self.tenure.rules.commit_entries_max);
-        let (quiet, oldest_ms, underway) = (&mut self.quiet, &mut self.oldest_ms, self.underway.is_some());
-        let mut outcome = Read::More;
+        let (quiet, oldest_ms, underway) = (&mut self.quiet, &mut self.oldest_ms, self.in_flight.is_some());
+        let mut outcome = ReadOutcome::More;
         self.input.poll(wait, &mut |event| {
-            if !matches!(outcome, Read::More) {
+            if !matches!(outcome, ReadOutcome::More) {
                 return;
             }
             match event {
                 Event::Record(_, record) if record.offset < *next_input => {}
                 Event::Record(_, record) if !replica.raise_log_time(record.timestamp_ms, acts_max) => {
-                    outcome = Read::Full;
+                    outcome = ReadOutcome::Full;
                 }
                 Event::Record(_, record) => {
-                    quiet.has_unread();
+                    quiet.mark_unread();
                     if let Some(key) = record.later_key {
                         replica.expect(key);
                     }
@@ -311,9 +303,9 @@ impl Running {
                         value: record.value,
                         headers: record.headers(),
                     };
-                    match replica.read(&record, batch_begin) {
+                    match replica.apply(&record, batch_begin) {
                         Ok(()) => *next_input = next,
-                        Err(panicked) => outcome = Read::Again(panicked),
+                        Err(panicked) => outcome = ReadOutcome::Again(panicked),
                     }
                 }
                 Event::End(_, end) => {
@@ -325,11 +317,11 @@ impl Running {
                         status.waiting_since = status.waiting_since.filter(|_| pending);
                     });
                 }
-                Event::Undecided(_, offset) => quiet.awaits_decision(offset, Instant::now()),
-                Event::Error(_, LogError::Truncated { offset }) => outcome = Read::Truncated(Offset(offset)),
-                // The next tenure looks what became of the topic, and says how to go on.
-                Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::CreatedAnew { .. })) => {
-                    outcome = Read::Lost(format!(
+                Event::Undecided(_, offset) => quiet.blocked_by_transaction(offset, Instant::now()),
+                Event::Error(_, LogError::Truncated { offset }) => outcome = ReadOutcome::Truncated(Offset(offset)),
+                // The next promotion diagnoses the topic and reports the repair.
+                Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::TopicRecreated { .. })) => {
+                    outcome = ReadOutcome::Lost(format!(
                         "the input cannot be read on at offset {next_input}: {error}. Repair: hotspare restart-input"
                     ));
                 }
@@ -341,35 +333,35 @@ impl Running {
         });
         let undecided = self.quiet.undecided();
         self.tenure.statuses.update(partition, |status| {
-            (status.turned_at, status.open_transaction) = (Instant::now(), undecided);
+            (status.looped_at, status.open_transaction) = (Instant::now(), undecided);
         });
         outcome
     }
 
-    /// Where nothing is unread and silence closes something by now, says so in the changelog (SEMANTICS 7).
-    fn tell_log_time(&mut self) {
+    /// Advances log time while the input is idle, so that timers fire without new records.
+    fn advance_idle_time(&mut self) {
         let (next, acts_max) = (self.next_input, self.tenure.rules.commit_entries_max);
         let log_time_ms = self.replica().store().log_time_ms();
-        let now_ms = self.quiet.log_time_to_tell(log_time_ms, Instant::now(), wall_clock_ms());
+        let now_ms = self.quiet.tick(log_time_ms, Instant::now(), wall_clock_ms());
         if let Some(now_ms) = now_ms {
             self.replica().log_time_fact(next, now_ms, acts_max);
         }
     }
 
-    fn seek(&mut self, to: Offset) -> Result<(), End> {
+    fn seek(&mut self, to: Offset) -> Result<(), TenureEnd> {
         self.next_input = to;
-        self.quiet.has_unread();
+        self.quiet.mark_unread();
         let partition = self.tenure.partition;
         let leader_epoch = self.input.leader_epoch(partition, to);
-        self.input.resume(partition, to, leader_epoch).map_err(|error| End::Failed(error.to_string()))
+        self.input.resume(partition, to, leader_epoch).map_err(|error| TenureEnd::Failed(error.to_string()))
     }
 
-    /// Tells lag tools and the status how far the input is read, and checks the ends of the other topics.
-    fn note(&mut self) {
-        if self.noted_at.elapsed() < NOTE_EVERY {
+    /// Reports the input position to the consumer group and the status, and checks the end offsets of the other topics.
+    fn report_position(&mut self) {
+        if self.reported_at.elapsed() < REPORT_INTERVAL {
             return;
         }
-        self.noted_at = Instant::now();
+        self.reported_at = Instant::now();
         let partition = self.tenure.partition;
         if !self.tenure.control.takes_checkpoints() {
             // No later checkpoint of this replica would clear the error.
@@ -382,7 +374,7 @@ impl Running {
             if let Ok((stable, end)) = log.input_ends(partition) {
                 statuses.update(partition, |status| {
                     status.input_lag_records = Some((end.0 - next.0).max(0));
-                    // What a producer has not decided waits for it, not for us.
+                    // Records in a producer's open transaction are not yet readable, so they do not count as waiting.
                     if stable > next {
                         status.waiting_since.get_or_insert_with(Instant::now);
                     }
@@ -392,12 +384,12 @@ impl Running {
         });
     }
 
-    fn hand_back(mut self, end: &End) {
+    fn hand_back(mut self, end: &TenureEnd) {
         self.replica().stand_by();
-        let role = if matches!(end, End::Fenced { .. }) { Role::Fenced } else { Role::Restoring };
+        let role = if matches!(end, TenureEnd::Fenced { .. }) { Role::Fenced } else { Role::Restoring };
         self.tenure.statuses.update(self.tenure.partition, |status| status.role = role);
         let standbys = self.tenure.standbys.clone();
-        // The writer first: while it lives, a transaction of it may still be open.
+        // Drop the writer first, because it may still have an open transaction.
         drop(self.writer);
         standbys.follow(self.owned);
     }

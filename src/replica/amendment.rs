@@ -1,12 +1,11 @@
-//! An operator's word about where a changelog stands: a progress record that follows the newest one, written as an active writes. The
-//! state that the entries tell stays as it is.
+//! Lets an operator amend a changelog by appending a modified progress record. The state entries do not change.
 
-use hotspare_kafka::{CommitError, Fenced, Log, LogError, Message, Topic};
+use hotspare_kafka::{CommitError, FenceResult, Log, LogError, Message, Topic};
 use hotspare_system::wall_clock_ms;
-use hotspare_types::{InputPlace, Offset, PartitionId, WallTime};
+use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::{Origin, Progress};
 
-use crate::newest::{Newest, newest};
+use crate::newest::{LastCommit, last_commit};
 
 /// Why nothing was amended.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +18,7 @@ pub enum AmendError {
     Commit(#[from] CommitError),
 }
 
-/// What both spellings of `restart-input` print before they read a replaced topic.
+/// The warning that both `restart-input` commands print before they read a replaced topic.
 pub const MIRROR_WARNING: &str = "warning: if the input topic was replaced by a copy (a mirror or a restore), --from start counts \
     readings twice and --from end skips readings. For a copy, use hotspare state import (docs/backup.md)";
 
@@ -44,7 +43,7 @@ impl InputRestart {
         origin: Option<&Origin>,
         topic_id: &str,
         (first, end): (Offset, Offset),
-        place: InputPlace,
+        place: InputPosition,
     ) -> Option<Self> {
         let restart = Self::new(progress, origin, topic_id, (first, end), place);
         (!restart.is_same_topic || !(first..=end).contains(&restart.from)).then_some(restart)
@@ -57,13 +56,13 @@ impl InputRestart {
         origin: Option<&Origin>,
         topic_id: &str,
         (first, end): (Offset, Offset),
-        place: InputPlace,
+        place: InputPosition,
     ) -> Self {
         let from = progress.next_input_offset;
-        let is_same_topic = origin.is_none_or(|origin| origin.replaced(topic_id, from).is_none());
+        let is_same_topic = origin.is_none_or(|origin| origin.topic_mismatch(topic_id, from).is_none());
         let to = match place {
-            InputPlace::Start => first,
-            InputPlace::End => end,
+            InputPosition::Start => first,
+            InputPosition::End => end,
         };
         Self { from, to, is_same_topic, since_ms: progress.log_time_ms }
     }
@@ -96,18 +95,15 @@ impl InputRestart {
     }
 }
 
-/// Fences the active of a partition, if it has one, and writes the newest progress record that can be read once more, changed. Gives what
-/// stands there then; none where there is no such record.
-///
-/// # Errors
-/// See [`AmendError`]; the changelog is as it was.
+/// Fences the partition and appends a modified copy of its last readable progress record. Returns the new commit, or
+/// `None` if there is no such record. An error leaves the changelog unchanged.
 pub fn amend(
     log: &dyn Log,
     partition: PartitionId,
     change: impl FnOnce(&mut Progress, &mut Origin),
-) -> Result<Option<Newest>, AmendError> {
-    let Fenced { mut writer, .. } = log.fence(partition)?;
-    let Some(mut newest) = newest(log, partition)? else { return Ok(None) };
+) -> Result<Option<LastCommit>, AmendError> {
+    let FenceResult { mut writer, .. } = log.fence(partition)?;
+    let Some(mut newest) = last_commit(log, partition)? else { return Ok(None) };
     let mut origin = newest.origin.take().unwrap_or_default();
     newest.progress.commit += 1;
     change(&mut newest.progress, &mut origin);
@@ -115,7 +111,7 @@ pub fn amend(
     let record =
         Message { topic: Topic::Changelog, key: Some(Progress::key()), value: Some(&value), headers: &headers };
     writer.transact(&[record])?;
-    Ok(Some(Newest { origin: Some(origin), ..newest }))
+    Ok(Some(LastCommit { origin: Some(origin), ..newest }))
 }
 
 #[cfg(test)]

@@ -29,20 +29,19 @@ pub(super) fn hash(message: &Message<'_>) -> u64 {
     hasher.digest()
 }
 
-/// What became of the transaction of a receipt.
+/// The fate of the transaction that a receipt describes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It is committed, or nothing shows otherwise: for example, retention has deleted it.
+    /// The transaction is committed, or there is no evidence of a loss (retention may have deleted it).
     Kept,
-    /// It is aborted. These are its records.
+    /// The transaction with these records was aborted.
     Aborted(Vec<OwnedRecord>),
-    /// Its records are not in the log.
+    /// The transaction's records are missing from the log.
     Lost,
-    /// It, or a later transaction of the writer, has no marker.
+    /// This or a later transaction of the writer has no marker yet.
     Open,
 }
 
-/// Why a scan ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ScanEnd {
     Complete,
@@ -106,7 +105,7 @@ impl Auditor<'_> {
         Ok(self.log.read_back(self.partition, &[(topic, from)])?.pop().unwrap_or_default())
     }
 
-    /// Why the writer must not continue, if so.
+    /// Describes what Kafka has lost of the last commit, or returns `None` if the commit is intact.
     pub(super) fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
         let (changelog, chunks) = self.first_chunks(expected)?;
         if expected.is_trimmed(&changelog) {

@@ -1,4 +1,4 @@
-//! The last closed windows of a device. Nodes do not keep them: they stand in the output topic.
+//! Reads a device's most recent closed windows from the output topic. Nodes do not keep closed windows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -8,16 +8,16 @@ use hotspare_types::{Offset, PartitionId};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// So many of the newest outputs of a partition are looked through.
+/// How many of a partition's newest outputs are searched.
 const LOOK_BACK: i64 = 20_000;
-/// The longest look.
-const WITHIN: Duration = Duration::from_secs(1);
+/// The time limit of a search.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
 
-/// A metric and the name of a definition of windows.
+/// A metric name and an optional window name.
 type Series = (String, Option<String>);
 
-/// What is looked at of an output.
+/// The fields of an output record that the search needs.
 #[derive(Deserialize)]
 struct Output<'a> {
     #[serde(borrow)]
@@ -28,12 +28,9 @@ struct Output<'a> {
     is_final: bool,
 }
 
-/// The newest final outputs of a device, at most `count` of each series and definition of windows, the oldest first. None in a format that
-/// is no JSON.
-///
-/// # Errors
-/// The output topic cannot be read.
-pub fn closed(
+/// Returns a device's newest final outputs, oldest first, at most `count` per metric and window name. Finds nothing
+/// unless the output format is JSON.
+pub fn closed_windows(
     log: &dyn Topics,
     partition: PartitionId,
     device: &str,
@@ -49,7 +46,7 @@ pub fn closed(
     let mut reader = log.reader(Topic::Output, "closed")?;
     reader.assign(partition, from)?;
     let (begin, mut is_over, mut failed) = (Instant::now(), false, None);
-    while !is_over && begin.elapsed() < WITHIN {
+    while !is_over && begin.elapsed() < SEARCH_TIMEOUT {
         reader.poll(POLL, &mut |event| match event {
             Event::Record(_, record) if record.key == Some(device.as_bytes()) => {
                 let Some((series, output)) =
@@ -74,11 +71,11 @@ pub fn closed(
     failed.map_or_else(|| Ok(found.into_values().flatten().collect()), Err)
 }
 
-/// The series of a final output, and the output itself.
+/// Parses an output record. Returns `None` unless the output is final.
 fn read(value: &[u8]) -> Option<(Series, Box<RawValue>)> {
     let text: &RawValue = serde_json::from_slice(value).ok()?;
     let output: Output<'_> = serde_json::from_str(text.get()).ok()?;
-    // With a schema the object stands in it.
+    // Unwrap the Kafka Connect schema envelope, if present.
     let (output, text) = match output.payload {
         Some(payload) => (serde_json::from_str(payload.get()).ok()?, payload),
         None => (output, text),

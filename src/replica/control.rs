@@ -1,12 +1,12 @@
-//! What a node asks of the thread of an active, and what that tells.
+//! Messages between a node and the thread of an active.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Act, Liveness, Task, View};
+use hotspare_cluster::{Liveness, OperationKind, Task, View};
 use hotspare_system::mpsc::{Receiver, Sender, channel};
 use hotspare_system::sync::Mutex;
-use hotspare_types::{InputPlace, Offset, OperationId, PromotionPhases};
+use hotspare_types::{InputPosition, Offset, OperationId, PromotionPhases};
 use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
 
 /// Whether the format level permits this program's rules, and every node is live and reports the same rules.
@@ -19,55 +19,64 @@ pub fn all_nodes_know_rules(view: &View) -> bool {
         })
 }
 
-/// What others ask of the thread.
+/// Signals from the node to the thread of an active.
 #[derive(Debug)]
-pub struct Control {
+pub struct TenureControl {
     stop: AtomicBool,
     finish: AtomicBool,
     checkpoint: AtomicBool,
     new_rules_allowed: AtomicBool,
     rules_checked: AtomicBool,
-    tell_left: Sender<Left>,
-    left: Mutex<Receiver<Left>>,
+    handover_sender: Sender<HandoverResult>,
+    handover_receiver: Mutex<Receiver<HandoverResult>>,
     task: Mutex<Option<Task>>,
 }
 
-impl Default for Control {
+impl Default for TenureControl {
     fn default() -> Self {
         let (tell_left, left) = channel();
         let (stop, finish, checkpoint, new_rules_allowed, rules_checked, task) = Default::default();
-        Self { stop, finish, checkpoint, new_rules_allowed, rules_checked, tell_left, left: Mutex::new(left), task }
+        Self {
+            stop,
+            finish,
+            checkpoint,
+            new_rules_allowed,
+            rules_checked,
+            handover_sender: tell_left,
+            handover_receiver: Mutex::new(left),
+            task,
+        }
     }
 }
 
-/// The active before has stopped.
+/// The old active's report that it has stopped for a switchover.
 #[derive(Clone, Copy, Debug)]
-pub struct Left {
-    /// The first input offset that it did not commit; none if it is not known.
+pub struct HandoverResult {
+    /// The first input offset that the old active did not commit, if known.
     pub next_input: Option<Offset>,
-    /// When it stopped reading.
+    /// When the old active stopped reading.
     pub stopped_at: Instant,
-    /// The time of its last commit.
+    /// The duration of the old active's last commit.
     pub last_commit: Duration,
 }
 
-impl Control {
-    /// The tenure is over: undo what is not committed and hand the replica on.
+impl TenureControl {
+    /// Ends the tenure and rolls back uncommitted changes.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Release);
     }
 
-    /// The tenure is over, but what was read is committed first.
+    /// Ends the tenure after committing the open batch.
     pub fn finish(&self) {
         self.finish.store(true, Ordering::Release);
     }
 
-    /// Whether this active takes checkpoints itself, because no standby does.
+    /// Makes the active take checkpoints, for a partition without a standby.
     pub fn set_checkpoint(&self, alone: bool) {
         self.checkpoint.store(alone, Ordering::Release);
     }
 
-    /// Reports the result of [`all_nodes_know_rules`].
+    /// Sets whether every node of the cluster supports this program's rules.
     pub fn allow_new_rules(&self, is_allowed: bool) {
         self.new_rules_allowed.store(is_allowed, Ordering::Release);
     }
@@ -81,37 +90,36 @@ impl Control {
         self.allows_new_rules() && !self.rules_checked.swap(true, Ordering::AcqRel)
     }
 
-    /// New settings may use another zone.
+    /// Requests another rules check, because new settings may depend on other rules.
     pub(super) fn recheck_rules(&self) {
         self.rules_checked.store(false, Ordering::Release);
     }
 
-    /// The active before has stopped.
-    pub fn tell_left(&self, left: Left) {
-        // The receiver lives as long as this.
-        let _ = self.tell_left.send(left);
+    /// Notifies the successor that the old active has stopped.
+    pub fn notify_handover(&self, left: HandoverResult) {
+        // The send cannot fail, because `self` owns the receiver.
+        let _ = self.handover_sender.send(left);
     }
 
-    /// Waits until it has.
-    pub(super) fn wait_left(&self, within: Duration) -> Option<Left> {
-        self.left.lock().recv_timeout(within).ok()
+    /// Waits for [`Self::notify_handover`].
+    pub(super) fn await_handover(&self, within: Duration) -> Option<HandoverResult> {
+        self.handover_receiver.lock().recv_timeout(within).ok()
     }
 
-    /// An operation asks this of the active.
-    pub fn ask(&self, task: Task) {
+    /// Queues a task for the active, replacing any queued task.
+    pub fn submit(&self, task: Task) {
         *self.task.lock() = Some(task);
     }
 
-    /// What it is asked, once.
     pub(super) fn take_task(&self) -> Option<Task> {
         self.task.lock().take()
     }
 
-    /// Where the input is to be read on if it is not there any more, if an operation says so.
-    pub(super) fn input_place(&self) -> Option<(OperationId, InputPlace)> {
+    /// The position that a queued `restart-input` task requests, if any.
+    pub(super) fn requested_restart(&self) -> Option<(OperationId, InputPosition)> {
         let task = self.task.lock();
         match task.as_ref()? {
-            Task { operation, act: Act::RestartInput { from, .. }, .. } => Some((*operation, *from)),
+            Task { operation, act: OperationKind::RestartInput { from, .. }, .. } => Some((*operation, *from)),
             _ => None,
         }
     }
@@ -124,37 +132,35 @@ impl Control {
         self.finish.load(Ordering::Acquire)
     }
 
-    /// Whether what does not succeed need not be tried again.
+    /// Whether the tenure was asked to end, so that retries should stop.
     pub(super) fn ending(&self) -> bool {
         self.stopped() || self.finishing()
     }
 
-    /// Whether this active takes checkpoints itself.
     pub(super) fn takes_checkpoints(&self) -> bool {
         self.checkpoint.load(Ordering::Acquire)
     }
 }
 
-/// The first commit of a tenure.
+/// Statistics of a promotion, up to the first commit.
 #[derive(Debug, Clone, Copy)]
-pub struct Begun {
-    /// Where the time went.
+pub struct PromotionStats {
     pub phases: PromotionPhases,
-    /// Changelog records applied on the way.
+    /// Changelog records applied during the promotion.
     pub records_caught_up: u64,
-    /// Input records of the first transaction, which the one before had not committed.
+    /// Input records in the first transaction, which the old active had not committed.
     pub readings_replayed: u64,
-    /// Of a switchover: since the active before stopped reading.
+    /// In a switchover, the time since the old active stopped reading.
     pub pause: Option<Duration>,
 }
 
-/// What a tenure tells while it goes on.
+/// Events that a running tenure reports to its node.
 #[derive(Debug, Clone)]
-pub enum TenureNews {
+pub enum TenureEvent {
     /// The first transaction is committed.
-    Begun(Begun),
-    /// It was asked to finish, and has: nothing is read or written any more.
-    Left(Left),
-    /// What an operation asked is done, in words; or cannot be, with the reason.
+    Started(PromotionStats),
+    /// The active has finished on request and no longer reads or writes.
+    Finished(HandoverResult),
+    /// A task has ended, with a description of the result or the reason for refusal.
     TaskEnded(OperationId, Result<String, String>),
 }

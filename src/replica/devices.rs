@@ -8,56 +8,54 @@ use std::sync::Arc;
 use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
 use hotspare_types::table::{Entry, Table};
-use hotspare_windows::store::{DeviceMove, Store};
+use hotspare_windows::store::{SeriesEvent, Store};
 
-/// So many of them are named; the others are only counted.
+/// The max number of split devices that are reported by name. The rest are only counted.
 const NAMED_MAX: usize = 100;
-/// For so many at a time their places are fetched before they are needed.
-const FETCHED: usize = 32;
+/// How many table slots are prefetched at a time.
+const PREFETCH_BATCH: usize = 32;
 
-/// The devices of all replicas of a node; a cheap handle. Some 16 bytes for each device.
+/// A shared index of the devices in all replicas of a node. Uses about 16 bytes per device.
 #[derive(Clone, Debug, Default)]
-pub struct Devices(Arc<Mutex<Book>>);
+pub struct Devices(Arc<Mutex<DeviceIndex>>);
 
 /// A device that is on more than one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Split {
-    /// The device.
+pub struct SplitDevice {
     pub device: String,
-    /// Its partitions, in order.
     pub partitions: Vec<PartitionId>,
 }
 
-/// All by the hashes of their names, multiplied.
+/// All maps are keyed by the device hash multiplied by `factor`.
 #[derive(Debug)]
-struct Book {
-    /// Where a device was seen first.
-    first: Table<Place>,
-    /// Where else, for devices that are on more than one partition.
-    others: HashMap<u64, Vec<Place>>,
+struct DeviceIndex {
+    /// The first partition on which each device was seen.
+    first: Table<Placement>,
+    /// The further partitions of split devices.
+    others: HashMap<u64, Vec<Placement>>,
     names: HashMap<u64, String>,
-    /// Against device ids that were chosen to have hashes that begin alike. Odd, so that different hashes stay different.
+    /// A random multiplier that defeats crafted hash prefix collisions. It is odd, so distinct hashes stay distinct.
     factor: u64,
 }
 
-/// In 12 bytes, for there are millions of them.
+/// A device's presence on one partition. Packed into 12 bytes, because there can be millions.
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
-struct Place {
+struct Placement {
     hash: u64,
-    partition: Number,
-    /// Series of the device there, at least one.
+    partition: PartitionNumber,
+    /// The number of the device's series on this partition, at least 1.
     series: u16,
 }
 
-/// Of a partition. Beyond 65,535 they are not told apart, and nor are devices that are on two of those.
-type Number = u16;
+/// A compact partition number. Partitions from 65,535 up share one value, so splits among them go unnoticed.
+type PartitionNumber = u16;
 
-fn number_of(partition: PartitionId) -> Number {
-    partition.0.try_into().unwrap_or(Number::MAX)
+fn number_of(partition: PartitionId) -> PartitionNumber {
+    partition.0.try_into().unwrap_or(PartitionNumber::MAX)
 }
 
-impl Entry for Place {
+impl Entry for Placement {
     const NONE: Self = Self { hash: 0, partition: 0, series: 0 };
 
     fn is_none(&self) -> bool {
@@ -65,16 +63,16 @@ impl Entry for Place {
     }
 
     fn hash(&self) -> u32 {
-        begin_of(self.hash)
+        hash_prefix(self.hash)
     }
 }
 
 #[allow(clippy::cast_possible_truncation, reason = "the first half")]
-fn begin_of(hash: u64) -> u32 {
+fn hash_prefix(hash: u64) -> u32 {
     (hash >> 32) as u32
 }
 
-impl Default for Book {
+impl Default for DeviceIndex {
     fn default() -> Self {
         let factor = RandomState::new().hash_one(0) | 1;
         Self { first: Table::default(), others: HashMap::new(), names: HashMap::new(), factor }
@@ -82,27 +80,27 @@ impl Default for Book {
 }
 
 impl Devices {
-    fn lock(&self) -> hotspare_system::sync::MutexGuard<'_, Book> {
+    fn lock(&self) -> hotspare_system::sync::MutexGuard<'_, DeviceIndex> {
         self.0.lock()
     }
 
-    /// Takes in which devices came to and went from a state. Gives those that turned out to be on a further partition.
-    pub fn note(&self, store: &mut Store) -> Vec<Split> {
-        let moves = store.take_device_moves();
+    /// Records the devices that the store has added or removed, and returns the newly split devices.
+    pub fn note(&self, store: &mut Store) -> Vec<SplitDevice> {
+        let moves = store.take_series_events();
         if moves.is_empty() {
             return Vec::new();
         }
         let (partition, mut book, mut found) = (number_of(store.partition()), self.lock(), Vec::new());
-        book.first.reserve(moves.iter().filter(|it| it.has_come).count());
-        for moves in moves.chunks(FETCHED) {
-            for DeviceMove { device_hash, .. } in moves {
-                book.first.prefetch(begin_of(book.hash(*device_hash)));
+        book.first.reserve(moves.iter().filter(|it| it.is_added).count());
+        for moves in moves.chunks(PREFETCH_BATCH) {
+            for SeriesEvent { device_hash, .. } in moves {
+                book.first.prefetch(hash_prefix(book.hash(*device_hash)));
             }
-            for DeviceMove { device_hash, series, has_come } in moves {
+            for SeriesEvent { device_hash, series, is_added: has_come } in moves {
                 let hash = book.hash(*device_hash);
                 if !has_come {
-                    book.goes(hash, partition);
-                } else if book.comes(hash, partition)
+                    book.remove_series(hash, partition);
+                } else if book.add_series(hash, partition)
                     && book.names.len() < NAMED_MAX
                     && let Some(device) = store.device_of(*series, *device_hash)
                 {
@@ -114,20 +112,20 @@ impl Devices {
         found
     }
 
-    /// A replica is gone from this node.
+    /// Removes all devices of a partition whose replica has left this node.
     pub fn forget(&self, partition: PartitionId) {
         let partition = number_of(partition);
         let mut book = self.lock();
         let hashes: Vec<u64> =
-            book.places().filter(|place| place.partition == partition).map(|place| place.hash).collect();
+            book.placements().filter(|place| place.partition == partition).map(|place| place.hash).collect();
         for hash in hashes {
-            book.drop_place(hash, partition);
+            book.remove_placement(hash, partition);
         }
     }
 
-    /// How many devices are on more than one partition of this node's replicas, and the first of them, by name.
+    /// Returns the number of split devices, and up to `NAMED_MAX` of them sorted by name.
     #[must_use]
-    pub fn split(&self) -> (usize, Vec<Split>) {
+    pub fn split(&self) -> (usize, Vec<SplitDevice>) {
         let book = self.lock();
         let mut named: Vec<_> = book.names.keys().filter_map(|hash| book.split(*hash)).collect();
         named.sort_by(|a, b| a.device.cmp(&b.device));
@@ -135,32 +133,32 @@ impl Devices {
     }
 }
 
-impl Book {
+impl DeviceIndex {
     fn hash(&self, device_hash: u64) -> u64 {
         device_hash.wrapping_mul(self.factor)
     }
 
-    fn places(&self) -> impl Iterator<Item = &Place> {
+    fn placements(&self) -> impl Iterator<Item = &Placement> {
         self.first.iter().chain(self.others.values().flatten())
     }
 
-    fn first(&self, hash: u64) -> Option<&Place> {
-        self.first.find(begin_of(hash), |place| place.hash == hash)
+    fn first(&self, hash: u64) -> Option<&Placement> {
+        self.first.find(hash_prefix(hash), |place| place.hash == hash)
     }
 
-    fn first_mut(&mut self, hash: u64) -> Option<&mut Place> {
-        self.first.find_mut(begin_of(hash), |place| place.hash == hash)
+    fn first_mut(&mut self, hash: u64) -> Option<&mut Placement> {
+        self.first.find_mut(hash_prefix(hash), |place| place.hash == hash)
     }
 
-    fn split(&self, hash: u64) -> Option<Split> {
+    fn split(&self, hash: u64) -> Option<SplitDevice> {
         let mut partitions: Vec<_> = self.others.get(&hash)?.iter().map(|place| place.partition).collect();
         partitions.extend(self.first(hash).map(|place| place.partition));
         partitions.sort_unstable();
         let partitions = partitions.into_iter().map(|partition| PartitionId(partition.into())).collect();
-        Some(Split { device: self.names.get(&hash)?.clone(), partitions })
+        Some(SplitDevice { device: self.names.get(&hash)?.clone(), partitions })
     }
 
-    fn place_mut(&mut self, hash: u64, partition: Number) -> Option<&mut Place> {
+    fn placement_mut(&mut self, hash: u64, partition: PartitionNumber) -> Option<&mut Placement> {
         let is_first = self.first(hash)?.partition == partition;
         if is_first {
             return self.first_mut(hash);
@@ -168,9 +166,9 @@ impl Book {
         self.others.get_mut(&hash)?.iter_mut().find(|place| place.partition == partition)
     }
 
-    /// A series of a device is there. True if that makes it a device of a further partition.
-    fn comes(&mut self, hash: u64, partition: Number) -> bool {
-        let place = Place { hash, partition, series: 1 };
+    /// Counts a new series. Returns true if a known device thereby appears on another partition.
+    fn add_series(&mut self, hash: u64, partition: PartitionNumber) -> bool {
+        let place = Placement { hash, partition, series: 1 };
         let Some(first) = self.first.find_or_insert(place, |first| first.hash == hash) else { return false };
         if first.partition == partition {
             first.series = first.series.saturating_add(1);
@@ -185,22 +183,22 @@ impl Book {
         true
     }
 
-    fn goes(&mut self, hash: u64, partition: Number) {
-        let Some(place) = self.place_mut(hash, partition) else { return };
+    fn remove_series(&mut self, hash: u64, partition: PartitionNumber) {
+        let Some(place) = self.placement_mut(hash, partition) else { return };
         if place.series > 1 {
             place.series -= 1;
         } else {
-            self.drop_place(hash, partition);
+            self.remove_placement(hash, partition);
         }
     }
 
-    fn drop_place(&mut self, hash: u64, partition: Number) {
+    fn remove_placement(&mut self, hash: u64, partition: PartitionNumber) {
         let mut others = self.others.remove(&hash).unwrap_or_default();
         others.retain(|place| place.partition != partition);
         if let Some(first) = self.first_mut(hash).filter(|first| first.partition == partition) {
             match others.pop() {
                 Some(place) => *first = place,
-                None => self.first.remove(begin_of(hash), |place| place.hash == hash),
+                None => self.first.remove(hash_prefix(hash), |place| place.hash == hash),
             }
         }
         if others.is_empty() {
@@ -220,7 +218,7 @@ mod tests {
     use hotspare_windows::settings::Semantics;
     use hotspare_windows::store::Store;
 
-    use super::{Devices, Split};
+    use super::{Devices, SplitDevice};
 
     fn store(partition: u32) -> Store {
         let text = "[input]\ntopic = \"t\"\n[input.time]\nfrom = \"record\"\n[window]\nretention = \"1h\"\n";
@@ -241,8 +239,11 @@ mod tests {
         });
     }
 
-    fn split(device: &str, partitions: &[u32]) -> Split {
-        Split { device: device.to_owned(), partitions: partitions.iter().map(|number| PartitionId(*number)).collect() }
+    fn split(device: &str, partitions: &[u32]) -> SplitDevice {
+        SplitDevice {
+            device: device.to_owned(),
+            partitions: partitions.iter().map(|number| PartitionId(*number)).collect(),
+        }
     }
 
     #[test]
@@ -258,13 +259,13 @@ mod tests {
         }
         assert_eq!(devices.note(&mut second), [split("b", &[0, 3])]);
         assert_eq!(devices.split(), (1, vec![split("b", &[0, 3])]));
-        // Undone and read again it is not counted twice.
+        // A record that is rolled back and applied again counts only once.
         second.undo();
         assert_eq!(devices.note(&mut second), []);
         assert_eq!(devices.split(), (0, vec![]));
         read(&mut second, "b", 0);
         assert_eq!(devices.note(&mut second), [split("b", &[0, 3])]);
-        // It goes silent on the first partition and is forgotten there.
+        // Device "b" falls silent on the first partition and expires there.
         read(&mut first, "a", 3 * 3_600_000);
         first.batch(Epoch(1), Offset(1));
         first.committed();

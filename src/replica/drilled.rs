@@ -1,24 +1,24 @@
-//! A promotion in which a drill has the process end.
+//! A hook that lets a drill kill the process at a chosen point of a promotion.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint};
 
-/// Where, and what happens there.
-pub type Armed = (PromotionPoint, PartitionId, Epoch, fn());
+/// The point, partition and epoch at which to call the function.
+pub type PromotionHook = (PromotionPoint, PartitionId, Epoch, fn());
 
 static IS_ARMED: AtomicBool = AtomicBool::new(false);
-static ARMED: Mutex<Option<Armed>> = Mutex::new(None);
+static ARMED: Mutex<Option<PromotionHook>> = Mutex::new(None);
 
-/// Has one point of one promotion do something; none: nothing any more.
-pub fn arm(armed: Option<Armed>) {
+/// Installs the hook, or removes it with `None`.
+pub fn arm(armed: Option<PromotionHook>) {
     IS_ARMED.store(armed.is_some(), Ordering::Release);
     *ARMED.lock() = armed;
 }
 
-/// A promotion has come here.
-pub(super) fn pass(point: PromotionPoint, partition: PartitionId, epoch: Epoch) {
+/// Calls the hook if it is armed for this point.
+pub(super) fn trigger(point: PromotionPoint, partition: PartitionId, epoch: Epoch) {
     if !IS_ARMED.load(Ordering::Acquire) {
         return;
     }

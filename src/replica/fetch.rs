@@ -1,6 +1,5 @@
-//! A replica without a checkpoint of its own takes one from a peer: piece by piece, at the rate that the peer allows, on
-//! from where it was when a connection breaks, and from another peer when one is gone for good. What it brings is checked
-//! like any checkpoint before anything is made of it.
+//! Downloads a checkpoint from a peer in chunks. A download resumes after a broken connection, and falls back to
+//! another peer after a timeout. The file is verified like any local checkpoint.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -9,46 +8,42 @@ use std::time::{Duration, Instant};
 
 use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::thread;
-use hotspare_types::{PIECE_BYTES_MAX, PartitionId, Piece, PieceAsk};
+use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, PartitionId};
 
 use crate::checkpoint;
 
-/// Below so many changelog records nobody is asked: reading them takes no longer.
-pub const WORTH_RECORDS: i64 = 10_000;
-/// A peer that gives nothing for so long is given up.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Between questions that got no answer.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// A changelog with fewer records is replayed directly, which is as fast as a download.
+pub const FETCH_RECORDS_MIN: i64 = 10_000;
+/// A download is abandoned after this long without data.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Whom a restore may ask for checkpoints. All calls block.
+/// The peers from which a restore can download checkpoints. All calls block.
 pub trait Peers: Send + Sync {
     /// Peers that hold a replica of the partition.
     fn holders(&self, partition: PartitionId) -> Vec<String>;
 
-    /// A piece of a checkpoint; none: the peer has no such file.
-    ///
-    /// # Errors
-    /// There was no answer.
-    fn piece(&self, from: &str, ask: PieceAsk) -> Result<Option<Piece>, String>;
+    /// Requests a chunk of a checkpoint. Returns `None` if the peer lacks the file, and an error if the peer does not
+    /// respond.
+    fn chunk(&self, from: &str, ask: ChunkRequest) -> Result<Option<CheckpointChunk>, String>;
 }
 
-/// Why a checkpoint did not come from a peer.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
     #[error("nobody wants it any more")]
-    Unwanted,
-    #[error("{from} has given nothing for {} s: {why}", PATIENCE.as_secs())]
-    Silent { from: String, why: String },
+    Cancelled,
+    #[error("{from} has given nothing for {} s: {why}", STALL_TIMEOUT.as_secs())]
+    Stalled { from: String, why: String },
     #[error("{from} gave another piece than was asked for")]
-    Odd { from: String },
+    UnexpectedChunk { from: String },
     #[error("cannot write {path}: {error}")]
     Io { path: String, error: io::Error },
 }
 
-/// What a peer has.
+/// The newest checkpoint of one peer.
 struct Offer {
     from: String,
-    newest: Piece,
+    newest: CheckpointChunk,
 }
 
 impl fmt::Display for Offer {
@@ -57,8 +52,8 @@ impl fmt::Display for Offer {
     }
 }
 
-/// Brings checkpoints of peers into the folder, the one at the highest offset first, until `good` takes one. Gives whether
-/// it did.
+/// Downloads the peers' checkpoints into `folder`, newest first, until the callback accepts one. Returns whether one
+/// was accepted.
 pub(super) fn fetch(
     peers: &dyn Peers,
     partition: PartitionId,
@@ -66,8 +61,8 @@ pub(super) fn fetch(
     wanted: &dyn Fn() -> bool,
     mut good: impl FnMut() -> bool,
 ) -> bool {
-    let ask = PieceAsk { partition, file: None, at: 0, bytes_max: 0 };
-    let newest = |from: String| match peers.piece(&from, ask.clone()) {
+    let ask = ChunkRequest { partition, file: None, at: 0, bytes_max: 0 };
+    let newest = |from: String| match peers.chunk(&from, ask.clone()) {
         Ok(newest) => newest.map(|newest| Offer { from, newest }),
         Err(why) => {
             tracing::info!(%partition, from, why, "no answer to the question for a checkpoint");
@@ -75,13 +70,13 @@ pub(super) fn fetch(
         }
     };
     let mut offers: Vec<Offer> = peers.holders(partition).into_iter().filter_map(newest).collect();
-    offers.retain(|offer| checkpoint::names(&offer.newest.file, offer.newest.changelog_offset));
+    offers.retain(|offer| checkpoint::is_file_name(&offer.newest.file, offer.newest.changelog_offset));
     offers.sort_by_key(|offer| std::cmp::Reverse(offer.newest.changelog_offset));
     for offer in offers {
         tracing::info!(%partition, from = offer.from, file = offer.newest.file, bytes = offer.newest.total,
             "fetching a checkpoint");
         let begin = Instant::now();
-        match take(peers, partition, &offer, folder, wanted) {
+        match download(peers, partition, &offer, folder, wanted) {
             Ok(()) => {
                 let took_ms = begin.elapsed().as_millis();
                 tracing::info!(%partition, from = offer.from, bytes = offer.newest.total, took_ms, "checkpoint fetched");
@@ -89,14 +84,14 @@ pub(super) fn fetch(
                     return true;
                 }
             }
-            Err(FetchError::Unwanted) => return false,
+            Err(FetchError::Cancelled) => return false,
             Err(error) => tracing::warn!(%partition, %offer, %error, "checkpoint not fetched"),
         }
     }
     false
 }
 
-fn take(
+fn download(
     peers: &dyn Peers,
     partition: PartitionId,
     offer: &Offer,
@@ -110,15 +105,15 @@ fn take(
     let mut heard_at = Instant::now();
     while at < total {
         if !wanted() {
-            return Err(FetchError::Unwanted);
+            return Err(FetchError::Cancelled);
         }
-        let ask = PieceAsk { partition, file: Some(offer.newest.file.clone()), at, bytes_max: PIECE_BYTES_MAX };
-        let why = match peers.piece(&offer.from, ask) {
+        let ask = ChunkRequest { partition, file: Some(offer.newest.file.clone()), at, bytes_max: CHUNK_BYTES_MAX };
+        let why = match peers.chunk(&offer.from, ask) {
             Ok(Some(piece)) => {
                 let length = piece.bytes.len() as u64;
                 let fits = piece.total == total && piece.at == at && piece.file == offer.newest.file;
-                if !fits || length == 0 || length > total - at || length > u64::from(PIECE_BYTES_MAX) {
-                    return Err(FetchError::Odd { from: offer.from.clone() });
+                if !fits || length == 0 || length > total - at || length > u64::from(CHUNK_BYTES_MAX) {
+                    return Err(FetchError::UnexpectedChunk { from: offer.from.clone() });
                 }
                 file.write_all(&piece.bytes).map_err(io)?;
                 at += length;
@@ -128,10 +123,10 @@ fn take(
             Ok(None) => "it has no such file, or too much to send".to_owned(),
             Err(why) => why,
         };
-        if heard_at.elapsed() >= PATIENCE {
-            return Err(FetchError::Silent { from: offer.from.clone(), why });
+        if heard_at.elapsed() >= STALL_TIMEOUT {
+            return Err(FetchError::Stalled { from: offer.from.clone(), why });
         }
-        thread::sleep(AGAIN_AFTER);
+        thread::sleep(RETRY_AFTER);
     }
     file.persist().map_err(io)
 }
@@ -144,25 +139,25 @@ mod tests {
     use hotspare_types::Offset;
 
     use super::*;
-    use crate::checkpoint::Lender;
+    use crate::checkpoint::CheckpointServer;
 
     const NAME: &str = "00000000000000000007-9.ckpt";
     const OLDER: &str = "00000000000000000003-9.ckpt";
 
-    /// Peers whose folders are lent, over connections that break and peers that die.
-    struct Flaky {
-        lenders: BTreeMap<String, Lender>,
-        /// Answers that a peer still gives; each third one is lost.
+    /// Test peers that lose responses and eventually die.
+    struct FlakyPeers {
+        lenders: BTreeMap<String, CheckpointServer>,
+        /// How many requests each peer serves before it dies. Every third response is lost.
         answers: Mutex<BTreeMap<String, u32>>,
         asked: Mutex<Vec<(String, u64)>>,
     }
 
-    impl Peers for Flaky {
+    impl Peers for FlakyPeers {
         fn holders(&self, _: PartitionId) -> Vec<String> {
             self.lenders.keys().cloned().collect()
         }
 
-        fn piece(&self, from: &str, ask: PieceAsk) -> Result<Option<Piece>, String> {
+        fn chunk(&self, from: &str, ask: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
             self.asked.lock().push((from.to_owned(), ask.at));
             let mut answers = self.answers.lock();
             let left = answers.get_mut(from).unwrap();
@@ -170,29 +165,30 @@ mod tests {
             match *left {
                 0 => Err("dead".to_owned()),
                 left if left % 3 == 0 && ask.bytes_max > 0 => Err("the connection broke".to_owned()),
-                _ => Ok(self.lenders[from].piece(&ask)),
+                _ => Ok(self.lenders[from].chunk(&ask)),
             }
         }
     }
 
-    fn lender(dir: &Path, slot: &str, name: &str, content: &[u8]) -> (String, Lender) {
+    fn lender(dir: &Path, slot: &str, name: &str, content: &[u8]) -> (String, CheckpointServer) {
         let folder = dir.join(slot);
         std::fs::create_dir_all(folder.join("0")).unwrap();
         std::fs::write(folder.join("0").join(name), content).unwrap();
-        (slot.to_owned(), Lender::new(folder, 0))
+        (slot.to_owned(), CheckpointServer::new(folder, 0))
     }
 
-    fn run(peers: &Flaky, into: &Path, good: impl FnMut() -> bool) -> bool {
+    fn run(peers: &FlakyPeers, into: &Path, good: impl FnMut() -> bool) -> bool {
         fetch(peers, PartitionId(0), into, &|| true, good)
     }
 
     #[test]
-    fn a_broken_connection_goes_on_where_it_was_and_a_dead_peer_leaves_it_to_the_next() {
+    fn a_download_resumes_and_falls_back_to_the_next_peer() {
         let dir = tempfile::tempdir().unwrap();
         let content: Vec<u8> = (0..2_000_000_u32).map(|n| (n % 251) as u8).collect();
         let (a, b) = (lender(dir.path(), "a", NAME, &content), lender(dir.path(), "b", OLDER, &content[1..]));
         let answers = BTreeMap::from([("a".to_owned(), 5), ("b".to_owned(), 1000)]);
-        let peers = Flaky { lenders: BTreeMap::from([a, b]), answers: Mutex::new(answers), asked: Mutex::default() };
+        let peers =
+            FlakyPeers { lenders: BTreeMap::from([a, b]), answers: Mutex::new(answers), asked: Mutex::default() };
         let into = tempfile::tempdir().unwrap();
         assert!(run(&peers, into.path(), || true));
         assert_eq!(std::fs::read(into.path().join(OLDER)).unwrap(), content[1..]);
@@ -204,11 +200,12 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_not_good_is_followed_by_the_next_and_nobody_gives_nothing() {
+    fn a_refused_checkpoint_is_followed_by_the_next_offer() {
         let dir = tempfile::tempdir().unwrap();
         let (a, b) = (lender(dir.path(), "a", NAME, b"new"), lender(dir.path(), "b", OLDER, b"old"));
         let answers = BTreeMap::from([("a".to_owned(), 1000), ("b".to_owned(), 1000)]);
-        let peers = Flaky { lenders: BTreeMap::from([a, b]), answers: Mutex::new(answers), asked: Mutex::default() };
+        let peers =
+            FlakyPeers { lenders: BTreeMap::from([a, b]), answers: Mutex::new(answers), asked: Mutex::default() };
         let into = tempfile::tempdir().unwrap();
         let mut looks = 0;
         assert!(run(&peers, into.path(), || {
@@ -216,30 +213,30 @@ mod tests {
             looks == 2
         }));
         assert!(!run(&peers, into.path(), || false));
-        let none = Flaky { lenders: BTreeMap::new(), answers: Mutex::default(), asked: Mutex::default() };
+        let none = FlakyPeers { lenders: BTreeMap::new(), answers: Mutex::default(), asked: Mutex::default() };
         assert!(!run(&none, into.path(), || true));
     }
 
     #[test]
-    fn a_peer_names_and_gives_nothing_but_checkpoints_and_keeps_to_its_rate() {
+    fn a_peer_serves_only_checkpoints_and_respects_its_rate_limit() {
         let dir = tempfile::tempdir().unwrap();
         let (_, lender) = lender(dir.path(), "a", NAME, &[7; 100_000]);
         std::fs::write(dir.path().join("secret"), "x").unwrap();
-        let ask = |file: &str| PieceAsk { partition: PartitionId(0), file: Some(file.into()), at: 0, bytes_max: 9 };
+        let ask = |file: &str| ChunkRequest { partition: PartitionId(0), file: Some(file.into()), at: 0, bytes_max: 9 };
         for name in ["../../secret", "/etc/passwd", "lock", "../0/00000000000000000007-9.ckpt", ""] {
-            assert_eq!(lender.piece(&ask(name)), None, "{name}");
+            assert_eq!(lender.chunk(&ask(name)), None, "{name}");
         }
-        assert!(!checkpoint::names("../00000000000000000007-9.ckpt", Offset(7)));
-        assert_eq!(lender.piece(&ask(NAME)).unwrap().bytes, [7; 9]);
-        // Deleted while it is lent: it can be read to its end.
+        assert!(!checkpoint::is_file_name("../00000000000000000007-9.ckpt", Offset(7)));
+        assert_eq!(lender.chunk(&ask(NAME)).unwrap().bytes, [7; 9]);
+        // A file that is deleted during a transfer stays readable.
         std::fs::remove_file(dir.path().join("a/0").join(NAME)).unwrap();
-        assert_eq!(lender.piece(&ask(NAME)).unwrap().total, 100_000);
-        let slow = Lender::new(dir.path().join("a"), 1_000_000);
+        assert_eq!(lender.chunk(&ask(NAME)).unwrap().total, 100_000);
+        let slow = CheckpointServer::new(dir.path().join("a"), 1_000_000);
         std::fs::write(dir.path().join("a/0").join(OLDER), [1; 200_000]).unwrap();
         let begin = Instant::now();
         for at in [0, 100_000, 199_999] {
-            let ask = PieceAsk { at, bytes_max: 100_000, ..ask(OLDER) };
-            assert!(slow.piece(&ask).is_some());
+            let ask = ChunkRequest { at, bytes_max: 100_000, ..ask(OLDER) };
+            assert!(slow.chunk(&ask).is_some());
         }
         assert!(begin.elapsed() >= Duration::from_millis(199), "200,000 bytes before the last one, 1,000,000 a second");
     }

@@ -1,5 +1,5 @@
-//! The successor's side of a switchover: it gets ready while the old active works, and takes over when that has stopped.
-//! That only makes the pause short: it fences in any case, so nothing rests on what is told, nor on its arrival.
+//! The successor's side of a switchover. The successor prepares while the old active still works, which shortens the
+//! pause. It always fences, so a lost or wrong handover message can delay a switchover but never corrupt the state.
 
 use std::time::{Duration, Instant};
 
@@ -8,39 +8,38 @@ use hotspare_kafka::Reader;
 use hotspare_system::thread;
 use hotspare_types::{Offset, PartitionId};
 
-use crate::active::{End, Tenure};
-use crate::control::Left;
+use crate::active::{Tenure, TenureEnd};
+use crate::control::HandoverResult;
 
-/// A replica that was at the end of the changelog so lately is caught up, though the active goes on writing.
-const LEVEL_WITHIN: Duration = Duration::from_millis(250);
-/// Between looks whether it is.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// A word may be lost, so it is said again so often.
-const SAY_EVERY: Duration = Duration::from_millis(50);
+/// A replica counts as caught up if it reached the end of the changelog this recently.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+/// The "ready" message can be lost, so the successor repeats it at this interval.
+const RESEND_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The active before.
+/// The successor's connection to the old active.
 pub struct Predecessor {
-    /// Tells it to stop.
-    pub tell_ready: Box<dyn Fn() + Send>,
-    /// Whether its node is gone, so that nobody will answer.
+    /// Sends the "ready" message, which asks the old active to stop.
+    pub send_ready: Box<dyn Fn() + Send>,
+    /// Whether the old active's node is dead.
     pub is_gone: Box<dyn Fn() -> bool + Send>,
 }
 
-/// What a switchover has brought.
+/// The timings and the final input offset of a handover.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Handed {
-    /// From the order until the old active stopped reading.
+pub(super) struct Handover {
+    /// The time from the promotion order until the old active stopped reading.
     pub(super) prepare: Duration,
-    /// The old active's last commit.
+    /// The duration of the old active's last commit.
     pub(super) last_commit: Duration,
-    /// When it stopped reading; none if it never said so.
+    /// When the old active stopped reading, or `None` if it never responded.
     pub(super) stopped_at: Option<Instant>,
-    /// Where the old active says that the input goes on.
+    /// The next input offset, as reported by the old active.
     next_input: Option<Offset>,
 }
 
-impl Handed {
-    /// What the old active committed must be what stands in the changelog.
+impl Handover {
+    /// Logs an error if the old active reported a different input offset than the changelog holds.
     pub(super) fn compare(&self, partition: PartitionId, found: Offset) {
         if let Some(told) = self.next_input.filter(|told| *told != found) {
             tracing::error!(%partition, %told, %found, "the old active left the input at another place than the changelog says");
@@ -55,47 +54,52 @@ impl Tenure {
         predecessor: &Predecessor,
         input: &mut dyn Reader,
         ordered_at: Instant,
-    ) -> Result<Handed, End> {
+    ) -> Result<Handover, TenureEnd> {
         let partition = self.partition;
         if let Err(error) = self.log.prepare(partition) {
-            // The fence will say what is wrong, if it still is.
+            // If the error persists, the fence reports it.
             tracing::debug!(%partition, %error, "not connected before the switchover");
         }
         fail_point!("handover_before_ready");
-        // Half of the time of a promotion, for the other half is that of an ordinary one. Then the old active is fenced as it is.
+        // Leave half of the timeout for the promotion itself. After this deadline, fence the old active without a
+        // handover.
         let give_up_at = ordered_at + self.rules.promote_timeout / 2;
-        while !self.statuses.is_level(partition, LEVEL_WITHIN) {
+        while !self.statuses.is_caught_up(partition, CAUGHT_UP_WITHIN) {
             if self.control.ending() {
-                return Err(End::Stopped);
+                return Err(TenureEnd::Stopped);
             }
             if (predecessor.is_gone)() || Instant::now() >= give_up_at {
-                return Ok(Handed { prepare: ordered_at.elapsed(), ..Handed::default() });
+                return Ok(Handover { prepare: ordered_at.elapsed(), ..Handover::default() });
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(CHECK_INTERVAL);
         }
         self.read_ahead(input)?;
-        let left = self.ask_to_leave(predecessor, give_up_at)?;
+        let left = self.request_stop(predecessor, give_up_at)?;
         fail_point!("handover_after_left");
         Ok(match left {
-            Some(Left { next_input, stopped_at, last_commit }) => Handed {
+            Some(HandoverResult { next_input, stopped_at, last_commit }) => Handover {
                 prepare: stopped_at.saturating_duration_since(ordered_at),
                 last_commit,
                 stopped_at: Some(stopped_at),
                 next_input,
             },
-            None => Handed { prepare: ordered_at.elapsed(), ..Handed::default() },
+            None => Handover { prepare: ordered_at.elapsed(), ..Handover::default() },
         })
     }
 
-    fn ask_to_leave(&self, predecessor: &Predecessor, give_up_at: Instant) -> Result<Option<Left>, End> {
+    fn request_stop(
+        &self,
+        predecessor: &Predecessor,
+        give_up_at: Instant,
+    ) -> Result<Option<HandoverResult>, TenureEnd> {
         loop {
-            (predecessor.tell_ready)();
+            (predecessor.send_ready)();
             fail_point!("handover_after_ready");
-            if let Some(left) = self.control.wait_left(SAY_EVERY) {
+            if let Some(left) = self.control.await_handover(RESEND_INTERVAL) {
                 return Ok(Some(left));
             }
             if self.control.ending() {
-                return Err(End::Stopped);
+                return Err(TenureEnd::Stopped);
             }
             if (predecessor.is_gone)() || Instant::now() >= give_up_at {
                 tracing::warn!(partition = %self.partition, epoch = %self.epoch, "the old active does not answer, fencing it");

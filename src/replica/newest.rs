@@ -1,4 +1,4 @@
-//! The newest commit that stands in a changelog, without reading the whole of it.
+//! Finds the last commit of a changelog partition by reading only its tail.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,64 +8,56 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
 
-/// Records looked at first, from the end backwards; if there is no progress record among them, eight times as many.
+/// The initial length of the searched tail. It grows eightfold until it contains a progress record.
 const LOOK_BACK: i64 = 1_000;
 const POLL: Duration = Duration::from_millis(100);
 /// Longest wait for the next record.
 const STALL: Duration = Duration::from_secs(30);
 
-/// The newest progress record that can be read.
+/// The last readable progress record of a changelog partition.
 #[derive(Clone, Debug)]
-pub struct Newest {
-    /// What it says.
+pub struct LastCommit {
     pub progress: Progress,
-    /// What it belongs to, if it tells.
     pub origin: Option<Origin>,
-    /// When it was written, in milliseconds since 1970.
+    /// The record's timestamp, in Unix milliseconds.
     pub at_ms: i64,
-    /// No other one stands behind it that cannot be read.
+    /// False if an unreadable progress record follows this one.
     pub is_last: bool,
 }
 
-/// The newest commit of a partition, and the settings by which its changelog is followed: those that the commit names. Where nothing was
-/// committed yet, they are those of the first partition. A node's own count where that has no commit either, and where the commit does not
-/// tell any that this version knows.
+/// Returns the last commit of a partition and the settings that the commit names.
 ///
-/// # Errors
-/// The changelog cannot be read.
-pub fn followed(
+/// A partition without commits inherits the settings of partition 0. The node's `own` settings apply if partition 0 is
+/// empty too, or if this version cannot decode the named settings.
+pub fn effective_settings(
     log: &dyn Topics,
     own: &Arc<Semantics>,
     partition: PartitionId,
-) -> Result<(Option<Newest>, Arc<Semantics>), LogError> {
-    let told = |newest: &Newest| {
+) -> Result<(Option<LastCommit>, Arc<Semantics>), LogError> {
+    let told = |newest: &LastCommit| {
         let hash = newest.progress.semantics_hash;
         own.with_hash(hash).or_else(|| newest.origin.as_ref()?.semantics(hash, own).map(Arc::new))
     };
-    let found = newest(log, partition)?;
+    let found = last_commit(log, partition)?;
     let settings = match &found {
         Some(newest) => told(newest),
         None if partition == PartitionId(0) => None,
-        None => {
-            newest(log, PartitionId(0))?.as_ref().and_then(told).and_then(|settings| settings.afresh()).map(Arc::new)
-        }
+        None => last_commit(log, PartitionId(0))?
+            .as_ref()
+            .and_then(told)
+            .and_then(|settings| settings.without_lineage())
+            .map(Arc::new),
     };
     Ok((found, settings.unwrap_or_else(|| Arc::clone(own))))
 }
 
-/// The epoch of the newest progress record; epochs only grow, so it is the highest. 0 where there is none.
-///
-/// # Errors
-/// The changelog cannot be read.
+/// The epoch of the last commit, or 0 if there is none. Epochs never decrease.
 pub fn highest_epoch(log: &dyn Topics, partition: PartitionId) -> Result<Epoch, LogError> {
-    Ok(newest(log, partition)?.map_or(Epoch(0), |newest| newest.progress.epoch))
+    Ok(last_commit(log, partition)?.map_or(Epoch(0), |newest| newest.progress.epoch))
 }
 
-/// The newest progress record; none where there is none.
-///
-/// # Errors
-/// The changelog cannot be read.
-pub fn newest(log: &dyn Topics, partition: PartitionId) -> Result<Option<Newest>, LogError> {
+/// Finds the last readable progress record, if any.
+pub fn last_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<LastCommit>, LogError> {
     let (start, end) = log.bounds(Topic::Changelog, partition)?;
     let mut look_back = LOOK_BACK;
     loop {
@@ -83,7 +75,7 @@ fn newest_between(
     partition: PartitionId,
     from: Offset,
     end: Offset,
-) -> Result<Option<Newest>, LogError> {
+) -> Result<Option<LastCommit>, LogError> {
     if from >= end {
         return Ok(None);
     }
@@ -99,10 +91,10 @@ fn newest_between(
                 if record.key == Some(Progress::key()) {
                     match record.value.map(Progress::decode) {
                         Some(Ok(progress)) => {
-                            let (origin, at_ms) = (Origin::of(&record.headers()), record.timestamp_ms);
-                            newest = Some(Newest { progress, origin, at_ms, is_last: true });
+                            let (origin, at_ms) = (Origin::from_headers(&record.headers()), record.timestamp_ms);
+                            newest = Some(LastCommit { progress, origin, at_ms, is_last: true });
                         }
-                        _ => newest.iter_mut().for_each(|newest: &mut Newest| newest.is_last = false),
+                        _ => newest.iter_mut().for_each(|newest: &mut LastCommit| newest.is_last = false),
                     }
                 }
             }

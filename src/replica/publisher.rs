@@ -35,7 +35,7 @@ struct TopicPublisher {
     topic: Topic,
     receipt: Receipt,
     journal: Journal,
-    /// Records for the next transaction.
+    /// Lost records that the next transaction writes again.
     missing: Vec<OwnedRecord>,
     /// During a replay, what the topic already holds.
     ahead: Option<PublishedSet>,

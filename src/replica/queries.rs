@@ -1,4 +1,5 @@
-//! Questions of clients to the thread that owns a replica. It answers between two commits, where the state is that of a commit.
+//! Passes client queries to the thread that owns a replica. The thread serves them between commits, from committed
+//! state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,133 +9,128 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::{Event, Log, LogError, Topic};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::{Epoch, Offset, PartitionId, Role};
-use hotspare_windows::store::{FoundSeries, OtherState, Query};
+use hotspare_windows::store::{Query, QueryPage, StaleCursor};
 use tokio::sync::oneshot;
 
 use crate::machine::Replica;
 use crate::status::Statuses;
 
-/// Who asked a moment ago will ask again: so long threads that wait for records look sooner.
-const ASKED_LATELY: Duration = Duration::from_secs(5);
-/// The longest wait for the thread of a replica.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// The longest look at the end of a changelog.
-const LOOK_WITHIN: Duration = Duration::from_secs(2);
+/// For this long after a query, replica threads poll more often, because more queries are likely.
+const FAST_POLL_PERIOD: Duration = Duration::from_secs(5);
+/// How long a query waits for the replica's thread.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time limit for reading the tail of the changelog.
+const TAIL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The questions that wait; a cheap handle.
+/// A shared queue of pending queries.
 #[derive(Clone, Debug, Default)]
 pub struct Queries(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// So that threads without a question need no lock.
+    /// The number of pending queries. Lets replica threads skip the lock when there are none.
     waiting: AtomicUsize,
-    book: Mutex<Book>,
+    book: Mutex<QueryQueue>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
-    questions: BTreeMap<PartitionId, Vec<Question>>,
+struct QueryQueue {
+    questions: BTreeMap<PartitionId, Vec<PendingQuery>>,
     asked_at: Option<Instant>,
-    /// Changelogs of which nothing but markers and aborted records lay between the place of the replica and the end.
+    /// Caches the offset range at the end of each changelog that holds only markers and aborted records.
     empty_ends: BTreeMap<PartitionId, (Offset, Offset)>,
 }
 
 #[derive(Debug)]
-struct Question {
+struct PendingQuery {
     query: Query,
-    reply: oneshot::Sender<Result<Answer, OtherState>>,
+    reply: oneshot::Sender<Result<QueryResponse, StaleCursor>>,
 }
 
-/// What a replica answers.
 #[derive(Clone, Debug)]
-pub struct Answer {
-    /// The open windows.
-    pub found: FoundSeries,
-    /// The tenure of the last commit that is in them; 0: none yet.
+pub struct QueryResponse {
+    pub found: QueryPage,
+    /// The epoch of the last included commit, or 0 before the first commit.
     pub epoch: Epoch,
-    /// Its number; 0: none yet.
+    /// The number of the last included commit, or 0 before the first commit.
     pub commit: u64,
-    /// The first input record that is not in them.
+    /// The first input offset that the result does not include.
     pub next_input: Offset,
 }
 
-/// An answer with its age.
+/// A query response with its staleness.
 #[derive(Clone, Debug)]
-pub struct Dated {
-    /// The answer.
-    pub answer: Answer,
-    /// Whether the active gave it or a standby.
+pub struct DatedResponse {
+    pub answer: QueryResponse,
+    /// The role of the replica that responded.
     pub role: Role,
-    /// Committed records of the changelog that are not in it, as far as known.
+    /// The known number of committed changelog records that the response does not include.
     pub lag_records: i64,
-    /// Everything that was committed so long ago is in it.
+    /// The response includes every commit older than this.
     pub age: Duration,
 }
 
-/// Why there is no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unanswered {
-    /// No replica of the partition is here that could answer.
+pub enum QueryError {
+    /// This node has no active or standby replica of the partition.
     NotHere,
-    /// The replica is known to have had all that was committed only so long ago; None: it never had.
+    /// The replica was last caught up this long ago, or never.
     Stale(Option<Duration>),
-    /// The replica is busy.
     Busy,
-    /// The cursor is of another state, or of one that was built anew since.
+    /// The cursor belongs to another replica, or the replica has been rebuilt since.
     OtherState,
 }
 
 impl Queries {
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn book(&self) -> MutexGuard<'_, QueryQueue> {
         self.0.book.lock()
     }
 
-    /// How long a thread may wait for records before it looks for questions.
-    pub(super) fn patience(&self, usual: Duration, asked_lately: Duration) -> Duration {
-        let is_late = |at: Instant| at.elapsed() < ASKED_LATELY;
+    /// The poll timeout for a replica thread, which is shorter after a recent query.
+    pub(super) fn poll_timeout(&self, usual: Duration, asked_lately: Duration) -> Duration {
+        let is_late = |at: Instant| at.elapsed() < FAST_POLL_PERIOD;
         if self.book().asked_at.is_some_and(is_late) { usual.min(asked_lately) } else { usual }
     }
 
-    /// Answers what waits for this replica, if its state is that of a commit now.
-    pub(super) fn answer(&self, replica: &Replica) {
-        if self.0.waiting.load(Ordering::Relaxed) == 0 || !replica.is_at_rest() {
+    /// Serves the pending queries for this replica, unless a commit is in progress.
+    pub(super) fn serve(&self, replica: &Replica) {
+        if self.0.waiting.load(Ordering::Relaxed) == 0 || !replica.is_queryable() {
             return;
         }
         let questions = self.book().questions.remove(&replica.partition()).unwrap_or_default();
         self.0.waiting.fetch_sub(questions.len(), Ordering::Relaxed);
-        for Question { query, reply } in questions {
+        for PendingQuery { query, reply } in questions {
             if reply.is_closed() {
                 continue;
             }
             let progress = replica.progress();
-            let answer = replica.store().find_open(&query).map(|found| Answer {
+            let answer = replica.store().find_open(&query).map(|found| QueryResponse {
                 found,
                 epoch: progress.map_or(Epoch(0), |progress| progress.epoch),
                 commit: progress.map_or(0, |progress| progress.commit),
                 next_input: progress.map_or(Offset(0), |progress| progress.next_input_offset),
             });
-            // Who asked may have gone meanwhile.
+            // The client may have disconnected.
             drop(reply.send(answer));
         }
     }
 
-    async fn ask(&self, partition: PartitionId, query: Query) -> Result<Answer, Unanswered> {
+    async fn submit(&self, partition: PartitionId, query: Query) -> Result<QueryResponse, QueryError> {
         let (reply, answer) = oneshot::channel();
         {
             let mut book = self.book();
             book.asked_at = Some(Instant::now());
-            book.questions.entry(partition).or_default().push(Question { query, reply });
+            book.questions.entry(partition).or_default().push(PendingQuery { query, reply });
             self.0.waiting.fetch_add(1, Ordering::Relaxed);
         }
-        if let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, answer).await {
-            return answer.map_err(|OtherState| Unanswered::OtherState);
+        if let Ok(Ok(answer)) = tokio::time::timeout(RESPONSE_TIMEOUT, answer).await {
+            return answer.map_err(|StaleCursor| QueryError::OtherState);
         }
         self.forget_closed();
-        Err(Unanswered::Busy)
+        Err(QueryError::Busy)
     }
 
-    /// Drops the questions whose askers have gone.
+    /// Drops the queries of clients that are no longer waiting.
     fn forget_closed(&self) {
         let mut book = self.book();
         let mut closed = 0;
@@ -145,40 +141,37 @@ impl Queries {
     }
 }
 
-/// Asks the replica of a partition that this node holds. Where it was not known for `max_age` that it has all that is committed, Kafka is asked
-/// for the end of the changelog first.
-///
-/// # Errors
-/// See [`Unanswered`].
+/// Queries this node's replica of a partition. If the replica was not caught up within `max_age`, first checks the end
+/// of the changelog in Kafka.
 pub async fn query(
     log: Arc<dyn Log>,
     statuses: &Statuses,
     partition: PartitionId,
     query: Query,
     max_age: Duration,
-) -> Result<Dated, Unanswered> {
-    let status = statuses.get(partition).ok_or(Unanswered::NotHere)?;
+) -> Result<DatedResponse, QueryError> {
+    let status = statuses.get(partition).ok_or(QueryError::NotHere)?;
     let role =
-        Some(status.role).filter(|role| matches!(role, Role::Active | Role::Standby)).ok_or(Unanswered::NotHere)?;
-    let mut level_at = status.level_at;
+        Some(status.role).filter(|role| matches!(role, Role::Active | Role::Standby)).ok_or(QueryError::NotHere)?;
+    let mut level_at = status.caught_up_at;
     if level_at.is_none_or(|at| at.elapsed() > max_age) {
         let (now, queries) = (Instant::now(), statuses.queries().clone());
-        let looked = tokio::task::spawn_blocking(move || queries.is_level(&*log, partition, status.applied));
+        let looked = tokio::task::spawn_blocking(move || queries.is_caught_up(&*log, partition, status.applied));
         if let Ok(Ok(true)) = looked.await {
             level_at = level_at.max(Some(now));
-            statuses.update(partition, |status| status.level_at = status.level_at.max(Some(now)));
+            statuses.update(partition, |status| status.caught_up_at = status.caught_up_at.max(Some(now)));
         }
     }
-    let stale = || Unanswered::Stale(level_at.map(|at| at.elapsed()));
+    let stale = || QueryError::Stale(level_at.map(|at| at.elapsed()));
     let level_at = level_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
-    let answer = statuses.queries().ask(partition, query).await?;
+    let answer = statuses.queries().submit(partition, query).await?;
     let lag_records = statuses.get(partition).map_or(0, |status| status.lag_records());
-    Ok(Dated { answer, role, lag_records, age: level_at.elapsed() })
+    Ok(DatedResponse { answer, role, lag_records, age: level_at.elapsed() })
 }
 
 impl Queries {
-    /// Whether nothing is committed behind this place of a changelog. Markers and aborted records may stand there.
-    fn is_level(&self, log: &dyn Log, partition: PartitionId, next: Offset) -> Result<bool, LogError> {
+    /// Whether the changelog has no committed records from `next` on. Markers and aborted records do not count.
+    fn is_caught_up(&self, log: &dyn Log, partition: PartitionId, next: Offset) -> Result<bool, LogError> {
         let (_, end) = log.bounds(Topic::Changelog, partition)?;
         if end <= next || self.book().empty_ends.get(&partition) == Some(&(next, end)) {
             return Ok(true);
@@ -186,8 +179,8 @@ impl Queries {
         let mut reader = log.reader(Topic::Changelog, "query")?;
         reader.assign(partition, next)?;
         let (begin, mut found) = (Instant::now(), None);
-        while found.is_none() && begin.elapsed() < LOOK_WITHIN {
-            reader.poll(LOOK_WITHIN, &mut |event| {
+        while found.is_none() && begin.elapsed() < TAIL_TIMEOUT {
+            reader.poll(TAIL_TIMEOUT, &mut |event| {
                 let is_level = match event {
                     Event::Record(..) => Ok(false),
                     Event::End(..) => Ok(true),

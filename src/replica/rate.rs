@@ -1,9 +1,10 @@
-//! How much a partition has to do.
+//! Measures the load of a partition.
 
 use std::time::{Duration, Instant};
 
-/// Of so long a time a rate is taken: longer than devices report apart, shorter than the calm that a move of actives waits for.
-const OVER: Duration = Duration::from_secs(60);
+/// The measuring period. It is longer than typical reporting intervals of devices, and shorter than the quiet period
+/// before a rebalance.
+const PERIOD: Duration = Duration::from_secs(60);
 
 /// How fast a counter grows, over whole minutes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -13,11 +14,11 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// The counter stands there now.
-    pub fn note(&mut self, now: Instant, count: u64) {
+    /// Records the current value of the counter.
+    pub fn record(&mut self, now: Instant, count: u64) {
         let (since, from) = *self.begin.get_or_insert((now, count));
         let passed = now.saturating_duration_since(since);
-        if passed < OVER {
+        if passed < PERIOD {
             return;
         }
         let per_s = u128::from(count.saturating_sub(from)) * 1000 / passed.as_millis().max(1);
@@ -25,7 +26,7 @@ impl Rate {
         self.begin = Some((now, count));
     }
 
-    /// Of the last whole minute; 0 in the first.
+    /// The rate during the last complete period, or 0 during the first period.
     #[must_use]
     pub fn per_s(&self) -> u64 {
         self.per_s
@@ -37,11 +38,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_that_of_the_last_whole_minute() {
+    fn the_rate_covers_the_last_complete_minute() {
         let begin = Instant::now();
         let mut rate = Rate::default();
         let mut note = |s: u64, count: u64| {
-            rate.note(begin + Duration::from_secs(s), count);
+            rate.record(begin + Duration::from_secs(s), count);
             rate.per_s()
         };
         assert_eq!((note(0, 5_000), note(59, 10_000)), (0, 0));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{CommitError, Committed, Event, Fenced, Log, LogError, OwnedRecord, Topic, Writer};
+use hotspare_kafka::{CommitError, CommitResult, Event, FenceResult, Log, LogError, OwnedRecord, Topic, Writer};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Origin, Progress, Receipt, Receipts, VERSION, kind};
 use hotspare_windows::store::Store;
@@ -23,7 +23,6 @@ const STALL: Duration = Duration::from_secs(10);
 /// The size at which a transaction is committed.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Max entries.
     pub entries: usize,
     /// Max bytes of keys and values.
     pub bytes: usize,
@@ -47,20 +46,20 @@ pub enum ReseedError {
 pub(super) struct ReseedCommit {
     pub(super) progress: Progress,
     pub(super) origin: Origin,
-    pub(super) committed: Committed,
+    pub(super) committed: CommitResult,
     /// The number of entries and tombstones that were written.
     pub(super) records: u64,
     /// The number of the newest commit that the changelog had; 0 if it had none.
     pub(super) found_commit: u64,
 }
 
-/// Fences the partition and reseeds it from a store that has a progress record. The new commit follows both the store's commit and the
-/// changelog's. An `origin.begun_anew_at` above the store's commit becomes the number of the new commit.
+/// Fences the partition and reseeds it from a state that has a progress record. The call can be repeated after an
+/// error.
 ///
-/// # Errors
-/// See [`ReseedError`]. The call can be repeated.
+/// The new commit follows both the state's commit and the changelog's. If `origin` marks an input restart after the
+/// state's commit, the mark moves to the new commit.
 pub fn reseed_offline(log: &dyn Log, store: &Store, origin: Origin, limits: Limits) -> Result<Progress, ReseedError> {
-    let Fenced { mut writer, .. } = log.fence(store.partition())?;
+    let FenceResult { mut writer, .. } = log.fence(store.partition())?;
     Ok(reseed(log, &mut *writer, store, Epoch(0), origin, limits)?.progress)
 }
 
@@ -101,12 +100,11 @@ pub(super) fn reseed(
     Ok(ReseedCommit { progress, origin, committed, records: batch.records, found_commit })
 }
 
-/// Receipts for a state of this time (milliseconds since 1970) that has none, so that a replay publishes nothing twice.
-///
-/// # Errors
-/// Kafka does not respond.
+/// Builds receipts for a state that has none, from its timestamp in Unix milliseconds, so that a replay publishes
+/// nothing twice.
 pub fn receipts_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Result<Receipts, LogError> {
-    let since = |topic| log.before(topic, partition, time_ms).map(|from| Some(Receipt { from, ..Receipt::default() }));
+    let since =
+        |topic| log.offset_for_time(topic, partition, time_ms).map(|from| Some(Receipt { from, ..Receipt::default() }));
     Ok(Receipts { output: since(Topic::Output)?, dead_letters: since(Topic::DeadLetters)? })
 }
 
@@ -183,7 +181,7 @@ impl BatchWriter<'_> {
         Ok(())
     }
 
-    fn commit(&mut self) -> Result<Committed, CommitError> {
+    fn commit(&mut self) -> Result<CommitResult, CommitError> {
         let records = std::mem::take(&mut self.pending);
         self.bytes = 0;
         let messages: Vec<_> = records.iter().map(|record| record.message(Topic::Changelog)).collect();

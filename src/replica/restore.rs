@@ -1,5 +1,5 @@
-//! Getting a replica's state back: the newest checkpoint that verifies and fits, else the one before, else one of a peer,
-//! else the changelog from its beginning. The log is asked first, so that a checkpoint of another log is refused.
+//! Restores a replica from the first usable source: local checkpoints (newest first), a peer's checkpoint, or the whole
+//! changelog. Checkpoints of another changelog are refused.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,51 +14,45 @@ use hotspare_windows::changelog::Progress;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Backing, Store};
 
-use crate::checkpoint::{Directory, Expect, Header, Loaded, Reason, Refused};
-use crate::fetch::{Peers, WORTH_RECORDS, fetch};
+use crate::checkpoint::{CheckpointFile, Directory, Header, RefusalReason, RefusedCheckpoint, Requirements};
+use crate::fetch::{FETCH_RECORDS_MIN, Peers, fetch};
 use crate::machine::Replica;
-use crate::newest::{Newest, followed};
-use crate::snapshot::{CheckpointRules, Checkpoints};
+use crate::newest::{LastCommit, effective_settings};
+use crate::snapshot::{CheckpointOptions, Checkpointer};
 use crate::status::Statuses;
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// Why a replica cannot be restored now.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The changelog cannot be asked.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The folder of the checkpoints cannot be used.
     #[error(transparent)]
     Folder(#[from] crate::checkpoint::CheckpointError),
 }
 
-/// What a restore needs.
+/// Restores the replicas of one node.
 #[derive(Clone)]
-pub struct Restore {
-    /// The topics.
+pub struct Restorer {
     pub log: Arc<dyn Log>,
-    /// The rules of aggregation in this node's configuration.
+    /// The settings in this node's configuration.
     pub semantics: Arc<Semantics>,
-    /// The rules of checkpoints.
-    pub rules: CheckpointRules,
-    /// Where the status is told.
+    pub rules: CheckpointOptions,
     pub statuses: Statuses,
-    /// Where the state is to be.
+    /// The node's resources for new states.
     pub backing: Backing,
-    /// Whom to ask for checkpoints; none: nobody.
+    /// The peers to download checkpoints from, or `None` to disable downloads.
     pub peers: Option<Arc<dyn Peers>>,
-    /// Partitions whose next replica comes from the changelog: one made from copies turned out to be wrong.
+    /// Partitions whose next restore must use the changelog, because their last replica turned out to be wrong.
     pub distrusted: Arc<Mutex<BTreeSet<PartitionId>>>,
 }
 
-impl Restore {
-    /// Restores a replica, and tries again until it succeeds or nobody wants it any more.
-    pub fn run(&self, partition: PartitionId, wanted: impl Fn() -> bool) -> Option<(Replica, Checkpoints)> {
+impl Restorer {
+    /// Restores a replica, retrying until it succeeds or `wanted` returns false.
+    pub fn run(&self, partition: PartitionId, wanted: impl Fn() -> bool) -> Option<(Replica, Checkpointer)> {
         let (mut said, begin) = (false, Instant::now());
         while wanted() {
-            match self.once(partition, &wanted) {
+            match self.try_restore(partition, &wanted) {
                 Ok((mut restored, source)) => {
                     restored.0.tell_devices(self.statuses.devices().clone());
                     self.statuses.update(partition, |status| {
@@ -84,9 +78,9 @@ impl Restore {
         None
     }
 
-    /// Sets the checkpoints of a partition aside, because a replica made from them turned out to be wrong or too old.
+    /// Sets a partition's checkpoints aside, because a replica restored from them was wrong or too old.
     ///
-    /// Nor is the next one taken from a peer: whose copy is the wrong one, only the changelog can tell.
+    /// The next restore also skips the peers, because only the changelog shows whose copy is wrong.
     pub fn distrust(&self, partition: PartitionId) {
         self.distrusted().insert(partition);
         let folder = self.rules.folder.join(partition.to_string());
@@ -96,22 +90,22 @@ impl Restore {
         }
     }
 
-    fn once(
+    fn try_restore(
         &self,
         partition: PartitionId,
         wanted: &dyn Fn() -> bool,
-    ) -> Result<((Replica, Checkpoints), &'static str), RestoreError> {
+    ) -> Result<((Replica, Checkpointer), &'static str), RestoreError> {
         let identity = self.log.identity()?;
         let (log_start, log_end) = self.log.bounds(Topic::Changelog, partition)?;
-        // Whatever this node's file says, it goes on with what the changelog names.
-        let (newest, semantics) = &followed(&*self.log, &self.semantics, partition)?;
+        // The settings in the changelog take precedence over this node's configuration.
+        let (newest, semantics) = &effective_settings(&*self.log, &self.semantics, partition)?;
         let differences: Vec<_> = semantics.differences(&self.semantics).into_iter().map(|it| it.key).collect();
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \
                 the changelog, which count; hotspare config diff shows the values");
         }
-        let checkpoints = Checkpoints::open(&self.rules, identity, partition, &self.statuses)?;
-        let expect = Expect {
+        let checkpoints = Checkpointer::open(&self.rules, identity, partition, &self.statuses)?;
+        let expect = Requirements {
             cluster: self.rules.cluster.clone(),
             kafka_cluster_id: checkpoints.identity().kafka_cluster_id.clone(),
             changelog_topic_id: checkpoints.identity().changelog_topic_id.clone(),
@@ -127,7 +121,7 @@ impl Restore {
         if let Some(replica) = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref()) {
             return Ok(((restored(replica), checkpoints), "checkpoint"));
         }
-        let worth = log_end.0.saturating_sub(log_start.0) >= WORTH_RECORDS;
+        let worth = log_end.0.saturating_sub(log_start.0) >= FETCH_RECORDS_MIN;
         let distrusted = self.distrusted().remove(&partition);
         if let Some(peers) = self.peers.as_deref().filter(|_| worth && !distrusted) {
             let mut replica = None;
@@ -144,29 +138,29 @@ impl Restore {
             }
         }
         tracing::info!(%partition, from = %log_start, to = %log_end, "restoring from the changelog");
-        let store = Store::backed(Arc::clone(semantics), partition, &self.backing);
+        let store = Store::with_backing(Arc::clone(semantics), partition, &self.backing);
         Ok(((restored(Replica::from_store(store, log_start)), checkpoints), "changelog"))
     }
 
-    /// A replica from the newest checkpoint here that is sound and fits.
+    /// Restores a replica from the newest valid local checkpoint.
     fn newest_checkpoint(
         &self,
         semantics: &Arc<Semantics>,
-        checkpoints: &Checkpoints,
-        expect: &Expect,
-        newest: Option<&Newest>,
+        checkpoints: &Checkpointer,
+        expect: &Requirements,
+        newest: Option<&LastCommit>,
     ) -> Option<Replica> {
         let partition = expect.partition;
-        let load = |loaded: Loaded| {
+        let load = |loaded: CheckpointFile| {
             check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
             if self.is_aborted(&loaded.header) {
                 let commit = Progress::decode(&loaded.header.progress).map_or(0, |progress| progress.commit);
                 let newest = newest.map_or(0, |newest| newest.progress.commit);
-                return Err(loaded.refused(Reason::CommitNotInChangelog { commit, newest }));
+                return Err(loaded.refused(RefusalReason::CommitNotInChangelog { commit, newest }));
             }
             let origin = loaded.header.origin.clone().or_else(|| newest?.origin.clone());
             let mut replica = self.load(semantics, partition, loaded)?;
-            replica.note_origin(origin);
+            replica.set_origin(origin);
             Ok(replica)
         };
         let (replica, refused) = checkpoints.directory().newest_valid(expect, load).unwrap_or_else(|error| {
@@ -199,10 +193,15 @@ impl Restore {
         self.distrusted.lock()
     }
 
-    fn load(&self, semantics: &Arc<Semantics>, partition: PartitionId, mut loaded: Loaded) -> Result<Replica, Refused> {
-        let mut store = Store::backed(Arc::clone(semantics), partition, &self.backing);
+    fn load(
+        &self,
+        semantics: &Arc<Semantics>,
+        partition: PartitionId,
+        mut loaded: CheckpointFile,
+    ) -> Result<Replica, RefusedCheckpoint> {
+        let mut store = Store::with_backing(Arc::clone(semantics), partition, &self.backing);
         store.watch_devices();
-        fill(&mut store, &mut loaded)?;
+        load_checkpoint(&mut store, &mut loaded)?;
         let next: Offset = loaded.header.changelog_offset;
         tracing::info!(%partition, offset = %next, entries = loaded.header.entries, "restored from a checkpoint");
         Ok(Replica::from_store(store, next))
@@ -210,21 +209,21 @@ impl Restore {
 }
 
 /// Checks that the changelog continues the checkpoint. Offsets cannot show this: a truncated changelog grows again.
-fn check_commit(header: &Header, newest: Option<&Newest>) -> Result<(), Reason> {
+fn check_commit(header: &Header, newest: Option<&LastCommit>) -> Result<(), RefusalReason> {
     let progress = Progress::decode(&header.progress)?;
     let commit = progress.commit;
     let Some(newest) = newest.filter(|newest| commit < newest.progress.commit || progress == newest.progress) else {
-        return Err(Reason::CommitNotInChangelog { commit, newest: newest.map_or(0, |newest| newest.progress.commit) });
+        return Err(RefusalReason::CommitNotInChangelog {
+            commit,
+            newest: newest.map_or(0, |newest| newest.progress.commit),
+        });
     };
     let reseeded_at = newest.origin.as_ref().map_or(0, |origin| origin.reseeded_at);
-    if commit < reseeded_at { Err(Reason::BeforeReseed { commit, reseeded_at }) } else { Ok(()) }
+    if commit < reseeded_at { Err(RefusalReason::BeforeReseed { commit, reseeded_at }) } else { Ok(()) }
 }
 
-/// Puts what a checkpoint holds into an empty store.
-///
-/// # Errors
-/// The checkpoint is damaged; the store is of no use then.
-pub fn fill(store: &mut Store, loaded: &mut Loaded) -> Result<(), Refused> {
+/// Loads a checkpoint into an empty state. After an error, the state must be discarded.
+pub fn load_checkpoint(store: &mut Store, loaded: &mut CheckpointFile) -> Result<(), RefusedCheckpoint> {
     store.reserve(loaded.header.entries);
     let mut applied = Ok(());
     loaded.for_each_entry(|key, value| {
@@ -243,28 +242,28 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use hotspare_kafka::TopicNames;
-    use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig};
-    use hotspare_types::{Piece, PieceAsk};
+    use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig};
+    use hotspare_types::{CheckpointChunk, ChunkRequest};
 
     use super::*;
-    use crate::checkpoint::Settings;
+    use crate::checkpoint::DirectoryOptions;
 
-    /// Nobody, but asked.
+    /// An empty set of peers that counts how often it is consulted.
     #[derive(Default)]
-    struct Asked(AtomicU32);
+    struct CountingPeers(AtomicU32);
 
-    impl Peers for Asked {
+    impl Peers for CountingPeers {
         fn holders(&self, _: PartitionId) -> Vec<String> {
             self.0.fetch_add(1, Ordering::Relaxed);
             Vec::new()
         }
 
-        fn piece(&self, _: &str, _: PieceAsk) -> Result<Option<Piece>, String> {
+        fn chunk(&self, _: &str, _: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
             Ok(None)
         }
     }
 
-    fn restore(folder: &std::path::Path, records: i64, peers: &Arc<Asked>) -> Restore {
+    fn restore(folder: &std::path::Path, records: i64, peers: &Arc<CountingPeers>) -> Restorer {
         let mut kafka = Kafka::default();
         kafka.create_topic("changelog", 1, TopicConfig { compact: true, ..TopicConfig::default() }).unwrap();
         let record = |number: i64| NewRecord {
@@ -284,16 +283,16 @@ mod tests {
             transaction_timeout: Duration::from_millis(500),
             operation_timeout: Duration::from_millis(500),
         };
-        let world = Arc::new(Seeded::new(1, 0, 1_800_000_000_000));
-        let rules = CheckpointRules {
+        let world = Arc::new(SeededWorld::new(1, 0, 1_800_000_000_000));
+        let rules = CheckpointOptions {
             folder: folder.to_owned(),
             cluster: "plant".to_owned(),
             interval: Duration::from_secs(60),
             changelog_records: 1_000_000,
-            files: Settings::default(),
+            files: DirectoryOptions::default(),
             age_max: Duration::from_secs(3600),
         };
-        Restore {
+        Restorer {
             log: Arc::new(ModelLog::new(Arc::new(Mutex::new(kafka)), world, options)),
             semantics: Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap()),
             rules,
@@ -313,25 +312,28 @@ mod tests {
         let header = Header::new("plant", &identity, PartitionId(0), Offset(70), &progress(7, 1));
         let check = |commit, digest, reseeded_at| {
             let origin = Some(hotspare_windows::changelog::Origin { reseeded_at, ..Default::default() });
-            check_commit(&header, Some(&Newest { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }))
+            check_commit(
+                &header,
+                Some(&LastCommit { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }),
+            )
         };
-        let missing = |newest| Err(Reason::CommitNotInChangelog { commit: 7, newest });
+        let missing = |newest| Err(RefusalReason::CommitNotInChangelog { commit: 7, newest });
         assert_eq!([check(7, 1, 7), check(9, 2, 0)], [Ok(()), Ok(())]);
         assert_eq!([check(6, 1, 0), check(7, 2, 0), check_commit(&header, None)], [6, 7, 0].map(missing));
-        assert_eq!(check(9, 2, 8), Err(Reason::BeforeReseed { commit: 7, reseeded_at: 8 }));
+        assert_eq!(check(9, 2, 8), Err(RefusalReason::BeforeReseed { commit: 7, reseeded_at: 8 }));
     }
 
     #[test]
-    fn peers_are_asked_where_it_is_worth_it_and_not_after_copies_turned_out_to_be_wrong() {
+    fn peers_are_used_only_for_large_changelogs_and_not_after_a_divergence() {
         let folder = tempfile::tempdir().unwrap();
-        let asked = Arc::<Asked>::default();
+        let asked = Arc::<CountingPeers>::default();
         let partition = PartitionId(0);
-        let run = |restore: &Restore| {
+        let run = |restore: &Restorer| {
             restore.run(partition, || true).expect("it is wanted");
             asked.0.load(Ordering::Relaxed)
         };
-        assert_eq!(run(&restore(folder.path(), WORTH_RECORDS - 1, &asked)), 0, "it is read as fast");
-        let large = restore(folder.path(), WORTH_RECORDS, &asked);
+        assert_eq!(run(&restore(folder.path(), FETCH_RECORDS_MIN - 1, &asked)), 0, "it is read as fast");
+        let large = restore(folder.path(), FETCH_RECORDS_MIN, &asked);
         assert_eq!(run(&large), 1);
         large.distrust(partition);
         assert_eq!(run(&large), 1, "from the changelog");

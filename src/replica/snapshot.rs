@@ -1,4 +1,4 @@
-//! When a replica's state goes to a checkpoint file, and how: copied at a commit, written by a thread of its own.
+//! Schedules checkpoints. The state is copied at a commit boundary and written by a background thread.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,34 +11,31 @@ use hotspare_system::{thread, wall_clock_ms};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
 use hotspare_types::{Offset, PartitionId};
 
-use crate::checkpoint::{CheckpointError, Directory, Header, Listed, Settings, Snapshot};
+use crate::checkpoint::{CheckpointError, Directory, DirectoryOptions, Header, ListedFile, Snapshot};
 use crate::machine::Replica;
 use crate::status::Statuses;
 
 /// From this format level on, all nodes can read checkpoints that carry an origin.
 const ORIGIN_FORMAT_LEVEL: u32 = 5;
 
-/// How checkpoints are taken.
 #[derive(Debug, Clone)]
-pub struct CheckpointRules {
-    /// Folder with one folder for each partition.
+pub struct CheckpointOptions {
+    /// The root folder, with one subfolder per partition.
     pub folder: PathBuf,
-    /// Name of the cluster.
     pub cluster: String,
-    /// Longest time between two.
+    /// The max time between two checkpoints.
     pub interval: Duration,
-    /// Changelog records after which the next one is due before that time.
+    /// A checkpoint is due early after this many changelog records.
     pub changelog_records: i64,
-    /// How the files are written and kept.
-    pub files: Settings,
+    pub files: DirectoryOptions,
     /// `delete.retention.ms` of the changelog: an older checkpoint may have missed tombstones.
     pub age_max: Duration,
 }
 
 /// Takes the checkpoints of one partition.
 #[derive(Debug, Clone)]
-pub struct Checkpoints {
-    rules: CheckpointRules,
+pub struct Checkpointer {
+    rules: CheckpointOptions,
     directory: Arc<Directory>,
     identity: LogIdentity,
     partition: PartitionId,
@@ -50,13 +47,10 @@ pub struct Checkpoints {
     statuses: Statuses,
 }
 
-impl Checkpoints {
-    /// Opens the partition's folder.
-    ///
-    /// # Errors
-    /// The folder cannot be made or read.
+impl Checkpointer {
+    /// Opens the partition's folder, creating it if necessary.
     pub fn open(
-        rules: &CheckpointRules,
+        rules: &CheckpointOptions,
         identity: LogIdentity,
         partition: PartitionId,
         statuses: &Statuses,
@@ -69,31 +63,29 @@ impl Checkpoints {
             partition,
             busy: Arc::default(),
             failed: Arc::default(),
-            // Spread over the partitions, so that a node does not write all of them at once.
+            // Stagger the partitions, so that a node does not write all checkpoints at once.
             last: Arc::new(Mutex::new((Some(Instant::now() - spread(partition, rules.interval)), Offset(0)))),
             statuses: statuses.clone(),
         })
     }
 
-    /// The folder.
     #[must_use]
     pub fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// The rules.
     #[must_use]
-    pub fn rules(&self) -> &CheckpointRules {
+    pub fn rules(&self) -> &CheckpointOptions {
         &self.rules
     }
 
-    /// Which log they belong to.
+    /// The changelog to which the checkpoints belong.
     #[must_use]
     pub fn identity(&self) -> &LogIdentity {
         &self.identity
     }
 
-    /// A checkpoint at this offset was loaded, so the next one is not due at once.
+    /// Records the offset of the restored checkpoint, so that the same state is not written again.
     pub fn loaded(&self, offset: Offset) {
         self.last.lock().1 = offset;
     }
@@ -127,12 +119,12 @@ impl Checkpoints {
     #[must_use]
     pub fn had_state(&self) -> bool {
         let files = self.directory.list_with_set_aside();
-        let mut headers = files.iter().filter_map(Listed::header);
+        let mut headers = files.iter().filter_map(ListedFile::header);
         headers.any(|header| header.cluster == self.rules.cluster && header.partition == self.partition)
     }
 
-    /// Takes a checkpoint if one is due: something came since the last, and that was long ago or much came. To be called when
-    /// the state is that of a progress record, and again and again where nothing comes any more.
+    /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
+    /// commit boundary, and also periodically while the changelog is idle.
     pub fn take_if_due(&self, replica: &Replica) {
         if self.is_due(replica) {
             self.take(replica);
@@ -146,7 +138,7 @@ impl Checkpoints {
             && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || news >= self.rules.changelog_records)
     }
 
-    /// For the simulation, which has to find it: a checkpoint of a state that is not committed, where that is armed.
+    /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
     pub(super) fn take_too_early(&self, replica: &Replica) {
         fail::fail_point!("checkpoint_before_commit", |_| self.take_if_due(replica));
     }
@@ -190,15 +182,15 @@ impl Checkpoints {
 
     fn header(&self, replica: &Replica) -> Option<Header> {
         Some(Header {
-            created_at_ms: wall_clock_ms() - self.level_age_ms(),
+            created_at_ms: wall_clock_ms() - self.staleness_ms(),
             origin: replica.origin().map(|origin| (**origin).clone()),
             ..Header::new(&self.rules.cluster, &self.identity, self.partition, replica.next(), replica.progress()?)
         })
     }
 
-    /// How long ago everything in the changelog was known to be applied: an older tombstone may be gone unread.
-    fn level_age_ms(&self) -> i64 {
-        let level_at = self.statuses.all().get(&self.partition).and_then(|status| status.level_at);
+    /// The time since the replica was last caught up. Tombstones written since then may expire unread.
+    fn staleness_ms(&self) -> i64 {
+        let level_at = self.statuses.all().get(&self.partition).and_then(|status| status.caught_up_at);
         level_at.map_or(0, |at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX))
     }
 }

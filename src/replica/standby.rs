@@ -15,46 +15,45 @@ use hotspare_types::{Offset, PartitionId, Role, invariants};
 use hotspare_windows::changelog::{Origin, Progress};
 use tokio::sync::oneshot;
 
-use crate::machine::{Divergence, OtherSemantics, Replica};
+use crate::machine::{Divergence, Replica, SettingsMismatch};
 use crate::reseed::MARKER_KEY;
-use crate::snapshot::Checkpoints;
+use crate::snapshot::Checkpointer;
 use crate::status::Statuses;
 
-/// Between commands a standby waits so long for records.
+/// How long the thread waits for records before it checks for commands.
 const POLL: Duration = Duration::from_millis(5);
-/// While a promotion waits for it.
+/// The poll timeout while a promotion is waiting for a replica.
 const POLL_URGENT: Duration = Duration::from_millis(1);
 const IDLE: Duration = Duration::from_millis(100);
 const LSO_EVERY: Duration = Duration::from_secs(1);
 
-/// A replica with what belongs to it.
-pub type Owned = (Box<Replica>, Checkpoints);
+/// A replica and its checkpointer, which move between threads together.
+pub type OwnedReplica = (Box<Replica>, Checkpointer);
 
 enum Command {
-    Follow(Owned),
-    HandOver { partition: PartitionId, until: Arc<OnceLock<Offset>>, reply: SyncSender<Owned> },
+    Follow(OwnedReplica),
+    HandOver { partition: PartitionId, until: Arc<OnceLock<Offset>>, reply: SyncSender<OwnedReplica> },
     Keep(PartitionId),
     Drop(PartitionId),
     Stop,
 }
 
-/// What the thread tells the node.
+/// Events that the standby thread reports to the node.
 #[derive(Debug)]
-pub enum Told {
-    /// The replica cannot be used any more and is to be built again. `distrust`: its checkpoints too.
+pub enum StandbyEvent {
+    /// The replica was dropped and must be restored again.
     Rebuild {
-        /// The partition.
         partition: PartitionId,
-        /// Whether its checkpoints are not to be trusted.
+        /// Whether the restore must avoid existing checkpoints.
         distrust: bool,
-        /// Whether it had the active's state before, so that building it again may well help.
-        was_level: bool,
+        /// Whether the replica was in sync before, which makes a rebuild likely to succeed.
+        was_in_sync: bool,
     },
-    /// The replica cannot be used, and building it again would end in the same.
+    /// The replica is unusable, and a rebuild would fail in the same way.
     Unusable(PartitionId),
 }
 
-/// The thread's handle.
+/// Owns the thread that runs all standbys of a node.
 pub struct Standbys {
     commands: Sender<Command>,
     thread: Option<JoinHandle<()>>,
@@ -63,14 +62,10 @@ pub struct Standbys {
 }
 
 impl Standbys {
-    /// Starts the thread.
-    ///
-    /// # Errors
-    /// The reader cannot be made.
     pub fn start(
         log: Arc<dyn Log>,
         statuses: Statuses,
-        told: impl Fn(Told) + Send + 'static,
+        told: impl Fn(StandbyEvent) + Send + 'static,
     ) -> Result<Self, LogError> {
         let (commands, inbox) = channel();
         let reader = log.reader(Topic::Changelog, "standby")?;
@@ -79,10 +74,10 @@ impl Standbys {
             log,
             inbox,
             statuses,
-            told: Box::new(told),
+            on_event: Box::new(told),
             replicas: BTreeMap::new(),
             retained: BTreeMap::new(),
-            leaving: BTreeMap::new(),
+            requested: BTreeMap::new(),
             lso_asked_at: Instant::now(),
         };
         let (alive, ended) = oneshot::channel();
@@ -98,22 +93,21 @@ impl Standbys {
     }
 
     fn send(&self, command: Command) {
-        // The thread ends only after `stop`, so there is nobody to miss the command.
+        // The send fails only after `stop`, when commands no longer matter.
         let _ = self.commands.send(command);
     }
 
     /// A handle for the threads of actives.
     #[must_use]
-    pub fn link(&self) -> Link {
-        Link(self.commands.clone())
+    pub fn link(&self) -> StandbyHandle {
+        StandbyHandle(self.commands.clone())
     }
 
-    /// Forgets a replica.
     pub fn forget(&self, partition: PartitionId) {
         self.send(Command::Drop(partition));
     }
 
-    /// Ends the thread; blocks as long as its last request takes.
+    /// Stops the thread, blocking until its current request has finished.
     pub fn stop(&mut self) {
         self.send(Command::Stop);
         if let Some(thread) = self.thread.take()
@@ -127,34 +121,35 @@ impl Standbys {
     pub async fn end(&mut self) {
         self.send(Command::Stop);
         if self.thread.is_some() {
-            // Nothing is ever sent.
+            // The channel carries no value. It closes when the thread ends.
             let _ = (&mut self.ended).await;
         }
         self.stop();
     }
 }
 
-/// A way to hand replicas to the thread and to get them from it.
+/// Transfers replicas to and from the standby thread.
 #[derive(Clone)]
-pub struct Link(Sender<Command>);
+pub struct StandbyHandle(Sender<Command>);
 
-impl Link {
-    /// Gives a replica to the thread, which follows the changelog from its place.
-    pub fn follow(&self, owned: Owned) {
+impl StandbyHandle {
+    /// Gives a replica to the standby thread, which follows the changelog from the replica's position.
+    pub fn follow(&self, owned: OwnedReplica) {
         let _ = self.0.send(Command::Follow(owned));
     }
 
-    /// Asks for a replica, to be given once it has applied everything up to an offset that may be set later.
+    /// Requests a replica. The standby thread sends it once `until` is set and the changelog is applied up to that
+    /// offset.
     #[must_use]
-    pub fn ask(&self, partition: PartitionId, until: &Arc<OnceLock<Offset>>) -> Receiver<Owned> {
-        // Without room: a replica leaves the thread only into the hands of somebody who waits for it.
+    pub fn request(&self, partition: PartitionId, until: &Arc<OnceLock<Offset>>) -> Receiver<OwnedReplica> {
+        // Use a rendezvous channel, so that a replica cannot be lost in the buffer of a cancelled promotion.
         let (reply, answer) = sync_channel(0);
         let _ = self.0.send(Command::HandOver { partition, until: Arc::clone(until), reply });
         answer
     }
 
-    /// Takes the wish back.
-    pub fn keep(&self, partition: PartitionId) {
+    /// Cancels a [`Self::request`].
+    pub fn cancel_request(&self, partition: PartitionId) {
         let _ = self.0.send(Command::Keep(partition));
     }
 }
@@ -164,25 +159,25 @@ struct Worker {
     log: Arc<dyn Log>,
     inbox: Receiver<Command>,
     statuses: Statuses,
-    told: Box<dyn Fn(Told) + Send>,
-    replicas: BTreeMap<PartitionId, Owned>,
+    on_event: Box<dyn Fn(StandbyEvent) + Send>,
+    replicas: BTreeMap<PartitionId, OwnedReplica>,
     /// Proven states that the changelog may lack. Their partitions are rebuilt in `replicas` meanwhile.
     retained: BTreeMap<PartitionId, Box<Replica>>,
-    leaving: BTreeMap<PartitionId, (Arc<OnceLock<Offset>>, SyncSender<Owned>)>,
+    requested: BTreeMap<PartitionId, (Arc<OnceLock<Offset>>, SyncSender<OwnedReplica>)>,
     lso_asked_at: Instant,
 }
 
-enum Trouble {
+enum FollowError {
     Diverged(Divergence),
-    OtherSemantics(OtherSemantics),
-    /// The same, and the changelog tells the settings that count.
-    OtherSettings,
+    UnknownSettings(SettingsMismatch),
+    /// The replica has the wrong settings, but can be rebuilt with the settings that the changelog names.
+    OutdatedSettings,
     Unreadable(String),
     /// The changelog does not continue from the replica's position.
     Discontinuity(String),
 }
 
-impl Trouble {
+impl FollowError {
     fn lost_commit() -> Self {
         Self::Discontinuity("the changelog lacks this replica's last commit".to_owned())
     }
@@ -190,26 +185,26 @@ impl Trouble {
 
 /// Applies one changelog record.
 fn follow(
-    (replica, checkpoints): &mut Owned,
+    (replica, checkpoints): &mut OwnedReplica,
     retained: Option<&Replica>,
     record: &Record<'_>,
     statuses: &Statuses,
-) -> Result<(), Trouble> {
+) -> Result<(), FollowError> {
     if replica.is_unconfirmed() {
-        return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(Trouble::lost_commit()) };
+        return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
     }
     if record.key == Some(Progress::key()) {
-        replica.note_origin(Origin::of(&record.headers()));
+        replica.set_origin(Origin::from_headers(&record.headers()));
     } else if record.key == Some(MARKER_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
-        return Err(Trouble::Discontinuity("the changelog is being reseeded".to_owned()));
+        return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
     }
     let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
         let has_settings = replica.origin().is_some_and(|it| it.semantics(other.found, replica.semantics()).is_some());
-        if has_settings { Trouble::OtherSettings } else { Trouble::OtherSemantics(other) }
+        if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
     })?;
     if is_commit && retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica);
-        statuses.queries().answer(replica);
+        statuses.queries().serve(replica);
     }
     Ok(())
 }
@@ -221,7 +216,7 @@ impl Worker {
             match self.inbox.recv_timeout(wait) {
                 Ok(Command::Stop) | Err(RecvTimeoutError::Disconnected) => return,
                 Ok(command) => {
-                    self.obey(command);
+                    self.handle(command);
                     continue;
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -230,12 +225,12 @@ impl Worker {
                 self.read();
                 fail_point!("standby_read");
                 self.hand_over();
-                self.ask_lso();
+                self.refresh_lso();
             }
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle(&mut self, command: Command) {
         match command {
             Command::Follow(mut owned) => {
                 let (partition, is_detached) = (owned.0.partition(), owned.0.is_detached());
@@ -243,7 +238,7 @@ impl Worker {
                     tracing::error!(%partition, %error, "changelog cannot be read");
                 }
                 self.statuses.update(partition, |status| {
-                    if status.role != Role::Promoting || !self.leaving.contains_key(&partition) {
+                    if status.role != Role::Promoting || !self.requested.contains_key(&partition) {
                         status.role = Role::Restoring;
                     }
                     status.input_lag_records = None;
@@ -251,13 +246,13 @@ impl Worker {
                 });
                 self.replicas.insert(partition, owned);
                 if is_detached {
-                    self.give_up(partition, Trouble::lost_commit());
+                    self.give_up(partition, FollowError::lost_commit());
                 }
             }
             Command::HandOver { partition, until, reply } => {
-                self.leaving.insert(partition, (until, reply));
+                self.requested.insert(partition, (until, reply));
             }
-            Command::Keep(partition) => drop(self.leaving.remove(&partition)),
+            Command::Keep(partition) => drop(self.requested.remove(&partition)),
             Command::Drop(partition) => {
                 self.retained.remove(&partition);
                 self.remove(partition);
@@ -267,7 +262,7 @@ impl Worker {
     }
 
     fn remove(&mut self, partition: PartitionId) {
-        self.leaving.remove(&partition);
+        self.requested.remove(&partition);
         if self.replicas.remove(&partition).is_some()
             && let Err(error) = self.reader.unassign(partition)
         {
@@ -277,10 +272,10 @@ impl Worker {
     }
 
     fn read(&mut self) {
-        let timeout = if self.leaving.is_empty() { POLL } else { POLL_URGENT };
+        let timeout = if self.requested.is_empty() { POLL } else { POLL_URGENT };
         let topic_id = self.reader.topic_id();
         let (replicas, retained, statuses) = (&mut self.replicas, &mut self.retained, &self.statuses);
-        let mut troubles: Vec<(PartitionId, Trouble)> = Vec::new();
+        let mut troubles: Vec<(PartitionId, FollowError)> = Vec::new();
         let mut touched = Vec::new();
         self.reader.poll(timeout, &mut |event| {
             let partition = match &event {
@@ -300,17 +295,18 @@ impl Worker {
                 Event::Record(_, record) => follow(owned, retained.get(&partition).map(Box::as_ref), &record, statuses),
                 // The marker of the replica's commit may still be on its way.
                 Event::End(_, end) if owned.0.is_unconfirmed() && end < owned.0.next() => Ok(()),
-                Event::End(..) if owned.0.is_unconfirmed() => Err(Trouble::lost_commit()),
+                Event::End(..) if owned.0.is_unconfirmed() => Err(FollowError::lost_commit()),
                 Event::End(_, end) => {
                     retention::judge(owned.0.reached_end(end), owned, retained, &topic_id).map(|(role, problem)| {
                         statuses.update(partition, |status| {
-                            // Who learns that it is level reads what it is in the same look.
+                            // Update everything under one lock, so that a caught-up status always has the matching
+                            // progress.
                             status.observe(retained.get(&partition).unwrap_or(&owned.0));
                             (status.role, status.problem, status.reseeding) = (role, problem, false);
                             if let Some((begin, source)) = status.restoring.take() {
                                 statuses.meters().time(&RESTORE_SECONDS, &[source], begin.elapsed());
                             }
-                            (status.lso, status.end_seen, status.level_at) = (end, Some(end), Some(Instant::now()));
+                            (status.lso, status.end_seen, status.caught_up_at) = (end, Some(end), Some(Instant::now()));
                         });
                     })
                 }
@@ -319,8 +315,8 @@ impl Worker {
                     _,
                     error @ (LogError::OffsetOutOfRange { .. }
                     | LogError::Truncated { .. }
-                    | LogError::CreatedAnew { .. }),
-                ) => Err(Trouble::Discontinuity(error.to_string())),
+                    | LogError::TopicRecreated { .. }),
+                ) => Err(FollowError::Discontinuity(error.to_string())),
                 Event::Error(_, error) => {
                     statuses.meters().count(&KAFKA_ERRORS, &["standby", error.class()]);
                     statuses.update(partition, |status| status.problem = Some(error.to_string()));
@@ -331,11 +327,11 @@ impl Worker {
         });
         for (partition, (replica, checkpoints)) in &self.replicas {
             let retained = self.retained.get(partition);
-            // Also if nothing is added to the changelog any more.
+            // A checkpoint can also become due while the changelog is idle.
             if retained.is_none() && replica.is_settled() {
                 checkpoints.take_if_due(replica);
             }
-            statuses.queries().answer(retained.unwrap_or(replica));
+            statuses.queries().serve(retained.unwrap_or(replica));
         }
         touched.sort_unstable();
         touched.dedup();
@@ -350,13 +346,13 @@ impl Worker {
         }
     }
 
-    fn give_up(&mut self, partition: PartitionId, trouble: Trouble) {
+    fn give_up(&mut self, partition: PartitionId, trouble: FollowError) {
         let was_level = self.replicas.get(&partition).is_some_and(|(replica, _)| replica.is_following());
-        let rebuild = |distrust| Told::Rebuild { partition, distrust, was_level };
+        let rebuild = |distrust| StandbyEvent::Rebuild { partition, distrust, was_in_sync: was_level };
         let (role, problem, told) = match trouble {
-            Trouble::Diverged(found) => {
+            FollowError::Diverged(found) => {
                 if let Err(violation) = invariants::digest_equal(found.commit, found.active, found.here) {
-                    // Not upheld: it is repaired here, and a replica may differ because its disk lied.
+                    // Report without panicking: a disk fault can cause a divergence, and the rebuild repairs it.
                     invariants::report(&violation, Some(partition));
                 }
                 let which = if found.sound { "" } else { "; its entries do not give its own digest" };
@@ -367,25 +363,25 @@ impl Worker {
                 tracing::error!(%partition, reason, "state divergence, rebuilding from the changelog");
                 (Role::Divergent, reason, rebuild(true))
             }
-            Trouble::Discontinuity(reason) => {
+            FollowError::Discontinuity(reason) => {
                 tracing::warn!(%partition, reason, "changelog does not continue this replica, rebuilding");
                 if self.retain_and_rebuild(partition) {
                     return;
                 }
                 (Role::Restoring, reason, rebuild(true))
             }
-            Trouble::Unreadable(reason) => {
+            FollowError::Unreadable(reason) => {
                 tracing::error!(%partition, reason, "changelog cannot be followed");
                 (Role::Divergent, reason, rebuild(false))
             }
-            Trouble::OtherSettings => {
+            FollowError::OutdatedSettings => {
                 let reason = "built anew with the settings of the changelog".to_owned();
                 tracing::warn!(%partition, reason, "replica has other settings than the changelog");
-                (Role::Restoring, reason, Told::Rebuild { partition, distrust: false, was_level: true })
+                (Role::Restoring, reason, StandbyEvent::Rebuild { partition, distrust: false, was_in_sync: true })
             }
-            Trouble::OtherSemantics(error) => {
+            FollowError::UnknownSettings(error) => {
                 tracing::error!(%partition, %error, "changelog cannot be followed");
-                (Role::Divergent, error.to_string(), Told::Unusable(partition))
+                (Role::Divergent, error.to_string(), StandbyEvent::Unusable(partition))
             }
         };
         self.remove(partition);
@@ -393,21 +389,21 @@ impl Worker {
             status.role = role;
             status.problem = Some(problem);
         });
-        (self.told)(told);
+        (self.on_event)(told);
     }
 
     fn hand_over(&mut self) {
-        let ready = |(partition, (until, _)): (&PartitionId, &(Arc<OnceLock<Offset>>, SyncSender<Owned>))| {
+        let ready = |(partition, (until, _)): (&PartitionId, &(Arc<OnceLock<Offset>>, SyncSender<OwnedReplica>))| {
             let (replica, _) = self.replicas.get(partition)?;
             replica.has_applied(*until.get()?).then_some(*partition)
         };
-        let ready: Vec<_> = self.leaving.iter().filter_map(ready).collect();
+        let ready: Vec<_> = self.requested.iter().filter_map(ready).collect();
         for partition in ready {
-            let Some((_, reply)) = self.leaving.remove(&partition) else { continue };
+            let Some((_, reply)) = self.requested.remove(&partition) else { continue };
             let Some(owned) = self.replicas.get_mut(&partition) else { continue };
-            match retention::judge(owned.0.worth(), owned, &mut self.retained, &self.reader.topic_id()) {
+            match retention::judge(owned.0.sync_state(), owned, &mut self.retained, &self.reader.topic_id()) {
                 Ok((Role::Standby, _)) => {}
-                // Who waits for it hears that there is no answer.
+                // Dropping `reply` makes the waiting promotion fail.
                 Ok(_) => continue,
                 Err(trouble) => {
                     self.give_up(partition, trouble);
@@ -424,14 +420,14 @@ impl Worker {
                 tracing::warn!(%partition, %error, "changelog cannot be let go");
             }
             if let Err(returned) = reply.send(owned) {
-                // The promotion was given up meanwhile.
-                self.obey(Command::Follow(returned.0));
+                // The promotion was cancelled in the meantime.
+                self.handle(Command::Follow(returned.0));
             }
         }
     }
 
-    /// Reaching the end tells the last stable offset, but a standby that lags does not reach it.
-    fn ask_lso(&mut self) {
+    /// Fetches the last stable offset for lagging standbys. Other standbys learn it when they reach the end.
+    fn refresh_lso(&mut self) {
         if self.lso_asked_at.elapsed() < LSO_EVERY {
             return;
         }

@@ -1,4 +1,4 @@
-//! What the replicas of a node are doing, for heartbeats, health and status. Written by their threads, read by all.
+//! The status of a node's replicas. Replica threads write it; heartbeats, health checks and metrics read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,39 +8,38 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::{
-    Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Longest, Offset, OpenTransaction, PartitionId, ReplicaReport,
+    Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Offset, OpenTransaction, PartitionId, RecentMax, ReplicaReport,
     Role,
 };
 use hotspare_windows::changelog::{Origin, Progress};
 
 use crate::devices::Devices;
-use crate::machine::{Checks, Replica};
+use crate::machine::{DigestChecks, Replica};
 use crate::queries::Queries;
 use crate::rate::Rate;
 
-/// What is told as the longest of late counts for so long at least, and for at most twice as long.
-pub const OF_LATE: Duration = Duration::from_secs(10);
+/// A recent maximum is reported for between one and two of these periods.
+pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 
-/// Letters of a trouble that peers are told.
-const TROUBLE_MAX: usize = 1_000;
+/// The max number of characters of a problem text in a heartbeat.
+const PROBLEM_CHARS_MAX: usize = 1_000;
 
 /// Incidents that may wait for the next heartbeat. Further incidents are only logged and counted.
 const QUEUED_INCIDENTS_MAX: usize = 1_024;
 
-/// One replica, as its thread last told.
+/// The status that a replica's thread last reported.
 #[derive(Debug, Clone)]
 pub struct ReplicaStatus {
-    /// What it is doing.
     pub role: Role,
-    /// Its own epoch, or the highest it has seen.
+    /// The epoch of the replica's tenure, or the highest epoch that it has seen.
     pub epoch: Epoch,
     /// Next changelog offset to apply.
     pub applied: Offset,
     /// Last stable offset as last seen.
     pub lso: Offset,
     /// When everything before the last stable offset was last known to be applied.
-    pub level_at: Option<Instant>,
-    /// The end of the changelog that was reached then.
+    pub caught_up_at: Option<Instant>,
+    /// The end offset of the changelog when the replica last reached it.
     pub end_seen: Option<Offset>,
     /// When the last commit was applied or written.
     pub commit_at: Option<Instant>,
@@ -48,65 +47,63 @@ pub struct ReplicaStatus {
     pub progress: Option<Progress>,
     /// Outcomes counted one by one since the first record: the left side of the conservation law.
     pub consumed: u64,
-    /// Readings a second, whoever the active was.
+    /// Readings per second in this partition, across tenures.
     pub rate: Rate,
     /// Series of the state.
     pub series: usize,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
-    /// Input records not yet read; only of an active.
+    /// The number of unread input records. Set only for an active.
     pub input_lag_records: Option<i64>,
     /// Whether the digest equals the active's.
     pub digest_equal: Option<bool>,
-    /// Comparisons of digests.
-    pub checks: Checks,
+    pub checks: DigestChecks,
     /// Changelog records that cannot be read and were not replaced yet.
     pub unreadable_records: usize,
-    /// When its thread turned last, outside a Kafka call.
-    pub turned_at: Instant,
-    /// Whether its thread is in a Kafka call that may last.
-    pub calls_kafka: bool,
-    /// Of an active: since when input waits without a commit; none: none waits.
+    /// When the replica's thread last completed a loop iteration or a Kafka call.
+    pub looped_at: Instant,
+    /// Whether the replica's thread is blocked in a Kafka call.
+    pub in_kafka_call: bool,
+    /// Since when input has been waiting for the active to commit, or `None` if no input waits.
     pub waiting_since: Option<Instant>,
-    /// Of an active: how long input waited for its commits of late.
-    pub waited: Longest<Instant>,
+    /// The longest time that input has recently waited for a commit.
+    pub waited: RecentMax<Instant>,
     /// When the last checkpoint was written.
     pub checkpoint_at: Option<Instant>,
-    /// Size of that checkpoint.
+    /// The size of the last checkpoint.
     pub checkpoint_bytes: Option<u64>,
-    /// While it restores: since when, and from what.
+    /// The start time and the source of a running restore.
     pub restoring: Option<(Instant, &'static str)>,
-    /// Why the last checkpoint was not written, if so.
+    /// The error of the last checkpoint write, if it failed.
     pub checkpoint_problem: Option<String>,
-    /// Why it does not go on, if so, for the operator.
+    /// The problem that currently blocks the replica.
     pub problem: Option<String>,
-    /// Why the last tenure here ended early, unless somebody has committed since.
+    /// Why this node's last tenure failed. Cleared by the next commit of any node.
     pub failure: Option<String>,
-    /// What keeps it from becoming the active.
-    pub barred: Option<Bar>,
+    /// Why the replica must not be promoted.
+    pub barred: Option<PromotionBar>,
     /// The replica is writing its whole state into the changelog. Only counts in the roles `Promoting` and `Active`.
     pub reseeding: bool,
-    /// What the last progress record belongs to.
+    /// The origin in the last progress record.
     pub origin: Option<Arc<Origin>>,
-    /// Of an active: where a producer's transaction holds the input back, and since when.
+    /// The offset of a producer's open transaction that blocks the active's input, and when it was noticed.
     pub open_transaction: Option<(Offset, Instant)>,
-    /// Hash of the settings by which it follows the changelog; none before the first look.
+    /// The hash of the replica's settings, or `None` until the replica is restored.
     pub settings_hash: Option<u64>,
 }
 
-/// Why a replica must not become the active. Only an operator can change that, and it holds as long as the changelog says the same.
+/// Why a replica must not be promoted. The bar holds until an operator changes the changelog.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bar {
-    /// For the operator.
+pub struct PromotionBar {
     pub why: String,
-    /// What the changelog belongs to.
+    /// The changelog's origin when the bar was set.
     pub origin: Option<Arc<Origin>>,
-    /// Where the input would go on; none: the cause is not there.
+    /// The committed input offset, if that offset is the cause of the bar.
     pub next_input: Option<Offset>,
 }
 
-impl Bar {
-    fn stands(&self, replica: &Replica) -> bool {
+impl PromotionBar {
+    fn still_applies(&self, replica: &Replica) -> bool {
         if self.origin.is_none() && self.next_input.is_none() {
             // The changelog was empty. Any progress record ends the bar, also one without an origin.
             return replica.progress().is_none();
@@ -127,7 +124,7 @@ impl ReplicaStatus {
             epoch: Epoch(0),
             applied: Offset(0),
             lso: Offset(0),
-            level_at: None,
+            caught_up_at: None,
             end_seen: None,
             commit_at: None,
             progress: None,
@@ -137,12 +134,12 @@ impl ReplicaStatus {
             state_bytes: 0,
             input_lag_records: None,
             digest_equal: None,
-            checks: Checks::default(),
+            checks: DigestChecks::default(),
             unreadable_records: 0,
-            turned_at: Instant::now(),
-            calls_kafka: false,
+            looped_at: Instant::now(),
+            in_kafka_call: false,
             waiting_since: None,
-            waited: Longest::new(OF_LATE, Instant::now()),
+            waited: RecentMax::new(RECENT_PERIOD, Instant::now()),
             checkpoint_at: None,
             checkpoint_bytes: None,
             restoring: None,
@@ -157,7 +154,7 @@ impl ReplicaStatus {
         }
     }
 
-    /// Takes over what the replica knows of itself.
+    /// Updates the status from the replica.
     pub fn observe(&mut self, replica: &Replica) {
         let commit = |progress: Option<&Progress>| progress.map(|progress| (progress.epoch, progress.commit));
         if commit(self.progress.as_ref()) != commit(replica.progress()) {
@@ -166,10 +163,10 @@ impl ReplicaStatus {
             self.consumed = replica.store().consumed();
             self.failure = None;
         }
-        self.barred.take_if(|bar| !bar.stands(replica));
+        self.barred.take_if(|bar| !bar.still_applies(replica));
         self.origin = replica.origin().cloned();
         if self.progress.is_some() {
-            self.rate.note(Instant::now(), self.consumed);
+            self.rate.record(Instant::now(), self.consumed);
         }
         self.settings_hash = Some(replica.semantics().settings_hash());
         self.epoch = self.epoch.max(replica.epoch_seen());
@@ -180,20 +177,20 @@ impl ReplicaStatus {
         self.digest_equal = replica.digest_equal();
         self.checks = replica.checks();
         self.unreadable_records = replica.unreadable_records();
-        self.turned_at = Instant::now();
+        self.looped_at = Instant::now();
     }
 
-    /// What is wrong with it, for the operator.
+    /// The replica's most important problem.
     #[must_use]
-    pub fn trouble(&self) -> Option<&String> {
+    pub fn main_problem(&self) -> Option<&String> {
         let barred = self.barred.as_ref().map(|bar| &bar.why);
         barred.or(self.problem.as_ref()).or(self.failure.as_ref())
     }
 
-    /// How long its thread has not turned; a Kafka call is no time in which it could have.
+    /// The time since the thread's last loop iteration, or zero during a Kafka call.
     #[must_use]
     pub fn loop_age(&self) -> Duration {
-        if self.calls_kafka { Duration::ZERO } else { self.turned_at.elapsed() }
+        if self.in_kafka_call { Duration::ZERO } else { self.looped_at.elapsed() }
     }
 
     /// For how long input has waited without a commit.
@@ -203,10 +200,10 @@ impl ReplicaStatus {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// What waited is committed.
-    pub fn waits_no_more(&mut self) {
+    /// Records that the waiting input has been committed.
+    pub fn end_wait(&mut self) {
         let waited = self.waiting();
-        self.waited.note(Instant::now(), waited);
+        self.waited.record(Instant::now(), waited);
         self.waiting_since = None;
     }
 
@@ -218,7 +215,7 @@ impl ReplicaStatus {
 
     fn report(&self, partition: PartitionId) -> ReplicaReport {
         let age_ms = |at: Instant| i64::try_from(at.elapsed().as_millis()).unwrap_or(i64::MAX);
-        let lag_ms = if self.lag_records() == 0 { 0 } else { self.level_at.map_or(i64::MAX, age_ms) };
+        let lag_ms = if self.lag_records() == 0 { 0 } else { self.caught_up_at.map_or(i64::MAX, age_ms) };
         ReplicaReport {
             partition,
             role: self.role,
@@ -236,7 +233,7 @@ impl ReplicaStatus {
             waited_ms: self.waited.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s(),
-            problem: self.trouble().map(|text| text.chars().take(TROUBLE_MAX).collect()),
+            problem: self.main_problem().map(|text| text.chars().take(PROBLEM_CHARS_MAX).collect()),
             barred: self.barred.is_some(),
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             open_transaction: self.open_transaction.filter(|_| self.role == Role::Active).map(|(offset, since)| {
@@ -253,8 +250,8 @@ pub struct Statuses(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     replicas: Mutex<BTreeMap<PartitionId, ReplicaStatus>>,
-    /// Comparisons of digests by replicas that are gone, for a counter must not forget what it has counted.
-    checks_before: Mutex<BTreeMap<PartitionId, Checks>>,
+    /// Digest checks of dropped replicas, kept so that the metric never decreases.
+    checks_before: Mutex<BTreeMap<PartitionId, DigestChecks>>,
     devices: Devices,
     meters: Meters,
     queries: Queries,
@@ -267,19 +264,16 @@ impl Statuses {
         self.0.replicas.lock()
     }
 
-    /// The devices of the replicas.
     #[must_use]
     pub fn devices(&self) -> &Devices {
         &self.0.devices
     }
 
-    /// What threads count for metrics.
     #[must_use]
     pub fn meters(&self) -> &Meters {
         &self.0.meters
     }
 
-    /// What clients ask the replicas.
     #[must_use]
     pub fn queries(&self) -> &Queries {
         &self.0.queries
@@ -317,11 +311,11 @@ impl Statuses {
         std::mem::take(&mut *self.0.incidents.lock())
     }
 
-    fn checks_before(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Checks>> {
+    fn checks_before(&self) -> MutexGuard<'_, BTreeMap<PartitionId, DigestChecks>> {
         self.0.checks_before.lock()
     }
 
-    /// Changes the status of a replica, which is made if it is new.
+    /// Updates the status of a replica, creating the entry if necessary.
     pub fn update(&self, partition: PartitionId, change: impl FnOnce(&mut ReplicaStatus)) {
         let mut replicas = self.lock();
         let status = replicas.entry(partition).or_insert_with(ReplicaStatus::new);
@@ -329,36 +323,34 @@ impl Statuses {
         change(status);
         if was_reseeding && !status.reseeding {
             // Otherwise the planner would take the duration of the reseed for a stall.
-            status.turned_at = Instant::now();
-            status.waiting_since = status.waiting_since.and(Some(status.turned_at));
+            status.looped_at = Instant::now();
+            status.waiting_since = status.waiting_since.and(Some(status.looped_at));
         }
     }
 
-    /// The replica is gone.
+    /// Removes the status of a dropped replica.
     pub fn remove(&self, partition: PartitionId) {
         if let Some(gone) = self.lock().remove(&partition) {
             self.checks_before().entry(partition).or_default().add(gone.checks);
         }
     }
 
-    /// Whether a replica follows the changelog and was at its end a moment ago.
+    /// Whether the replica is a standby that has recently reached the end of the changelog.
     #[must_use]
-    pub fn is_level(&self, partition: PartitionId, within: Duration) -> bool {
+    pub fn is_caught_up(&self, partition: PartitionId, within: Duration) -> bool {
         let replicas = self.lock();
-        // The end is told once: of a changelog that has not grown since, nothing more comes.
+        // The reader reports each end offset only once, so an idle changelog never refreshes the timestamp.
         let level = |status: &ReplicaStatus| {
-            status.level_at.is_some_and(|at| at.elapsed() <= within) || status.end_seen == Some(status.applied)
+            status.caught_up_at.is_some_and(|at| at.elapsed() <= within) || status.end_seen == Some(status.applied)
         };
         replicas.get(&partition).is_some_and(|status| status.role == Role::Standby && level(status))
     }
 
-    /// One of them.
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<ReplicaStatus> {
         self.lock().get(&partition).cloned()
     }
 
-    /// A copy of all.
     #[must_use]
     pub fn all(&self) -> BTreeMap<PartitionId, ReplicaStatus> {
         let mut all = self.lock().clone();
@@ -370,13 +362,13 @@ impl Statuses {
         all
     }
 
-    /// The settings by which replicas follow their changelogs, by their hashes.
+    /// The hashes of the settings that the replicas use.
     #[must_use]
     pub fn settings_hashes(&self) -> BTreeSet<u64> {
         self.lock().values().filter_map(|status| status.settings_hash).collect()
     }
 
-    /// Why a checkpoint was not written, if the last one of a replica was not.
+    /// The error of any replica whose last checkpoint write failed.
     #[must_use]
     pub fn checkpoint_problem(&self) -> Option<String> {
         self.lock().values().find_map(|status| status.checkpoint_problem.clone())
@@ -394,32 +386,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comparisons_of_a_replica_that_is_built_anew_go_on_counting() {
+    fn digest_checks_survive_a_rebuild() {
         let (statuses, partition) = (Statuses::default(), PartitionId(3));
         let note = |equal, different| {
-            statuses.update(partition, |status| status.checks = Checks { equal, different });
+            statuses.update(partition, |status| status.checks = DigestChecks { equal, different });
             statuses.all()[&partition].checks
         };
-        assert_eq!(note(5, 1), Checks { equal: 5, different: 1 });
+        assert_eq!(note(5, 1), DigestChecks { equal: 5, different: 1 });
         statuses.remove(partition);
-        assert_eq!(note(0, 0), Checks { equal: 5, different: 1 });
-        assert_eq!(note(2, 0), Checks { equal: 7, different: 1 });
+        assert_eq!(note(0, 0), DigestChecks { equal: 5, different: 1 });
+        assert_eq!(note(2, 0), DigestChecks { equal: 7, different: 1 });
     }
 
     #[test]
-    fn a_replica_at_the_end_of_a_changelog_that_does_not_grow_stays_level() {
+    fn a_replica_of_an_idle_changelog_stays_caught_up() {
         let (statuses, partition) = (Statuses::default(), PartitionId(0));
-        let is_level = || statuses.is_level(partition, Duration::from_millis(250));
+        let is_level = || statuses.is_caught_up(partition, Duration::from_millis(250));
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60));
         statuses.update(partition, |status| {
-            (status.role, status.applied, status.level_at) = (Role::Standby, Offset(7), long_ago);
+            (status.role, status.applied, status.caught_up_at) = (Role::Standby, Offset(7), long_ago);
         });
         assert!(!is_level(), "it was at the end long ago, and where that was is not known");
         statuses.update(partition, |status| status.end_seen = Some(Offset(7)));
         assert!(is_level(), "nothing came since");
         statuses.update(partition, |status| status.applied = Offset(9));
         assert!(!is_level(), "records came, and the end was not reached again");
-        statuses.update(partition, |status| status.level_at = Some(Instant::now()));
+        statuses.update(partition, |status| status.caught_up_at = Some(Instant::now()));
         assert!(is_level());
         statuses.update(partition, |status| (status.role, status.end_seen) = (Role::Restoring, Some(Offset(9))));
         assert!(!is_level(), "one that restores is no standby");

@@ -1,13 +1,13 @@
 use std::sync::Arc;
 
-use hotspare_kafka::{Committed, Topic};
+use hotspare_kafka::{CommitResult, Topic};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
-use crate::machine::{Replica, Worth};
+use crate::machine::{Replica, SyncState};
 
 const BASE_MS: i64 = 1_704_067_200_000;
 
@@ -33,7 +33,7 @@ impl Pair {
         Self { active: replica(), standby: replica(), log: Vec::new(), inputs: 0 }
     }
 
-    /// One reading of each of these devices, in one commit. Gives the records for the changelog.
+    /// Commits one reading per device and returns the changelog records.
     fn commit(&mut self, devices: &[&str]) -> Vec<Record> {
         for device in devices {
             let value = format!("{{\"device_id\":\"{device}\",\"ts\":{BASE_MS},\"a\":{}}}", self.inputs);
@@ -44,7 +44,7 @@ impl Pair {
                 value: Some(value.as_bytes()),
                 headers: Vec::new(),
             };
-            self.active.read(&record, Offset(0)).expect("no panic");
+            self.active.apply(&record, Offset(0)).expect("no panic");
             self.inputs += 1;
         }
         let transaction = self.active.transaction(Epoch(1), Offset(self.inputs));
@@ -53,7 +53,7 @@ impl Pair {
         let records: Vec<Record> = records.collect();
         self.log.extend_from_slice(&records);
         let changelog_next = Offset(i64::try_from(self.log.len()).unwrap());
-        self.active.committed(&transaction, Committed { changelog_next });
+        self.active.committed(&transaction, CommitResult { changelog_next });
         records
     }
 
@@ -61,13 +61,13 @@ impl Pair {
         self.log.push((key.to_vec(), value.map(<[u8]>::to_vec)));
     }
 
-    /// Follows to the end.
-    fn follow(&mut self) -> Worth {
+    /// Lets the standby apply the rest of the changelog.
+    fn follow(&mut self) -> SyncState {
         follow(&mut self.standby, &self.log)
     }
 
-    /// What a replica that is built from the changelog is worth, once compaction has left the newest of each key only.
-    fn restored(&self) -> (Replica, Worth) {
+    /// Restores a new replica from the fully compacted changelog.
+    fn restored(&self) -> (Replica, SyncState) {
         let newest = |place: usize| self.log[place + 1..].iter().all(|(key, _)| *key != self.log[place].0);
         let compacted: Vec<_> = (0..self.log.len()).filter(|place| newest(*place)).collect();
         let mut replica = replica();
@@ -80,7 +80,7 @@ impl Pair {
     }
 }
 
-fn follow(replica: &mut Replica, log: &[Record]) -> Worth {
+fn follow(replica: &mut Replica, log: &[Record]) -> SyncState {
     let from = usize::try_from(replica.next().0).unwrap();
     for (place, (key, value)) in log.iter().enumerate().skip(from) {
         replica.follow(Offset(i64::try_from(place).unwrap()), Some(key), value.as_deref()).expect("same rules");
@@ -88,25 +88,25 @@ fn follow(replica: &mut Replica, log: &[Record]) -> Worth {
     replica.reached_end(Offset(i64::try_from(log.len()).unwrap()))
 }
 
-fn lacking(worth: &Worth) -> &str {
+fn expect_incomplete(worth: &SyncState) -> &str {
     match worth {
-        Worth::Lacking(problem) => problem,
+        SyncState::Incomplete(problem) => problem,
         other => panic!("not lacking: {other:?}"),
     }
 }
 
 #[test]
-fn an_unreadable_record_harms_only_who_lacks_what_it_replaced() {
+fn an_unreadable_record_affects_only_replicas_without_the_previous_value() {
     let mut pair = Pair::new();
     let records = pair.commit(&["d1", "d2"]);
-    assert_eq!(pair.follow(), Worth::Level);
+    assert_eq!(pair.follow(), SyncState::InSync);
     let key = records[0].0.clone();
     pair.write(&key, Some(b"\x07garbage"));
-    // It has the entry from before; a replica that is built from what compaction leaves has not.
-    assert_eq!(pair.follow(), Worth::Level);
+    // The standby still has the previous value, but a replica restored after compaction does not.
+    assert_eq!(pair.follow(), SyncState::InSync);
     let warning = pair.standby.warning().expect("a warning");
     let (restored, worth) = pair.restored();
-    for said in [&warning, lacking(&worth)] {
+    for said in [&warning, expect_incomplete(&worth)] {
         for part in ["offset 3", "version 7", "device \"d1\", metric \"a\"", "Repair: "] {
             assert!(said.contains(part), "{part}: {said}");
         }
@@ -114,48 +114,48 @@ fn an_unreadable_record_harms_only_who_lacks_what_it_replaced() {
     assert!(!restored.is_following() && restored.unreadable_records() == 1);
     pair.commit(&["d2"]);
     assert!(pair.standby.warning().is_some());
-    lacking(&pair.restored().1);
-    // The next record of the key repairs both.
+    expect_incomplete(&pair.restored().1);
+    // The next record with this key repairs both replicas.
     pair.commit(&["d1"]);
-    assert_eq!((pair.follow(), pair.standby.warning()), (Worth::Level, None));
-    assert_eq!(pair.restored().1, Worth::Level);
+    assert_eq!((pair.follow(), pair.standby.warning()), (SyncState::InSync, None));
+    assert_eq!(pair.restored().1, SyncState::InSync);
 }
 
 #[test]
-fn who_is_promoted_beside_unreadable_records_writes_their_keys_anew() {
+fn a_new_active_rewrites_the_keys_of_unreadable_records() {
     let mut pair = Pair::new();
     let records = pair.commit(&["d1", "d2"]);
     let key = records[0].0.clone();
     pair.write(&key, Some(b""));
     pair.write(b"\x01 no key of a window", Some(b"garbage"));
-    assert_eq!(pair.follow(), Worth::Level);
+    assert_eq!(pair.follow(), SyncState::InSync);
     std::mem::swap(&mut pair.active, &mut pair.standby);
     let written = pair.commit(&[]);
     let of = |key: &[u8]| written.iter().find(|record| record.0 == key).map(|record| record.1.clone());
     assert_eq!(of(&key), Some(records[0].1.clone()), "what the active had");
     assert_eq!(of(b"\x01 no key of a window"), Some(None), "a tombstone for what is none of ours");
-    assert_eq!((pair.active.warning(), pair.restored().1), (None, Worth::Level));
+    assert_eq!((pair.active.warning(), pair.restored().1), (None, SyncState::InSync));
     assert_eq!(pair.commit(&["d2"]).len(), 2, "once is enough");
 }
 
 #[test]
-fn without_a_readable_progress_record_nobody_knows_how_far_the_input_is_consumed() {
+fn an_unreadable_progress_record_prevents_promotion() {
     let mut pair = Pair::new();
     pair.commit(&["d1"]);
-    assert_eq!(pair.follow(), Worth::Level);
+    assert_eq!(pair.follow(), SyncState::InSync);
     pair.write(Progress::key(), Some(b"\x01garbage"));
     let worth = pair.follow();
-    assert!(lacking(&worth).contains("progress record"), "{worth:?}");
+    assert!(expect_incomplete(&worth).contains("progress record"), "{worth:?}");
     assert_eq!(pair.standby.digest_equal(), Some(true), "the digest tells nothing of it");
     pair.commit(&["d2"]);
-    assert_eq!(pair.follow(), Worth::Level);
+    assert_eq!(pair.follow(), SyncState::InSync);
 }
 
 #[test]
 fn a_record_that_no_active_wrote_is_seen_even_after_the_last_commit() {
     let mut pair = Pair::new();
     let records = pair.commit(&["d1", "d2"]);
-    assert_eq!(pair.follow(), Worth::Level);
+    assert_eq!(pair.follow(), SyncState::InSync);
     pair.write(&records[0].0, None);
-    assert!(matches!(pair.follow(), Worth::Diverged(found) if found.sound), "an entry is gone");
+    assert!(matches!(pair.follow(), SyncState::Diverged(found) if found.sound), "an entry is gone");
 }

@@ -47,7 +47,7 @@ impl Transaction {
         self.headers.take();
     }
 
-    /// In the order in which they are written: the dead letters and then the progress record are the last.
+    /// All messages in write order: changelog entries, outputs, dead letters, and finally the progress record.
     #[must_use]
     pub fn messages(&self) -> Vec<Message<'_>> {
         let Self { repaired, batch, progress, .. } = self;
@@ -87,7 +87,7 @@ impl Transaction {
         }
     }
 
-    /// The first input offset that it does not cover.
+    /// The first input offset that the transaction does not include.
     #[must_use]
     pub fn next_input(&self) -> Offset {
         self.batch.progress.next_input_offset

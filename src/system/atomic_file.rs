@@ -1,21 +1,19 @@
-//! The one place that replaces files on disk: a reader finds the old content or the new one, never a part.
+//! Replaces files atomically: a reader sees the old content or the new content, never a mix.
 //!
-//! Temporary file in the same folder, fsync, rename, fsync of the folder. Without the first fsync a crash could leave an
-//! empty file under the final name, without the second one the rename itself could be lost.
+//! The steps are: write a temporary file, fsync it, rename it, and fsync the folder. Without the first fsync, a crash
+//! could leave an empty file under the final name. Without the second, the rename could be lost.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-/// Ending of the names of temporary files. [`remove_leftovers`] deletes every file that has it.
+/// [`remove_leftovers`] deletes files with this suffix.
 pub const TEMP_SUFFIX: &str = ".tmp";
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// A file that appears under its name only when [`AtomicFile::persist`] has succeeded.
-///
-/// Dropped before that, it leaves nothing behind and the file of that name stays as it was. Not for two writers of one
-/// name at once: they would share the temporary file.
+/// A file that appears under its name only when [`AtomicFile::persist`] succeeds. Dropping it earlier leaves the old
+/// file unchanged. Concurrent writers of one path are not supported, because they would share the temporary file.
 #[derive(Debug)]
 pub struct AtomicFile {
     file: BufWriter<File>,
@@ -25,10 +23,7 @@ pub struct AtomicFile {
 }
 
 impl AtomicFile {
-    /// Opens the temporary file `<target>.tmp`, empty, beside `target`.
-    ///
-    /// # Errors
-    /// The folder does not exist or is not writable, or `target` has no file name.
+    /// Creates the empty temporary file `<target>.tmp`.
     pub fn create(target: &Path) -> io::Result<AtomicFile> {
         let name = target
             .file_name()
@@ -37,7 +32,7 @@ impl AtomicFile {
         temp_name.push(TEMP_SUFFIX);
         let temp = target.with_file_name(temp_name);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&temp)?;
-        // So that it is no leftover as long as it is written. Not every file system can do that.
+        // The lock protects the file from `remove_leftovers`. Some file systems do not support locks.
         let _ = file.try_lock();
         Ok(AtomicFile {
             file: BufWriter::with_capacity(BUFFER_BYTES, file),
@@ -47,10 +42,8 @@ impl AtomicFile {
         })
     }
 
-    /// Writes everything to the device and returns the temporary file's path, for a check before [`AtomicFile::persist`].
-    ///
-    /// # Errors
-    /// The device is full or failed; drop this file then, for after a failed fsync a second one proves nothing.
+    /// Syncs the temporary file and returns its path, so that the caller can verify it. After an error, drop the file:
+    /// a second fsync can succeed although data was lost.
     pub fn sync(&mut self) -> io::Result<&Path> {
         self.file.flush()?;
         disk::check(0)?;
@@ -58,11 +51,8 @@ impl AtomicFile {
         Ok(&self.temp)
     }
 
-    /// Puts the file in place under its final name. After `Ok` it survives a crash of the machine.
-    ///
-    /// # Errors
-    /// As [`AtomicFile::sync`], or the rename failed: the old file stays. If only the fsync of the folder failed, the new
-    /// file is in place but may be gone after a crash.
+    /// Renames the file into place durably. After an error the old file remains, unless only the fsync of the folder
+    /// failed: then the new file is in place but may not survive a crash.
     pub fn persist(mut self) -> io::Result<()> {
         self.sync()?;
         fs::rename(&self.temp, &self.target)?;
@@ -91,10 +81,7 @@ impl Drop for AtomicFile {
     }
 }
 
-/// Replaces the file `target` by one with these bytes, atomically and durably.
-///
-/// # Errors
-/// As [`AtomicFile::create`] and [`AtomicFile::persist`]; the old content is then still there.
+/// Replaces the content of `target` atomically and durably.
 pub fn write(target: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = AtomicFile::create(target)?;
     file.write_all(bytes)?;
@@ -102,9 +89,6 @@ pub fn write(target: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Makes additions to and removals from a folder durable.
-///
-/// # Errors
-/// The folder cannot be opened or the device failed.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     crate::disk::sync_all(&File::open(folder)?)
 }
@@ -116,11 +100,8 @@ fn sync_folder_of(file: &Path) -> io::Result<()> {
     }
 }
 
-/// Deletes what a crash left of unfinished writes in a folder; returns the number of files deleted. What is being written
-/// stays.
-///
-/// # Errors
-/// The folder cannot be read or a file not be deleted.
+/// Deletes the temporary files that a crash left in a folder, and returns their number. Files that are still being
+/// written are kept.
 pub fn remove_leftovers(folder: &Path) -> io::Result<usize> {
     let mut removed = 0;
     for entry in fs::read_dir(folder)? {
@@ -139,14 +120,13 @@ pub fn remove_leftovers(folder: &Path) -> io::Result<usize> {
 
 #[cfg(not(any(test, feature = "testing")))]
 mod disk {
-    /// Nothing to simulate outside tests.
     #[inline]
     pub(super) fn check(_bytes: usize) -> std::io::Result<()> {
         Ok(())
     }
 }
 
-/// A disk of this thread that is full after a number of bytes, for tests.
+/// Simulates a full disk in the current thread.
 #[cfg(any(test, feature = "testing"))]
 pub mod disk {
     use std::cell::Cell;
@@ -156,8 +136,8 @@ pub mod disk {
         static LEFT_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
     }
 
-    /// Runs `f` with a disk on which so many more bytes fit; at 0 left the next write or sync fails.
-    pub fn with_room_for<T>(bytes: usize, f: impl FnOnce() -> T) -> T {
+    /// Runs `f` with this many free bytes. Once they are used, every write and sync fails.
+    pub fn with_free_bytes<T>(bytes: usize, f: impl FnOnce() -> T) -> T {
         LEFT_BYTES.set(Some(bytes));
         let result = f();
         LEFT_BYTES.set(None);
@@ -203,12 +183,12 @@ mod tests {
         let path = folder.path().join("identity.json");
         write(&path, b"old").unwrap();
         for room in 0..=10 {
-            let error = disk::with_room_for(room, || write(&path, b"0123456789")).unwrap_err();
+            let error = disk::with_free_bytes(room, || write(&path, b"0123456789")).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::StorageFull, "room for {room} bytes");
             assert_eq!(fs::read(&path).unwrap(), b"old");
             assert_eq!(names(folder.path()), ["identity.json"]);
         }
-        disk::with_room_for(11, || write(&path, b"0123456789")).unwrap();
+        disk::with_free_bytes(11, || write(&path, b"0123456789")).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"0123456789");
     }
 

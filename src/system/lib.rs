@@ -1,8 +1,7 @@
-//! What the program takes from the operating system, where a simulation has to take its place: threads, channels between
-//! them, work that blocks, sockets. All of it has the names and the ways of the standard library and of tokio, which it is
-//! unless the feature `simulation` is on.
+//! Operating system services: threads, channels, sockets, locks, atomic files and failpoints.
 //!
-//! Clocks and random numbers need no names here: the simulation brings its own `clock_gettime` and `getrandom`.
+//! Threads, channels and sockets are re-exports of std and tokio, unless the `simulation` feature replaces them. Clocks
+//! and random numbers need no wrapper, because the simulation overrides `clock_gettime` and `getrandom`.
 
 pub mod atomic_file;
 pub mod failpoints;
@@ -26,7 +25,7 @@ pub use simulation::{disk, mpsc, net, spawn_blocking, thread};
 #[cfg(not(feature = "simulation"))]
 pub use tokio::{net, task::spawn_blocking};
 
-/// Milliseconds since 1970 by this machine's clock, which may jump: nothing that has to be exact rests on it.
+/// Unix time in milliseconds. The clock may jump, so correctness must not depend on it.
 #[must_use]
 pub fn wall_clock_ms() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

@@ -1,6 +1,6 @@
-//! Reading and writing of bytes. Every method of the reader gives None when the bytes do not go on as they must.
+//! Binary encoding primitives. Reader methods return `None` for truncated or invalid input.
 
-/// Writes a number of variable length.
+/// Writes an unsigned LEB128 integer.
 pub fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         #[allow(clippy::cast_possible_truncation, reason = "the lowest seven bits")]
@@ -11,18 +11,18 @@ pub fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Writes a signed number of variable length: 0, -1, 1, -2, ... as 0, 1, 2, 3, ...
+/// Writes a zigzag varint: 0, -1, 1, -2, ... become 0, 1, 2, 3, ...
 pub fn write_signed(out: &mut Vec<u8>, number: i64) {
     write_varint(out, ((number << 1) ^ (number >> 63)).cast_unsigned());
 }
 
-/// Writes bytes with their length before them.
+/// Writes length-prefixed bytes.
 pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     write_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Reads bytes from their beginning.
+/// A cursor over a byte slice.
 pub struct Reader<'a> {
     rest: &'a [u8],
 }
@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// What was not read yet.
+    /// Returns the unread bytes.
     #[inline]
     pub fn rest(&self) -> &'a [u8] {
         self.rest
@@ -76,14 +76,14 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// A finite double that is not -0.0.
+    /// Reads a double. Rejects NaN, infinities and -0.0.
     #[inline]
     pub fn double(&mut self) -> Option<f64> {
         let value = f64::from_bits(self.u64()?);
         if value.is_finite() && value.to_bits() != (-0.0f64).to_bits() { Some(value) } else { None }
     }
 
-    /// In its shortest form.
+    /// Reads an unsigned LEB128 integer. Rejects overlong encodings.
     #[inline]
     pub fn varint(&mut self) -> Option<u64> {
         let mut number = 0u64;
@@ -128,7 +128,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
         #[test]
-        fn numbers_come_back_and_have_one_form(number in any::<u64>(), shift in 0u32..64, bytes in prop::collection::vec(any::<u8>(), 1..12)) {
+        fn varints_round_trip_and_are_canonical(number in any::<u64>(), shift in 0u32..64, bytes in prop::collection::vec(any::<u8>(), 1..12)) {
             let number = number >> shift;
             let mut out = Vec::new();
             write_varint(&mut out, number);

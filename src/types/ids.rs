@@ -24,11 +24,11 @@ number!(
     PartitionId(u32)
 );
 number!(
-    /// Number that Raft gives to each tenure of an active; grows, per partition, for ever. 0 means none yet.
+    /// Numbers the tenures of a partition's actives. It only increases, and 0 means that there was no active yet.
     Epoch(u64)
 );
 number!(
-    /// Number of a node, never used again after its disk is lost. 0 means none yet.
+    /// Identifies a node and its disk. Ids are never reused, and 0 means that the node has not joined yet.
     NodeId(u64)
 );
 number!(
@@ -36,7 +36,7 @@ number!(
     Offset(i64)
 );
 
-/// Names one change of an active, such as `3-43`, in the logs and traces of all nodes: partition and epoch.
+/// Identifies a change of active in logs and traces by partition and epoch, such as `3-43`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventId(pub PartitionId, pub Epoch);
 

@@ -1,7 +1,7 @@
-//! What must hold whatever dies and when: each with a name, its meaning, the promise it serves, and a check that looks at
-//! plain facts only. Product, tests and the model of the protocol call the same checks.
+//! The system's invariants, each with a name and a pure check. The product, the tests and the protocol model share
+//! these checks.
 //!
-//! [`uphold`] counts and logs a violation and goes on; where debug assertions are on, as in tests, it panics.
+//! [`uphold`] counts and logs a violation, or panics if debug assertions are enabled.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,7 +16,7 @@ pub enum Promise {
     P1,
     /// Nothing vanishes: every record is accounted for.
     P3,
-    /// Fast: somebody is there to take over.
+    /// Fast: a standby is ready to take over.
     P4,
     /// One writer: a deposed active cannot write.
     P5,
@@ -35,22 +35,21 @@ macro_rules! invariants {
         }
 
         impl Invariant {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// Its name in metrics, logs and reports; never changed.
+            /// The stable name in metrics, logs and reports.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$name => $label,)+ }
             }
 
-            /// What it says, in one sentence.
+            /// A one-sentence description.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $(Self::$name => concat!($($meaning),+).trim_ascii(),)+ }
             }
 
-            /// The promise that would be broken without it.
+            /// The design promise that depends on this invariant.
             #[must_use]
             pub fn promise(self) -> Promise {
                 match self { $(Self::$name => Promise::$promise,)+ }
@@ -62,13 +61,13 @@ macro_rules! invariants {
 invariants! {
     /// Every candidate for a reading and every null record has exactly one outcome, and every record at least one.
     Conservation = "conservation", P3;
-    /// Commit numbers of a partition rise by one; where compaction removed progress records between two, they rise.
+    /// Commit numbers of a partition increase by one, or by more where compaction has removed progress records.
     CommitByOne = "commit_by_one", P1;
-    /// No committed record of a lower epoch stands after one of a higher.
+    /// A committed record never follows a record of a higher epoch.
     EpochNeverFalls = "epoch_never_falls", P5;
-    /// From commit to commit, the input offset up to which everything is counted never falls.
+    /// The committed input offset never decreases.
     InputOffsetNeverFalls = "input_offset_never_falls", P1;
-    /// From commit to commit, log time never falls.
+    /// Log time never decreases between commits.
     LogTimeNeverFalls = "log_time_never_falls", P1;
     /// A reading never lowers the watermark of its series.
     WatermarkNeverFalls = "watermark_never_falls", P1;
@@ -80,22 +79,21 @@ invariants! {
     DigestEqual = "digest_equal", P7;
     /// At most one node claims to be the active of a partition in an epoch.
     OneActivePerEpoch = "one_active_per_epoch", P5;
-    /// The epoch of an order is above every epoch ordered before and every one seen in the changelog.
+    /// A newly ordered epoch is higher than all earlier orders and all epochs seen in the changelog.
     OrderedEpochRises = "ordered_epoch_rises", P5;
     /// The active of a partition is not among its own standbys.
     ActiveIsNoStandby = "active_is_no_standby", P4;
-    /// While automatic acts are paused, no partition changes its active unless an operator or the end of a node asks for it.
+    /// During a pause, a partition changes its active only for an operator request or a node shutdown.
     NothingAutomaticWhilePaused = "nothing_automatic_while_paused", P8;
     /// The events of the history are numbered without holes.
     HistoryWithoutHoles = "history_without_holes", P8;
 }
 
-/// An invariant that does not hold, with the numbers that show it.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which one.
     pub invariant: Invariant,
-    /// The numbers.
+    /// The values that violate the invariant.
     pub found: String,
 }
 
@@ -116,42 +114,36 @@ fn never_falls<T: PartialOrd + fmt::Display>(invariant: Invariant, before: T, af
     ensure(after >= before, invariant, || format!("{after} after {before}"))
 }
 
-/// See [`Invariant::Conservation`]. `consumed` is counted at the way in, `outcomes` is the sum of the outcomes.
-///
-/// # Errors
-/// It does not hold.
+/// Checks that the number of consumed items equals the sum of all outcome counters and is at least the number of
+/// records.
 pub fn conservation(consumed: u64, outcomes: u64, records: u64) -> Result<(), Violation> {
     ensure(consumed == outcomes && consumed >= records, Invariant::Conservation, || {
         format!("{consumed} consumed of {records} records, {outcomes} outcomes")
     })
 }
 
-/// What a progress record says of its commit.
+/// The fields of a progress record that the invariants check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Commit {
-    /// Tenure that wrote it.
+    /// The epoch of the writer.
     pub epoch: Epoch,
-    /// Its number, from 1.
+    /// The commit number, starting at 1.
     pub number: u64,
-    /// First input offset that is not counted in it.
+    /// The first input offset that the commit does not include.
     pub next_input: Offset,
     /// Log time in milliseconds.
     pub log_time_ms: i64,
 }
 
-/// Whether progress records between two may be missing.
+/// Whether progress records may be missing between two commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Between {
-    /// None is: the second follows the first.
+    /// The commits are consecutive.
     Nothing,
-    /// Compaction may have removed some.
+    /// Compaction may have removed progress records.
     Compacted,
 }
 
-/// See [`Invariant::CommitByOne`].
-///
-/// # Errors
-/// It does not hold.
 pub fn commit_by_one(before: u64, after: u64, between: Between) -> Result<(), Violation> {
     let holds = match between {
         Between::Nothing => before.checked_add(1) == Some(after),
@@ -160,43 +152,24 @@ pub fn commit_by_one(before: u64, after: u64, between: Between) -> Result<(), Vi
     ensure(holds, Invariant::CommitByOne, || format!("commit {after} after commit {before}"))
 }
 
-/// See [`Invariant::EpochNeverFalls`].
-///
-/// # Errors
-/// It does not hold.
 pub fn epoch_never_falls(before: Epoch, after: Epoch) -> Result<(), Violation> {
     never_falls(Invariant::EpochNeverFalls, before, after)
 }
 
-/// See [`Invariant::InputOffsetNeverFalls`].
-///
-/// # Errors
-/// It does not hold.
 pub fn input_offset_never_falls(before: Offset, after: Offset) -> Result<(), Violation> {
     never_falls(Invariant::InputOffsetNeverFalls, before, after)
 }
 
-/// See [`Invariant::LogTimeNeverFalls`].
-///
-/// # Errors
-/// It does not hold.
 pub fn log_time_never_falls(before_ms: i64, after_ms: i64) -> Result<(), Violation> {
     never_falls(Invariant::LogTimeNeverFalls, before_ms, after_ms)
 }
 
-/// See [`Invariant::WatermarkNeverFalls`].
-///
-/// # Errors
-/// It does not hold.
 pub fn watermark_never_falls(before_ms: i64, after_ms: i64) -> Result<(), Violation> {
     never_falls(Invariant::WatermarkNeverFalls, before_ms, after_ms)
 }
 
-/// All that must hold from one commit to the next. Where records may be missing, one may also stand there again: that is how
-/// an operator replaces one that cannot be read.
-///
-/// # Errors
-/// The first that does not hold.
+/// Checks all invariants between two commits and returns the first violation. In a compacted range a commit may repeat,
+/// because an operator repairs an unreadable progress record by writing it again.
 pub fn succession(before: &Commit, after: &Commit, between: Between) -> Result<(), Violation> {
     if between == Between::Compacted && before == after {
         return Ok(());
@@ -211,38 +184,25 @@ pub fn succession(before: &Commit, after: &Commit, between: Between) -> Result<(
         })
 }
 
-/// See [`Invariant::ChangelogInOrder`]. `next` is the first offset that is not applied.
-///
-/// # Errors
-/// It does not hold.
+/// Checks that a changelog record is not applied twice. `next` is the first offset that has not been applied.
 pub fn changelog_in_order(next: Offset, offset: Offset) -> Result<(), Violation> {
     ensure(offset >= next, Invariant::ChangelogInOrder, || format!("offset {offset} where {next} is the next"))
 }
 
-/// See [`Invariant::PromotedAtLogEnd`]. `next` is the first changelog offset that the replica has not applied.
-///
-/// # Errors
-/// It does not hold.
+/// Checks that a promoted replica has caught up. `next` is the first changelog offset that it has not applied.
 pub fn promoted_at_log_end(next: Offset, stable_end: Offset) -> Result<(), Violation> {
     ensure(next >= stable_end, Invariant::PromotedAtLogEnd, || {
         format!("applied up to {next}, the last stable offset is {stable_end}")
     })
 }
 
-/// See [`Invariant::DigestEqual`].
-///
-/// # Errors
-/// It does not hold.
 pub fn digest_equal(commit: u64, active: u128, here: u128) -> Result<(), Violation> {
     ensure(active == here, Invariant::DigestEqual, || {
         format!("at commit {commit} the digest is {here:032x} here, {active:032x} at the active")
     })
 }
 
-/// See [`Invariant::OneActivePerEpoch`]. A claim: this node says that it is the active of the partition in this epoch.
-///
-/// # Errors
-/// It does not hold.
+/// Checks that no two nodes claim to be active for the same partition and epoch.
 pub fn one_active_per_epoch(claims: impl Iterator<Item = (PartitionId, Epoch, NodeId)>) -> Result<(), Violation> {
     let mut known = HashMap::new();
     for (partition, epoch, node) in claims {
@@ -254,20 +214,12 @@ pub fn one_active_per_epoch(claims: impl Iterator<Item = (PartitionId, Epoch, No
     Ok(())
 }
 
-/// See [`Invariant::OrderedEpochRises`].
-///
-/// # Errors
-/// It does not hold.
 pub fn ordered_epoch_rises(before: Epoch, in_changelog: Epoch, ordered: Epoch) -> Result<(), Violation> {
     ensure(ordered > before.max(in_changelog), Invariant::OrderedEpochRises, || {
         format!("epoch {ordered} ordered after {before}, {in_changelog} stands in the changelog")
     })
 }
 
-/// See [`Invariant::ActiveIsNoStandby`].
-///
-/// # Errors
-/// It does not hold.
 pub fn active_is_no_standby(active: Option<NodeId>, standbys: &[NodeId]) -> Result<(), Violation> {
     let twice = active.filter(|active| standbys.contains(active));
     ensure(twice.is_none(), Invariant::ActiveIsNoStandby, || {
@@ -275,20 +227,14 @@ pub fn active_is_no_standby(active: Option<NodeId>, standbys: &[NodeId]) -> Resu
     })
 }
 
-/// See [`Invariant::NothingAutomaticWhilePaused`]. `acted`: an automatic change was ordered in spite of a pause.
-///
-/// # Errors
-/// It does not hold.
+/// Fails if `acted` is set, which means that an automatic change was ordered during a pause.
 pub fn nothing_automatic_while_paused(acted: bool, seq: u64, partition: PartitionId) -> Result<(), Violation> {
     ensure(!acted, Invariant::NothingAutomaticWhilePaused, || {
         format!("event {seq} gave partition {partition} another active by itself")
     })
 }
 
-/// See [`Invariant::HistoryWithoutHoles`]. The first and the last number that are kept, and how many events are.
-///
-/// # Errors
-/// It does not hold.
+/// Checks that the number of retained events matches their first and last sequence numbers.
 pub fn history_without_holes(first: u64, last: u64, kept: usize) -> Result<(), Violation> {
     let holds = last.checked_sub(first).is_some_and(|more| usize::try_from(more).is_ok_and(|more| more + 1 == kept));
     ensure(holds, Invariant::HistoryWithoutHoles, || format!("{kept} events numbered from {first} to {last}"))
@@ -304,7 +250,7 @@ impl Violations {
         Self([const { AtomicU64::new(0) }; Invariant::ALL.len()])
     }
 
-    /// Counts it, and says so: the first one, and then each time that the number has doubled.
+    /// Counts a violation. Logs the first one, and again whenever the count doubles.
     fn count(&self, violation: &Violation, partition: Option<PartitionId>) {
         let invariant = violation.invariant;
         let Some(counter) = self.0.get(invariant as usize) else { return };
@@ -335,20 +281,17 @@ impl Violations {
     }
 }
 
-/// How often each invariant was violated in this process; all of them, also those that never were.
+/// The violation count of every invariant in this process, including zeros.
 pub fn violations() -> impl Iterator<Item = (Invariant, u64)> {
     VIOLATIONS.all()
 }
 
-/// Counts and logs a violation that the caller deals with itself.
+/// Counts and logs a violation that the caller handles.
 pub fn report(violation: &Violation, partition: Option<PartitionId>) {
     VIOLATIONS.count(violation, partition);
 }
 
-/// Counts and logs a violation and goes on.
-///
-/// # Panics
-/// On a violation, uncounted, where debug assertions are on.
+/// Counts and logs a violation. Panics instead if debug assertions are enabled.
 pub fn uphold(checked: Result<(), Violation>, partition: Option<PartitionId>) {
     VIOLATIONS.uphold(checked, partition);
 }

@@ -17,17 +17,18 @@ pub mod units;
 mod wall_time;
 
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
-pub use longest::Longest;
-pub use operation::{InputPlace, OperationId};
-pub use piece::{PIECE_BYTES_MAX, Piece, PieceAsk};
+pub use longest::RecentMax;
+pub use operation::{InputPosition, OperationId};
+pub use piece::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
 pub use report::{IncidentKind, IncidentReport, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role};
 pub use wall_time::WallTime;
 
-/// The newest level of the formats in which nodes talk and remember that this program knows: peer messages, Raft entries and
-/// snapshots, changelog records, checkpoints. Each node tells its own at the handshake and in its heartbeats; one that tells none
-/// has level 1. The cluster has a level too, in the replicated state: that of its oldest node when it was formed, raised by
-/// `hotspare upgrade finalize` alone. What a level added is written only when the cluster has that level (`may_write`), so
-/// until then every node can go back to the version before; from then on a program that knows less does not start.
+/// The highest format level that this program supports. A level covers peer messages, Raft entries, snapshots,
+/// changelog records and checkpoints.
+///
+/// Each node reports its level in handshakes and heartbeats. A cluster starts at the lowest level of its nodes, and
+/// only `hotspare upgrade finalize` raises it. Nodes write a level's formats only once the cluster has that level.
+/// Until then a rollback is possible; afterwards older programs refuse to start.
 ///
 /// - 1: the first release.
 /// - 2: acts `remove`, `replace` and `unsafe_recover`; checkpoints from peers.

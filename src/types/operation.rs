@@ -36,12 +36,12 @@ impl<'de> Deserialize<'de> for OperationId {
     }
 }
 
-/// Where an input is read on.
+/// Where to resume reading an input partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum InputPlace {
-    /// At the first record that there is.
+pub enum InputPosition {
+    /// At the earliest available record.
     Start,
-    /// After the last one.
+    /// After the latest record.
     End,
 }

@@ -1,37 +1,32 @@
-//! Checkpoints from peers: a replica without one asks for it piece by piece.
+//! Messages for downloading a checkpoint from a peer in chunks.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Offset, PartitionId};
 
-/// The longest piece, in bytes: between two of them heartbeats get through on the same connection.
-pub const PIECE_BYTES_MAX: u32 = 256 * 1024;
+/// Chunks are small so that they do not delay heartbeats on the same connection.
+pub const CHUNK_BYTES_MAX: u32 = 256 * 1024;
 
-/// What is asked of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PieceAsk {
-    /// The partition.
+pub struct ChunkRequest {
     pub partition: PartitionId,
-    /// The file, as an earlier answer named it; none: the newest.
+    /// The file name from an earlier response, or `None` for the newest checkpoint.
     pub file: Option<String>,
-    /// From this byte on.
+    /// The byte offset in the file.
     pub at: u64,
-    /// At most so many bytes, and never more than [`PIECE_BYTES_MAX`]; 0 asks only what there is.
+    /// Capped at [`CHUNK_BYTES_MAX`]. Use 0 to request only the metadata.
     pub bytes_max: u32,
 }
 
-/// A piece of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Piece {
-    /// The file.
+pub struct CheckpointChunk {
     pub file: String,
-    /// Its changelog offset, by its name.
+    /// The checkpoint's changelog offset, taken from the file name.
     pub changelog_offset: Offset,
-    /// Its length in bytes.
+    /// The file size in bytes.
     pub total: u64,
-    /// The piece begins at this byte.
+    /// The byte offset of this chunk in the file.
     pub at: u64,
-    /// The bytes.
     #[serde(with = "as_base64")]
     pub bytes: Vec<u8>,
 }

@@ -1,17 +1,16 @@
-//! Memory that comes to the processor before it is needed. To wait for one series after the other takes a sixth of a reading's time.
+//! CPU cache prefetching. Without it, cache misses on series take a sixth of the time of a reading.
 #![allow(unsafe_code)]
 
-/// So much comes at once.
 #[cfg(target_arch = "x86_64")]
-const LINE_BYTES: usize = 64;
+const CACHE_LINE_BYTES: usize = 64;
 
-/// Has the processor fetch a value, without waiting for it; what the value refers to is not fetched. Only where the language knows how to.
+/// Starts loading a value into the cache, without following its pointers. Does nothing except on x86-64.
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     #[cfg(target_arch = "x86_64")]
-    for at in (0..size_of_val(value)).step_by(LINE_BYTES) {
+    for at in (0..size_of_val(value)).step_by(CACHE_LINE_BYTES) {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: every such processor has it, and it neither reads nor writes anything that can be seen.
+        // SAFETY: every x86-64 CPU has SSE, and a prefetch has no observable effect.
         unsafe { _mm_prefetch(std::ptr::from_ref(value).cast::<i8>().wrapping_add(at), _MM_HINT_T0) };
     }
     #[cfg(not(target_arch = "x86_64"))]

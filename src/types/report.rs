@@ -7,11 +7,9 @@ use crate::{Epoch, Offset, PartitionId};
 /// State of one replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaReport {
-    /// The partition it is a replica of.
     pub partition: PartitionId,
-    /// What it is doing.
     pub role: Role,
-    /// Its own epoch as active, else the highest epoch it has seen in the changelog.
+    /// An active's own epoch. For other roles, the highest epoch seen in the changelog.
     pub epoch: Epoch,
     /// Next changelog offset to apply.
     pub applied: Offset,
@@ -23,36 +21,36 @@ pub struct ReplicaReport {
     pub lag_ms: i64,
     /// Commit number last applied or written.
     pub commit: u64,
-    /// Milliseconds since that commit; none before the first.
+    /// Time since the last commit, if there was one.
     pub commit_age_ms: Option<u64>,
-    /// Input records waiting; only of an active.
+    /// Active only: the number of unread input records.
     pub input_lag_records: Option<i64>,
-    /// Whether its digest equals the active's; none while unknown.
+    /// Whether the replica's digest matches the active's, once known.
     pub digest_equal: Option<bool>,
-    /// Milliseconds since its thread turned last, outside Kafka calls.
+    /// Time since the last iteration of the replica's loop, excluding Kafka calls.
     pub loop_age_ms: u64,
-    /// Of an active: milliseconds for which input has waited without a commit; 0: none waits.
+    /// Active only: how long input has been waiting for a commit, or 0 if none is waiting.
     #[serde(default)]
     pub waiting_ms: u64,
-    /// Of an active: the longest that input waited for a commit in the last ten to twenty seconds, in milliseconds.
+    /// Active only: the longest wait for a commit in the last 10 to 20 seconds.
     #[serde(default)]
     pub waited_ms: u64,
     /// The first input offset that is not part of the state; none before the first commit.
     #[serde(default)]
     pub next_input: Option<Offset>,
-    /// Readings a second over the last whole minute; 0: not known.
+    /// The reading rate over the last full minute, or 0 if unknown.
     #[serde(default)]
     pub readings_per_s: u64,
-    /// Why it does not go on, or did not become the active, for the operator.
+    /// Why the replica is blocked or its promotion failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// That keeps it from becoming the active until somebody has mended it.
+    /// The replica cannot be promoted until an operator fixes its problem.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub barred: bool,
     /// The replica is writing its whole state into the changelog, which may take minutes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reseeding: bool,
-    /// Of an active: the transaction of a producer that holds the input back.
+    /// Active only: an open producer transaction that blocks the input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_transaction: Option<OpenTransaction>,
 }
@@ -60,9 +58,9 @@ pub struct ReplicaReport {
 /// A transaction in the input that its producer has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenTransaction {
-    /// Where it begins: nothing behind that can be read.
+    /// The transaction's first offset. Later records cannot be read yet.
     pub offset: Offset,
-    /// For how long it is waited for, in milliseconds.
+    /// How long the transaction has blocked the input.
     pub for_ms: u64,
 }
 
@@ -78,40 +76,40 @@ pub enum Role {
     Promoting,
     /// Aggregating and writing.
     Active,
-    /// Was active and was refused by the broker.
+    /// A former active whose writes Kafka has rejected.
     Fenced,
-    /// Its state differs from the active's; never promoted.
+    /// The replica's state differs from the active's, so it cannot be promoted.
     Divergent,
 }
 
 /// Phases of a promotion on the promoted node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PromotionPhases {
-    /// Of a switchover: from the order until the old active had stopped reading.
+    /// Switchover only: from the order until the old active stopped reading.
     #[serde(default)]
     pub prepare: f64,
-    /// Of a switchover: the old active's last commit.
+    /// Switchover only: the old active's last commit.
     #[serde(default)]
     pub last_commit: f64,
-    /// From the order to the broker's refusal of the old active.
+    /// From the order until the old active was fenced.
     pub fence: f64,
-    /// From there until the changelog is applied to its end.
+    /// From the fence until the whole changelog was applied.
     pub catch_up: f64,
-    /// From there to the first commit.
+    /// From the end of the catch-up to the first commit.
     pub first_output: f64,
 }
 
-/// Where in a promotion a node dies.
+/// The point in a promotion at which a node exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PromotionPoint {
-    /// It has the order.
+    /// The node has received the promotion order.
     Ordered,
     /// Earlier writers are fenced.
     Fenced,
-    /// It has applied the changelog to its end.
+    /// The node has applied the whole changelog.
     CaughtUp,
-    /// It has committed, and told nobody yet.
+    /// The node has made its first commit but has not reported it.
     Committed,
 }
 
@@ -134,7 +132,6 @@ pub enum IncidentKind {
 }
 
 impl IncidentKind {
-    /// All kinds.
     pub const ALL: [Self; 6] = [
         Self::ChangelogReseeded,
         Self::OutputsRewritten,
@@ -161,9 +158,7 @@ impl IncidentKind {
 /// An incident as a replica reports it to the control plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IncidentReport {
-    /// The input partition.
     pub partition: PartitionId,
-    /// What happened.
     pub kind: IncidentKind,
     /// A description for the operator.
     pub detail: String,

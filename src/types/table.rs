@@ -1,31 +1,29 @@
-//! Very many small entries, found by their hashes. What it takes to find one is in the entry itself, so that mostly one line has to
-//! come from memory, where a usual map needs two; and the table grows by halves, in the order of its places, where a map doubles.
+//! An open-addressing hash table for millions of small entries. Entries store their own hash, so a lookup usually
+//! touches one cache line where `HashMap` touches two. The table grows by 50 % and rehashes sequentially.
 
 use crate::prefetch::prefetch;
 
-/// What can be in a table.
 pub trait Entry: Copy {
-    /// What stands where there is none.
+    /// The value of an empty slot.
     const NONE: Self;
 
-    /// Whether it is that.
     fn is_none(&self) -> bool;
 
-    /// Its place goes by this; never changes.
+    /// Must not change while the entry is in the table.
     fn hash(&self) -> u32;
 }
 
-/// Each is at the place of its hash, or at the next one that was free.
+/// Resolves collisions by linear probing.
 #[derive(Debug)]
 pub struct Table<T> {
-    /// Never all taken. The places have the order of the hashes.
-    places: Vec<T>,
+    /// Ordered by hash. At least one slot is always empty.
+    slots: Vec<T>,
     len: usize,
 }
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Self { places: Vec::new(), len: 0 }
+        Self { slots: Vec::new(), len: 0 }
     }
 }
 
@@ -34,44 +32,43 @@ impl<T: Entry> Table<T> {
         self.len
     }
 
-    /// Bytes of memory that it takes.
+    /// The allocated memory.
     pub fn bytes(&self) -> usize {
-        self.places.len() * size_of::<T>()
+        self.slots.len() * size_of::<T>()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.places.iter().filter(|entry| !entry.is_none())
+        self.slots.iter().filter(|entry| !entry.is_none())
     }
 
-    /// Makes room for so many more.
     pub fn reserve(&mut self, more: usize) {
-        // A quarter stays empty: with less, it takes long to find an end.
+        // Keep the load factor below 75 %, so that probe sequences stay short.
         let room_for = |entries: usize| entries * 4 / 3 + 1;
-        if room_for(self.len + more) > self.places.len() {
+        if room_for(self.len + more) > self.slots.len() {
             let places = vec![T::NONE; room_for(self.len + more.max(self.len / 2))];
-            for entry in &std::mem::replace(&mut self.places, places) {
+            for entry in &std::mem::replace(&mut self.slots, places) {
                 if !entry.is_none()
                     && let Err(at) = self.position(entry.hash(), |_| false)
                 {
-                    self.places[at] = *entry;
+                    self.slots[at] = *entry;
                 }
             }
         }
     }
 
-    /// Adds an entry that is not there.
+    /// The entry must not be in the table yet.
     pub fn insert(&mut self, entry: T) {
         self.find_or_insert(entry, |_| false);
     }
 
-    /// The entry of the same hash that `is_it`; if there is none, adds the one that is given.
+    /// Returns the matching entry, or inserts `entry` and returns `None`.
     #[inline]
     pub fn find_or_insert(&mut self, entry: T, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
         self.reserve(1);
         match self.position(entry.hash(), is_it) {
-            Ok(at) => self.places.get_mut(at),
+            Ok(at) => self.slots.get_mut(at),
             Err(at) => {
-                self.places[at] = entry;
+                self.slots[at] = entry;
                 self.len += 1;
                 None
             }
@@ -80,45 +77,45 @@ impl<T: Entry> Table<T> {
 
     #[inline]
     pub fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&T> {
-        self.places.get(self.position(hash, is_it).ok()?)
+        self.slots.get(self.position(hash, is_it).ok()?)
     }
 
     #[inline]
     pub fn find_mut(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
         let at = self.position(hash, is_it).ok()?;
-        self.places.get_mut(at)
+        self.slots.get_mut(at)
     }
 
-    /// Has the processor fetch the place of this hash, so that it is there when it is needed.
+    /// Prefetches the slot of this hash into the CPU cache.
     #[inline]
     pub fn prefetch(&self, hash: u32) {
-        if let Some(place) = self.places.get(self.home(hash)) {
+        if let Some(place) = self.slots.get(self.home(hash)) {
             prefetch(place);
         }
     }
 
     pub fn remove(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) {
         let Ok(mut gap) = self.position(hash, is_it) else { return };
-        // Those behind it move up, unless they would come before the place where they are looked for.
+        // Backward-shift deletion: move later entries into the gap, but never before their home slot.
         let mut at = self.after(gap);
-        while !self.places[at].is_none() {
-            let home = self.home(self.places[at].hash());
+        while !self.slots[at].is_none() {
+            let home = self.home(self.slots[at].hash());
             if self.distance(home, at) >= self.distance(gap, at) {
-                self.places[gap] = self.places[at];
+                self.slots[gap] = self.slots[at];
                 gap = at;
             }
             at = self.after(at);
         }
-        self.places[gap] = T::NONE;
+        self.slots[gap] = T::NONE;
         self.len -= 1;
     }
 
-    /// Where an entry is, or else where it would be.
+    /// The index of the matching entry, or else of the empty slot where it belongs.
     #[inline]
     fn position(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Result<usize, usize> {
         let mut at = self.home(hash);
         loop {
-            match self.places.get(at) {
+            match self.slots.get(at) {
                 Some(entry) if entry.is_none() => return Err(at),
                 Some(entry) if entry.hash() == hash && is_it(entry) => return Ok(at),
                 Some(_) => at = self.after(at),
@@ -130,16 +127,16 @@ impl<T: Entry> Table<T> {
     #[inline]
     #[allow(clippy::cast_possible_truncation, reason = "below the number of places")]
     fn home(&self, hash: u32) -> usize {
-        ((u128::from(hash) * self.places.len() as u128) >> 32) as usize
+        ((u128::from(hash) * self.slots.len() as u128) >> 32) as usize
     }
 
     #[inline]
     fn after(&self, at: usize) -> usize {
-        if at + 1 == self.places.len() { 0 } else { at + 1 }
+        if at + 1 == self.slots.len() { 0 } else { at + 1 }
     }
 
     fn distance(&self, from: usize, to: usize) -> usize {
-        if from <= to { to - from } else { to + self.places.len() - from }
+        if from <= to { to - from } else { to + self.slots.len() - from }
     }
 }
 
@@ -171,7 +168,7 @@ mod tests {
         #[test]
         fn entries_are_found_until_they_are_removed(
             reserved in 0usize..50,
-            // Few hashes, also at both ends, so that many want the same place and some go on at the beginning.
+            // Use few hashes, including the extremes, to force collisions and wrap-around.
             steps in prop::collection::vec((prop::sample::select(vec![0, 1, 1 << 30, u32::MAX - 1, u32::MAX]), 1u8..20, any::<bool>()), 0..300),
         ) {
             let (mut table, mut wanted) = (Table::default(), BTreeMap::new());

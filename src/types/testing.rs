@@ -23,8 +23,8 @@ pub fn assert_up_to_date(file: &str, text: &str) {
     );
 }
 
-/// Says that a test, or a part of it, cannot be done on this machine: past the capture of the test runner, and to the file
-/// `HOTSPARE_TEST_SKIPPED`, whose lines `tests/run` puts into its summary.
+/// Reports that this machine cannot run a test. Writes to uncaptured stderr, and to the file in `HOTSPARE_TEST_SKIPPED`
+/// for the summary of `tests/run`.
 pub fn skip(what: &str, reason: &str) {
     let line = format!("SKIPPED: {what}: {reason}\n");
     let _ = std::io::stderr().write_all(line.as_bytes());

@@ -1,15 +1,15 @@
-//! Text that people wrote, as their editors save it: UTF-8 with a byte order mark, UTF-16 with one, lines that end in CRLF.
+//! Reads hand-edited text files, which may have a byte order mark or be UTF-16.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
-/// The bytes of a file; text that is marked as UTF-16 becomes UTF-8, and the mark goes.
+/// Reads a file, removes its byte order mark and converts UTF-16 to UTF-8.
 pub fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     decode(fs::read(path)?)
 }
 
-/// The same bytes, of a file that may be larger than the memory. What cannot be read twice, such as a pipe, is copied first.
+/// Like [`read_bytes`], for files that may exceed memory. Copies a pipe to a temporary file to make it seekable.
 pub fn open(path: &Path) -> io::Result<BufReader<File>> {
     let mut file = File::open(path)?;
     if !file.metadata()?.is_file() {
@@ -34,7 +34,6 @@ pub fn open(path: &Path) -> io::Result<BufReader<File>> {
     Ok(file)
 }
 
-/// The text of a file.
 pub fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(read_bytes(path)?).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
@@ -66,7 +65,7 @@ fn invalid(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// What to add to an error at this byte of a text, if the line has quotes as word processors write them.
+/// A hint to append to a syntax error at this byte offset if its line has typographic quotes.
 pub fn quotes_hint(text: &str, at: usize) -> &'static str {
     let begin = text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |newline| newline + 1);
     let line = text.get(begin..).and_then(|rest| rest.lines().next()).unwrap_or_default();
@@ -90,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_the_same_however_it_was_saved() {
+    fn all_encodings_give_the_same_text() {
         let text = "name = \"Küche 🌡\"\r\n";
         let utf16 = |unit: fn(u16) -> [u8; 2]| std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(unit);
         assert_eq!(as_saved(text.as_bytes()).unwrap(), text);
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_named_by_its_line_and_byte() {
+    fn invalid_utf8_is_reported_with_line_and_byte() {
         assert_eq!(
             as_saved(b"a\nK\xfcche").unwrap_err(),
             "line 2 holds the byte 0xfc, which is no UTF-8. Save the file as UTF-8"
@@ -109,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn typographic_quotes_are_named_where_they_stand() {
+    fn typographic_quotes_get_a_hint() {
         let text = "a = \"1\"\nb = “2”\n";
         assert_eq!(quotes_hint(text, 2), "");
         assert!(quotes_hint(text, text.find('2').unwrap()).contains("plain ones"));

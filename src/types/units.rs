@@ -1,4 +1,4 @@
-//! Durations and sizes that are written with their unit.
+//! Durations and sizes with units.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,38 +9,34 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A duration, written as a whole number and one of `ms s m h d`: `300ms`, `1s`, `5m`, `1h`, `1d`.
+/// A duration such as `300ms`, `5m` or `1h30m`. The units are `ms`, `s`, `m`, `h` and `d`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timespan {
     ms: u64,
 }
 
 impl Timespan {
-    /// So many milliseconds.
     #[must_use]
     pub const fn from_ms(ms: u64) -> Timespan {
         Timespan { ms }
     }
 
-    /// So many seconds.
     #[must_use]
     pub const fn from_secs(secs: u64) -> Timespan {
         Timespan { ms: secs.saturating_mul(1000) }
     }
 
-    /// In milliseconds.
     #[must_use]
     pub const fn as_ms(self) -> u64 {
         self.ms
     }
 
-    /// As the standard library has it.
     #[must_use]
     pub const fn get(self) -> Duration {
         Duration::from_millis(self.ms)
     }
 
-    /// So many times this one; the longest there is if it is beyond that.
+    /// Saturating multiplication.
     #[must_use]
     pub const fn times(self, factor: u64) -> Timespan {
         Timespan { ms: self.ms.saturating_mul(factor) }
@@ -60,25 +56,21 @@ pub struct ByteSize {
 }
 
 impl ByteSize {
-    /// So many bytes.
     #[must_use]
     pub const fn from_bytes(bytes: u64) -> ByteSize {
         ByteSize { bytes }
     }
 
-    /// So many KiB of 1024 bytes.
     #[must_use]
     pub const fn from_kib(kib: u64) -> ByteSize {
         ByteSize { bytes: kib.saturating_mul(1024) }
     }
 
-    /// So many MiB of 1024 KiB.
     #[must_use]
     pub const fn from_mib(mib: u64) -> ByteSize {
         ByteSize { bytes: mib.saturating_mul(1024 * 1024) }
     }
 
-    /// In bytes.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.bytes
@@ -89,43 +81,28 @@ impl ByteSize {
 const TIME_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 const SIZE_UNITS: [(&str, u64); 5] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
-/// What is wrong with a duration or size, and how to write it.
+/// An invalid duration or size.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
-    /// A number alone.
     #[error("{text} has no unit; write {examples}")]
     NoUnit {
-        /// As it was written.
         text: String,
-        /// The same number with units.
+        /// The number with suggested units.
         examples: String,
     },
-    /// A unit that is not known here.
     #[error("\"{text}\" has the unit \"{unit}\"; it must be a whole number and one of {known}")]
-    UnknownUnit {
-        /// As it was written.
-        text: String,
-        /// The unit.
-        unit: String,
-        /// Those known.
-        known: String,
-    },
-    /// No number at the beginning.
+    UnknownUnit { text: String, unit: String, known: String },
+    /// The text does not start with a digit.
     #[error("\"{text}\" is no {what}; write a whole number and one of {known}")]
-    NotOne {
-        /// As it was written.
+    NoNumber {
         text: String,
         /// "duration" or "size".
         what: &'static str,
-        /// The units known.
         known: String,
     },
-    /// Beyond 64 bits.
+    /// The value overflows 64 bits.
     #[error("\"{text}\" is too large")]
-    TooLarge {
-        /// As it was written.
-        text: String,
-    },
+    TooLarge { text: String },
 }
 
 fn parse(text: &str, units: &[(&str, u64)], what: &'static str) -> Result<u64, UnitError> {
@@ -133,7 +110,7 @@ fn parse(text: &str, units: &[(&str, u64)], what: &'static str) -> Result<u64, U
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     if number.is_empty() {
-        return Err(UnitError::NotOne { text: text.to_owned(), what, known: known() });
+        return Err(UnitError::NoNumber { text: text.to_owned(), what, known: known() });
     }
     if unit.is_empty() {
         let examples = units.iter().rev().take(3).map(|(unit, _)| format!("\"{number}{unit}\"")).collect::<Vec<_>>();
@@ -146,7 +123,7 @@ fn parse(text: &str, units: &[(&str, u64)], what: &'static str) -> Result<u64, U
     value.ok_or_else(|| UnitError::TooLarge { text: text.to_owned() })
 }
 
-/// In the largest unit that divides it.
+/// Formats the value in the largest unit that divides it evenly.
 fn show(f: &mut fmt::Formatter<'_>, value: u64, units: &[(&str, u64)]) -> fmt::Result {
     let smallest = units.last().copied().unwrap_or(("", 1));
     let fits = |(_, size): &&(&str, u64)| value != 0 && value.is_multiple_of(*size);
@@ -185,13 +162,13 @@ impl fmt::Display for ByteSize {
     }
 }
 
-/// Reads text; a bare number is given to the same parser, which says what is missing.
-struct Text<T> {
+/// Deserializes a string. A bare number also goes to the parser, which reports the missing unit.
+struct UnitVisitor<T> {
     expected: &'static str,
     parse: fn(&str) -> Result<T, UnitError>,
 }
 
-impl<T> Visitor<'_> for Text<T> {
+impl<T> Visitor<'_> for UnitVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -216,7 +193,8 @@ impl<T> Visitor<'_> for Text<T> {
 
 impl<'de> Deserialize<'de> for Timespan {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Timespan, D::Error> {
-        deserializer.deserialize_any(Text { expected: "a duration such as \"300ms\"", parse: Timespan::from_str })
+        deserializer
+            .deserialize_any(UnitVisitor { expected: "a duration such as \"300ms\"", parse: Timespan::from_str })
     }
 }
 
@@ -228,7 +206,7 @@ impl Serialize for Timespan {
 
 impl<'de> Deserialize<'de> for ByteSize {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ByteSize, D::Error> {
-        deserializer.deserialize_any(Text { expected: "a size such as \"64MiB\"", parse: ByteSize::from_str })
+        deserializer.deserialize_any(UnitVisitor { expected: "a size such as \"64MiB\"", parse: ByteSize::from_str })
     }
 }
 
@@ -263,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_reads_back_as_the_same() {
+    fn display_and_parse_round_trip() {
         for text in ["0ms", "1ms", "999ms", "1s", "90s", "2m", "1h", "36h", "2d"] {
             assert_eq!(text.parse::<Timespan>().unwrap().to_string(), text);
         }
@@ -276,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_the_right_way_to_write_it() {
+    fn errors_show_the_correct_syntax() {
         let time = |text: &str| text.parse::<Timespan>().unwrap_err().to_string();
         let size = |text: &str| text.parse::<ByteSize>().unwrap_err().to_string();
         assert_eq!(time("300"), "300 has no unit; write \"300ms\" or \"300s\" or \"300m\"");

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct WallTime(pub i64);
 
 impl WallTime {
-    /// The moment so many milliseconds later.
+    /// Adds `ms` milliseconds.
     #[must_use]
     pub fn after(self, ms: u64) -> Self {
         Self(self.0.saturating_add_unsigned(ms))

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent, phases_by_name};
 use hotspare_types::metrics::TOTAL_BOUNDS_S;
 
-use crate::outage::{P95_FROM, P99_FROM, percentile};
+use crate::outage::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, percentile};
 
 /// Width of drawings.
 pub const WIDTH: f64 = 960.0;
@@ -87,7 +87,7 @@ fn percentiles(html: &mut String, timed: &[&HistoryEvent]) {
             _ => format!("N &lt; {from}"),
         };
         let [least, median, p95, p99, most] =
-            [shown(0.0, 1), shown(0.5, 1), shown(0.95, P95_FROM), shown(0.99, P99_FROM), shown(1.0, 1)];
+            [shown(0.0, 1), shown(0.5, 1), shown(0.95, P95_SAMPLES_MIN), shown(0.99, P99_SAMPLES_MIN), shown(1.0, 1)];
         writeln!(
             html,
             "<tr><td>{key}</td><td>{}</td><td>{least}</td><td>{median}</td><td>{p95}</td><td>{p99}</td><td>{most}</td></tr>",

@@ -1,4 +1,4 @@
-//! What all clients of librdkafka have in common.
+//! Configuration and callbacks shared by all librdkafka clients.
 
 use std::error::Error;
 
@@ -9,30 +9,29 @@ use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
 
-/// Hands librdkafka's log lines to `tracing`, below the level of our own, gives it tokens, and holds what a client needs besides.
+/// Forwards librdkafka's log to `tracing` at debug level, supplies OAuth tokens, and carries client-specific state.
 #[derive(Debug, Default)]
 pub(crate) struct Context<T = ()> {
-    pub(crate) own: T,
+    pub(crate) state: T,
     properties: Properties,
 }
 
 impl<T> Context<T> {
-    /// Of a client with these properties.
     pub(crate) fn new(own: T, properties: &Properties) -> Self {
-        Self { own, properties: properties.clone() }
+        Self { state: own, properties: properties.clone() }
     }
 }
 
-/// Our defaults lie below what the user says.
+/// User properties override these defaults.
 const DEFAULTS: [(&str, &str); 2] = [("reconnect.backoff.ms", "10"), ("reconnect.backoff.max.ms", "500")];
-/// Beginnings of what only concerns tokens: we get them, for this build of librdkafka knows fewer ways.
-const OF_TOKENS: [&str; 3] = ["sasl.oauthbearer.", "enable.sasl.oauthbearer.", "https."];
+/// Properties with these prefixes are not passed on. hotspare fetches OAuth tokens itself, because this librdkafka
+/// build supports fewer methods.
+const OAUTH_PREFIXES: [&str; 3] = ["sasl.oauthbearer.", "enable.sasl.oauthbearer.", "https."];
 
-/// Settings of a client with these properties.
 pub(crate) fn client_config(properties: &Properties) -> ClientConfig {
     let mut config: ClientConfig =
         DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    let theirs = properties.iter().filter(|(name, _)| !OF_TOKENS.iter().any(|of| name.starts_with(of)));
+    let theirs = properties.iter().filter(|(name, _)| !OAUTH_PREFIXES.iter().any(|of| name.starts_with(of)));
     config.extend(theirs.map(|(name, value)| (name.clone(), value.clone())));
     config
 }

@@ -1,4 +1,4 @@
-//! An independent eye on the topics: what `verify` judges is read by librdkafka, not by the client whose work it judges.
+//! Reads topics with librdkafka, so that `verify` does not depend on the Kafka client whose results it checks.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,10 +16,10 @@ use crate::librdkafka::{Context, client_config};
 
 type Client = BaseConsumer<Context>;
 
-/// Most events of one call.
+/// The maximum number of events in one `poll`.
 const EVENTS_MAX: usize = 1024;
 
-/// Reads the topics of a cluster as any `read_committed` reader does. It joins no consumer group and commits no offsets.
+/// A `read_committed` consumer that joins no consumer group and commits no offsets.
 pub struct Observer {
     client: ClientConfig,
     properties: Properties,
@@ -30,23 +30,21 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// With the settings of a node's consumers; connects in the background.
-    ///
-    /// # Errors
-    /// A property that librdkafka does not know or take, or a secret that cannot be read.
+    /// Uses the node's consumer properties and connects in the background. Fails if librdkafka rejects a property or a
+    /// secret is unreadable.
     pub fn new(config: &Config) -> Result<Self, LogError> {
         let kafka = &config.kafka;
         let properties = kafka.consumer_properties().map_err(|error| LogError::Configuration(error.to_string()))?;
         let mut client = client_config(&properties);
         client
-            // librdkafka reads nothing without one.
+            // librdkafka requires a group id even for manual assignment.
             .set("group.id", &kafka.group_id)
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
             .set("enable.partition.eof", "true")
             .set("auto.offset.reset", "error")
             .set("isolation.level", "read_committed")
-            // The end of a partition is told after an empty answer only.
+            // librdkafka reports the end of a partition only after an empty fetch, so keep fetches short.
             .set("fetch.wait.max.ms", "20");
         let (cluster, topics) = (config.cluster.name.clone(), config.topic_names());
         let queries = connect(&client, &properties, &cluster, "queries")?;
@@ -58,7 +56,7 @@ fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: 
     let mut client = client.clone();
     client.set("client.id", format!("{cluster}-{name}"));
     let client: Client = client.create_with_context(Context::new((), properties)).map_err(log_error)?;
-    // It asks for a token, if it needs one, and nobody is let in without.
+    // Polling runs the OAuth token callback, which must happen before the first login.
     client.poll(Duration::ZERO);
     Ok(client)
 }
@@ -71,7 +69,7 @@ impl Topics for Observer {
     }
 
     fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        // It reads nothing, but may want a new token.
+        // This client consumes nothing, but must be polled to refresh its OAuth token.
         self.queries.poll(Duration::ZERO);
         bounds(&self.queries, self.topics.of(topic), partition, self.timeout)
     }
@@ -83,13 +81,13 @@ impl Topics for Observer {
         Ok(found.and_then(|found| u32::try_from(found.partitions().len()).ok()).filter(|count| *count > 0))
     }
 
-    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
         let (mut times, place) = (TopicPartitionList::new(), (self.topics.of(topic), number(partition)));
         times.add_partition_offset(place.0, place.1, rdkafka::Offset::Offset(time_ms.max(0))).map_err(log_error)?;
         let found = self.queries.offsets_for_times(times, self.timeout).map_err(log_error)?;
         match found.find_partition(place.0, place.1).map(|found| found.offset()) {
             Some(rdkafka::Offset::Offset(offset)) => Ok(Offset(offset)),
-            // Nothing is younger.
+            // No record is newer than the requested time.
             _ => Ok(self.bounds(topic, partition)?.1),
         }
     }
@@ -99,13 +97,12 @@ struct TopicReader {
     client: Client,
     topic: String,
     timeout: Duration,
-    /// Of each assigned partition the last stable offset as it was when it was assigned.
+    /// The last stable offset of each partition at the time of assignment.
     ends: BTreeMap<PartitionId, Offset>,
 }
 
 impl TopicReader {
-    /// A list with this partition only.
-    fn place(&self, partition: PartitionId, offset: rdkafka::Offset) -> Result<TopicPartitionList, LogError> {
+    fn partition_list(&self, partition: PartitionId, offset: rdkafka::Offset) -> Result<TopicPartitionList, LogError> {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&self.topic, number(partition), offset).map_err(log_error)?;
         Ok(list)
@@ -113,15 +110,16 @@ impl TopicReader {
 
     fn event(&self, found: Result<BorrowedMessage<'_>, KafkaError>, sink: &mut dyn FnMut(Event<'_>)) {
         match found {
-            Ok(message) => take(&message, sink),
-            // The wrapper leaves out at which offset. Everything before the end that was known before is read.
+            Ok(message) => deliver(&message, sink),
+            // The rdkafka crate omits the offset of the EOF. At least the records up to the end known at assignment
+            // have been read.
             Err(KafkaError::PartitionEOF(partition)) => {
                 let partition = PartitionId(partition.unsigned_abs());
                 if let Some(end) = self.ends.get(&partition) {
                     sink(Event::End(partition, *end));
                 }
             }
-            // It also leaves out of which partition an error is.
+            // The rdkafka crate omits the partition of an error, so report it for all partitions.
             Err(error) => {
                 let code = error.rdkafka_error_code().map(|code| code as i32);
                 let error =
@@ -135,9 +133,9 @@ impl TopicReader {
 impl Reader for TopicReader {
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
         self.unassign(partition)?;
-        // By this client, which then knows the leader; else it takes up to a second to find it.
+        // Query with the same client so that it caches the leader. Otherwise the first fetch can take a second.
         let (_, end) = self.bounds(partition)?;
-        let place = self.place(partition, rdkafka::Offset::Offset(offset.0))?;
+        let place = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
         self.client.incremental_assign(&place).map_err(log_error)?;
         self.ends.insert(partition, end);
         Ok(())
@@ -145,14 +143,14 @@ impl Reader for TopicReader {
 
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {
         if self.ends.remove(&partition).is_some() {
-            let place = self.place(partition, rdkafka::Offset::Invalid)?;
+            let place = self.partition_list(partition, rdkafka::Offset::Invalid)?;
             self.client.incremental_unassign(&place).map_err(log_error)?;
         }
         Ok(())
     }
 
-    /// [`Event::End`] tells the last stable offset as it was when the partition was assigned: what came later may have been
-    /// read too.
+    /// [`Event::End`] carries the last stable offset at the time of assignment. Later records may already have been
+    /// delivered.
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
         let mut wait = timeout;
         for _ in 0..EVENTS_MAX {
@@ -165,11 +163,11 @@ impl Reader for TopicReader {
         bounds(&self.client, &self.topic, partition, self.timeout)
     }
 
-    /// Does nothing: an observer leaves no trace.
+    /// An observer commits no offsets.
     fn note_progress(&mut self, _partition: PartitionId, _next: Offset) {}
 }
 
-fn take(message: &BorrowedMessage<'_>, sink: &mut dyn FnMut(Event<'_>)) {
+fn deliver(message: &BorrowedMessage<'_>, sink: &mut dyn FnMut(Event<'_>)) {
     let (partition, offset) = (PartitionId(message.partition().unsigned_abs()), Offset(message.offset()));
     match headers(message) {
         Some(headers) => {
@@ -185,7 +183,7 @@ fn take(message: &BorrowedMessage<'_>, sink: &mut dyn FnMut(Event<'_>)) {
     }
 }
 
-/// Names and values; none if a name is no UTF-8, at which the wrapper panics.
+/// Returns `None` if a header name is not UTF-8, which makes the rdkafka crate panic.
 fn headers(message: &BorrowedMessage<'_>) -> Option<Vec<(String, Option<Vec<u8>>)>> {
     let Some(headers) = message.headers() else { return Some(Vec::new()) };
     let own = || headers.iter().map(|header| (header.key.to_owned(), header.value.map(<[u8]>::to_vec))).collect();
@@ -200,11 +198,11 @@ fn bounds(
     timeout: Duration,
 ) -> Result<(Offset, Offset), LogError> {
     let ask = || client.fetch_watermarks(topic, number(partition), timeout);
-    // Where a partition had no leader, the client remembers that for minutes and asks nobody: until it is told anew.
+    // librdkafka caches a missing leader for minutes, so refresh the metadata before retrying.
     let found = match ask() {
         Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::UnknownPartition) => {
             let metadata = client.fetch_metadata(Some(topic), timeout).map_err(log_error)?;
-            // A topic that it may not read has no partitions for the client either.
+            // An authorization failure also appears as an unknown partition.
             let mut codes = metadata.topics().iter().filter_map(|found| found.error());
             if let Some(error) = codes.find_map(|code| forbidden("Fetch", topic, code as i32)) {
                 return Err(error);

@@ -1,5 +1,4 @@
-//! A file of payloads, as devices send them: one a line, the elements of one JSON array, or JSON documents one after
-//! another. The file may be larger than the memory.
+//! Streams bare payloads from a file: one per line, the elements of one JSON array, or concatenated JSON documents.
 
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
 
@@ -8,11 +7,11 @@ use serde::de::{Error as _, IgnoredAny, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
 
-/// A longer first line is no record with its payload: Kafka takes none of that size.
+/// The read limit for the first line. A longer line is too large to be a Kafka record.
 const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Calls `each` with every payload until that fails, and gives how the file was read, for people. `is_one_record` says of a file that is
-/// one JSON array of so many elements whether that is one payload.
+/// Calls `each` for every payload until it fails, and returns a description of the file layout. If the file is one JSON
+/// array, `is_one_record` decides from its length whether it is a single payload.
 pub fn read<E>(
     file: &mut (impl BufRead + Seek),
     is_one_record: impl Fn(usize) -> bool,
@@ -21,7 +20,7 @@ pub fn read<E>(
     let begin = file.stream_position()?;
     let first = first_line(file)?;
     file.seek(SeekFrom::Start(begin))?;
-    // A file that is no JSON shows it soon, so this look at the whole is short.
+    // This scan of the whole file ends early if the file is not one JSON document.
     let is_array = first.trim_ascii_start().starts_with(b"[");
     let elements = if is_array { elements(file, |_| Ok(())).ok() } else { None };
     let is_document = elements.is_some() || !is_array && serde_json::from_reader::<_, Value>(&mut *file).is_ok();
@@ -42,7 +41,7 @@ pub fn read<E>(
         file.read_to_end(&mut payload)?;
         return Ok(each(&payload).map(|()| "one payload"));
     }
-    // The first line is only the beginning of a document.
+    // An incomplete first line suggests pretty-printed documents.
     if serde_json::from_slice::<IgnoredAny>(&first).is_err_and(|error| error.is_eof()) {
         let are_documents = Deserializer::from_reader(&mut *file).into_iter::<IgnoredAny>().all(|one| one.is_ok());
         file.seek(SeekFrom::Start(begin))?;
@@ -80,7 +79,7 @@ pub fn first_line(file: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// Calls the function with each element of a file that is one JSON array; gives how many there are.
+/// Visits each element of a file that is one JSON array, and returns their number.
 fn elements(file: &mut impl Read, each: impl FnMut(Value) -> io::Result<()>) -> serde_json::Result<usize> {
     struct Each<F>(F);
     impl<'de, F: FnMut(Value) -> io::Result<()>> Visitor<'de> for Each<F> {

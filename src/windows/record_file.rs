@@ -1,5 +1,4 @@
-//! Records in a file, one JSON object a line: what `hotspare try` reads and `tests/cases` hold. The names that `kcat -J` gives the
-//! fields are taken too.
+//! The JSON Lines record format of `hotspare try` and `tests/cases`. Also accepts the field names of `kcat -J`.
 
 use std::borrow::Cow;
 
@@ -10,9 +9,8 @@ use serde::de::IgnoredAny;
 
 use crate::formats::InputRecord;
 
-/// A line of the file as it is written.
 #[derive(Debug, Deserialize)]
-struct Written<'a> {
+struct RawLine<'a> {
     partition: u32,
     log_time: Option<i64>,
     settings: Option<String>,
@@ -26,33 +24,30 @@ struct Written<'a> {
     value: Option<Cow<'a, str>>,
     value_base64: Option<Cow<'a, str>>,
     #[serde(default)]
-    headers: Vec<WrittenHeader>,
+    headers: Vec<RawHeader>,
 }
 
-/// Pairs, or names and values one after the other.
+/// Headers are either `[name, value]` pairs or a flat list of alternating names and values.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum WrittenHeader {
+enum RawHeader {
     Pair(String, Option<String>),
     Alone(Option<String>),
 }
 
-/// What a line says.
 #[derive(Debug)]
 pub enum Line<'a> {
-    /// The line is blank.
     Blank,
-    /// Log time of a partition is this, in milliseconds.
+    /// Advances the log time of a partition, in milliseconds.
     LogTime(PartitionId, i64),
-    /// A partition goes on by the settings of this TOML text.
+    /// Switches a partition to these TOML settings.
     Settings(PartitionId, String),
-    /// A record of a partition.
-    Record(PartitionId, Box<OwnRecord<'a>>),
+    Record(PartitionId, Box<FileRecord<'a>>),
 }
 
-/// A record whose bytes are those of the line, or were decoded from it.
+/// A record that borrows from its line where no decoding was needed.
 #[derive(Debug)]
-pub struct OwnRecord<'a> {
+pub struct FileRecord<'a> {
     pub offset: Offset,
     pub timestamp_ms: i64,
     pub key: Option<Cow<'a, [u8]>>,
@@ -61,12 +56,11 @@ pub struct OwnRecord<'a> {
 }
 
 impl<'a> Line<'a> {
-    /// Reads a line; an error says what is wrong with it.
     pub fn parse(line: &'a [u8]) -> Result<Self, String> {
         if line.trim_ascii().is_empty() {
             return Ok(Self::Blank);
         }
-        let line: Written<'_> = serde_json::from_slice(line).map_err(|error| format!("no record: {error}"))?;
+        let line: RawLine<'_> = serde_json::from_slice(line).map_err(|error| format!("no record: {error}"))?;
         let partition = PartitionId(line.partition);
         if let Some(log_time_ms) = line.log_time {
             return Ok(Self::LogTime(partition, log_time_ms));
@@ -75,7 +69,7 @@ impl<'a> Line<'a> {
             return Ok(Self::Settings(partition, settings));
         }
         let missing = |name: &str| format!("no record: missing field `{name}`");
-        let record = OwnRecord {
+        let record = FileRecord {
             offset: Offset(line.offset.ok_or_else(|| missing("offset"))?),
             timestamp_ms: line.timestamp.ok_or_else(|| missing("timestamp"))?,
             key: bytes_of("key_base64", line.key, line.key_base64.as_deref())?,
@@ -86,7 +80,7 @@ impl<'a> Line<'a> {
     }
 }
 
-impl OwnRecord<'_> {
+impl FileRecord<'_> {
     pub fn borrowed(&self) -> InputRecord<'_> {
         let headers = self.headers.iter();
         InputRecord {
@@ -101,19 +95,19 @@ impl OwnRecord<'_> {
     }
 }
 
-fn headers_of(written: Vec<WrittenHeader>) -> Vec<(String, Option<String>)> {
+fn headers_of(written: Vec<RawHeader>) -> Vec<(String, Option<String>)> {
     let (mut headers, mut name) = (Vec::new(), None);
     for part in written {
         match (part, name.take()) {
-            (WrittenHeader::Pair(name, value), _) => headers.push((name, value)),
-            (WrittenHeader::Alone(value), Some(name)) => headers.push((name, value)),
-            (WrittenHeader::Alone(first), None) => name = first,
+            (RawHeader::Pair(name, value), _) => headers.push((name, value)),
+            (RawHeader::Alone(value), Some(name)) => headers.push((name, value)),
+            (RawHeader::Alone(first), None) => name = first,
         }
     }
     headers
 }
 
-/// Whether the first line of a file is a record, and not what a device sends.
+/// Whether the first line is a record envelope instead of a bare payload.
 pub fn has_records(file: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Envelope {

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::brokers::{Brokers, Seat};
+use hotspare_harness::brokers::{BrokerAddress, Brokers};
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -13,7 +13,7 @@ use crate::{WITHIN, commit, feed};
 
 #[test]
 fn the_changelog_moves_to_another_broker_under_load() {
-    let brokers = Brokers::start((0..3).map(|_| Seat::here()).collect());
+    let brokers = Brokers::start((0..3).map(|_| BrokerAddress::loopback()).collect());
     let plan = TestCluster::of(&brokers.all[0], 3, 1).config(MESSY).config("[replication]\nstandbys = 2");
     let mut cluster = plan.config(&brokers.topics_config()).start();
     let mut workload = Workload::new(95, 1);
@@ -40,7 +40,7 @@ fn the_changelog_moves_to_another_broker_under_load() {
         cluster.wait_clean();
         brokers.all[old].start_again();
         cluster.wait_until("all copies are there again", WITHIN, |cluster| {
-            brokers.is_whole(&cluster.changelog_topic()).then_some(())
+            brokers.is_in_sync(&cluster.changelog_topic()).then_some(())
         });
     }
     cluster.wait_clean();

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::{MESSY, Workload};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -48,12 +48,12 @@ impl Certificates {
         format!("[tls]\npeer_cert = {cert:?}\npeer_key = {key:?}\npeer_ca = {ca:?}")
     }
 
-    fn plan(&self) -> Plan<'static> {
+    fn plan(&self) -> ClusterBuilder<'static> {
         (0..3).fold(plaintext(), |plan, node| plan.node_config(node, &self.section(node)))
     }
 }
 
-fn plaintext() -> Plan<'static> {
+fn plaintext() -> ClusterBuilder<'static> {
     TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config("[replication]\nstandbys = 2")
 }
 

@@ -6,7 +6,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
-use hotspare_replica::checkpoint::{Directory, Loaded, Settings, Snapshot};
+use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Snapshot};
 use hotspare_types::PartitionId;
 use hotspare_windows::store::Store;
 
@@ -18,7 +18,7 @@ fn folder(cluster: &TestCluster<'_>, node: usize) -> PathBuf {
 
 /// The checkpoints of partition 0, the newest first.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let Ok(directory) = Directory::open(folder.to_owned(), Settings::default()) else {
+    let Ok(directory) = Directory::open(folder.to_owned(), DirectoryOptions::default()) else {
         return Vec::new();
     };
     directory.list().map_or_else(|_| Vec::new(), |all| all.into_iter().map(|listed| listed.path).collect())
@@ -99,7 +99,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
 /// Makes a checkpoint, sound in itself, of which one entry is missing.
 fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
     let newest = files(folder).remove(0);
-    let mut loaded = Loaded::open(&newest).unwrap_or_else(|refused| panic!("{}", refused.reason));
+    let mut loaded = CheckpointFile::open(&newest).unwrap_or_else(|refused| panic!("{}", refused.reason));
     let mut store = Store::new(std::sync::Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
     let mut snapshot = Snapshot::new();
     let mut forgotten = 0;
@@ -113,14 +113,14 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
             }
         })
         .expect("read");
-    store.settle();
+    store.flush();
     assert_eq!(forgotten, 1, "the entry to forget is there");
     let mut header = loaded.header.clone();
     (header.entries, header.digest) = (store.entries(), store.digest());
     for file in files(folder) {
         std::fs::remove_file(file).expect("removed");
     }
-    let directory = Directory::open(folder.to_owned(), Settings::default()).expect("a folder");
+    let directory = Directory::open(folder.to_owned(), DirectoryOptions::default()).expect("a folder");
     directory.write_snapshot(&header, snapshot).expect("written");
 }
 
@@ -141,7 +141,7 @@ fn a_replica_whose_state_differs_is_found_by_its_digest_and_built_again() {
     let folder = folder(&cluster, standby);
     cluster.wait_until("the standby has a checkpoint", WITHIN, |cluster| {
         cluster.broker.produce(&cluster.topic, &workload.chunk(20));
-        let newest = Loaded::open(files(&folder).first()?).ok()?;
+        let newest = CheckpointFile::open(files(&folder).first()?).ok()?;
         (newest.header.entries > 0).then_some(())
     });
     cluster.nodes[standby].kill9();

@@ -213,7 +213,7 @@ fn with_all_disks_full_no_node_promises_a_failover_and_raft_resumes_when_there_i
 fn a_disk_that_can_only_be_read_is_named_and_a_repaired_one_is_used_again() {
     let mut cluster = prepared();
     let data = cluster.dir().join(format!("hotspare-{VICTIM}/data"));
-    let disk = match Disk::that_fails(&data, 16) {
+    let disk = match Disk::breakable(&data, 16) {
         Ok(disk) => disk,
         Err(reason) => return skip("a disk that can only be read", &reason),
     };

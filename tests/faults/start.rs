@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
 
 use crate::WITHIN;
 
-fn single() -> Plan<'static> {
+fn single() -> ClusterBuilder<'static> {
     TestCluster::of(Broker::shared(), 1, 2).config(MESSY)
 }
 

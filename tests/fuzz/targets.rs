@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-use hotspare_replica::checkpoint::{Directory, Header, Loaded, Settings};
+use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Header};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
@@ -93,7 +93,7 @@ pub fn changelog(bytes: &[u8]) {
     let (key, value) = rest.split_at(rest.len().min(usize::from(key_bytes)));
     let mut store = Store::new(Arc::clone(&RULES), PartitionId(0));
     let applied = store.apply_changelog(key, Some(value));
-    store.settle();
+    store.flush();
     match applied {
         Ok(Applied::Entry) => {
             let mut entries = Vec::new();
@@ -101,7 +101,7 @@ pub fn changelog(bytes: &[u8]) {
             assert_eq!(entries, [(key.to_vec(), value.to_vec())]);
             assert_eq!((store.entries(), store.digest()), (1, store.recompute_digest()));
             assert_eq!(store.apply_changelog(key, None), Ok(Applied::Tombstone));
-            store.settle();
+            store.flush();
             assert_eq!((store.entries(), store.digest(), store.recompute_digest()), (0, 0, 0));
         }
         Ok(Applied::Progress(progress)) => assert_eq!(progress.encode(), value),
@@ -119,7 +119,7 @@ pub fn checkpoint(bytes: &[u8]) {
     let folder = new_folder();
     let path = folder.path().join("file");
     std::fs::write(&path, bytes).expect("written");
-    match Loaded::open(&path) {
+    match CheckpointFile::open(&path) {
         Err(refused) => assert!(!refused.to_string().is_empty()),
         Ok(mut loaded) => {
             let (header, entries) = (loaded.header.clone(), entries_of(&mut loaded));
@@ -146,7 +146,7 @@ pub fn checkpoint(bytes: &[u8]) {
         origin: None,
     };
     let (header, path) = written(folder.path(), &header, &entries);
-    let mut loaded = Loaded::open(&path).expect("sound");
+    let mut loaded = CheckpointFile::open(&path).expect("sound");
     assert_eq!(entries_of(&mut loaded), entries);
     assert_eq!(loaded.header, header);
 }
@@ -158,7 +158,7 @@ fn new_folder() -> tempfile::TempDir {
 
 type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn entries_of(loaded: &mut Loaded) -> Entries {
+fn entries_of(loaded: &mut CheckpointFile) -> Entries {
     let mut entries = Entries::new();
     loaded
         .for_each_entry(|key, value| {
@@ -174,7 +174,7 @@ fn written(folder: &Path, header: &Header, entries: &Entries) -> (Header, std::p
         digest.wrapping_add(xxhash_rust::xxh3::xxh3_128(&[key.as_slice(), value].concat()))
     };
     let header = Header { digest: entries.iter().fold(0, sum), ..header.clone() };
-    let settings = Settings { bytes_per_s_max: 0, read_back: false, ..Settings::default() };
+    let settings = DirectoryOptions { bytes_per_s_max: 0, read_back: false, ..DirectoryOptions::default() };
     let name = format!("{}", header.partition);
     let directory = Directory::open(folder.join(name), settings).expect("a folder");
     let written = directory.write(&header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)));

@@ -15,39 +15,37 @@ use tempfile::TempDir;
 use super::records::Failures;
 use super::{tail_of, wait_until};
 
-/// Settings with which a broker that was killed is back soon. It must wait until the session of its former life is over,
-/// which lasts 9 s by default.
+/// A killed broker can rejoin only after its old session expires, so shorten the session from the default 9 s.
 const PROPERTIES: [(&str, &str); 2] = [("broker.session.timeout.ms", "2000"), ("broker.heartbeat.interval.ms", "200")];
 
-/// Where a broker runs, if not on this machine's own loopback as the only one of its cluster.
+/// Launch options of a broker. The default is a single broker on loopback.
 #[derive(Clone, Debug)]
-pub struct Site {
-    /// What its program is run with, such as `nsenter` with arguments.
+pub struct LaunchOptions {
+    /// A command prefix, such as `nsenter` with its arguments.
     pub prefix: Vec<String>,
     /// Arguments for `deploy/kafka/kafka`.
     pub arguments: Vec<String>,
-    /// The addresses of all brokers of its cluster, separated by commas, for clients.
+    /// The comma-separated addresses of all brokers in the cluster.
     pub bootstrap: Option<String>,
-    /// Copies of each partition that tests create.
+    /// The replication factor of topics that tests create.
     pub replication: i32,
 }
 
-impl Default for Site {
+impl Default for LaunchOptions {
     fn default() -> Self {
         Self { prefix: Vec::new(), arguments: Vec::new(), bootstrap: None, replication: 1 }
     }
 }
 
-/// One broker with a data folder and ports of its own. It ends when this is dropped, or when the test process ends.
+/// A broker with its own data folder and ports. It is killed when dropped or when the test process exits.
 pub struct Broker {
     data: TempDir,
     properties: Vec<(String, String)>,
     listeners: Vec<String>,
-    pub(super) site: Site,
-    /// What the script printed: `bootstrap`, `port`, and the address of each further listener by its name.
+    pub(super) options: LaunchOptions,
+    /// The launch script's output: `bootstrap`, `port`, and the address of each extra listener.
     state: BTreeMap<String, String>,
-    running: Mutex<Option<Running>>,
-    /// What [`Broker::produce`] writes with.
+    running: Mutex<Option<BrokerProcess>>,
     pub(super) producer: OnceLock<BaseProducer<Failures>>,
 }
 
@@ -66,49 +64,53 @@ pub struct LogSize {
 }
 
 #[derive(Debug)]
-struct Running {
-    /// The script, which has become the broker (`exec`).
+struct BrokerProcess {
     child: Child,
     /// When this closes, the watcher kills the broker and removes the data folder.
     watch: ChildStdin,
 }
 
 impl Broker {
-    /// Starts a broker with these properties over those of `deploy/kafka` and waits until it answers (1.5 s).
+    /// Starts a broker and waits until it responds. `properties` override the defaults of `deploy/kafka`.
     pub fn start(properties: &[(&str, &str)]) -> Broker {
         Self::start_with_listeners(properties, &[])
     }
 
     /// Like [`Broker::start`], with further listeners, each `NAME:PROTOCOL` such as `LOGIN:SASL_PLAINTEXT`.
     pub fn start_with_listeners(properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
-        Self::start_at(Site::default(), properties, listeners)
+        Self::start_at(LaunchOptions::default(), properties, listeners)
     }
 
-    /// Like [`Broker::start`], with a secured listener, which all clients and nodes use. `security` is what follows `--security`
-    /// of `deploy/kafka/kafka`: `sasl_ssl`, or for example `ssl --client-certificates` or `sasl_ssl --mechanism PLAIN`.
+    /// Starts a broker whose clients use a secured listener. `security` holds the arguments after `--security` of
+    /// `deploy/kafka/kafka`, such as `sasl_ssl --mechanism PLAIN`.
     pub fn secured(security: &str, properties: &[(&str, &str)]) -> Broker {
-        Self::start_at(Site { arguments: security_arguments(security), ..Site::default() }, properties, &[])
+        Self::start_at(
+            LaunchOptions { arguments: security_arguments(security), ..LaunchOptions::default() },
+            properties,
+            &[],
+        )
     }
 
-    /// Like [`Broker::start_with_listeners`], somewhere else. Waits until it answers, which may need the others of its cluster.
-    pub fn start_at(site: Site, properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
+    /// Starts a broker and waits until it responds. In a cluster, the other brokers must start concurrently.
+    pub fn start_at(site: LaunchOptions, properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
         let data = tempfile::Builder::new().prefix("hotspare-kafka-").tempdir().expect("a folder for Kafka's data");
         let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
         let properties: Vec<_> = PROPERTIES.iter().chain(properties).map(owned).collect();
         let listeners: Vec<String> = listeners.iter().map(|&listener| listener.to_owned()).collect();
         let (running, state) = launch(&site, data.path(), &properties, &listeners);
         let (running, producer) = (Mutex::new(Some(running)), OnceLock::new());
-        Broker { data, properties, listeners, site, state, running, producer }
+        Broker { data, properties, listeners, options: site, state, running, producer }
     }
 
-    /// The broker that the tests of this binary share, secured as [`wanted_security`] says. Tests that stop or pause it start one of
-    /// their own.
+    /// The broker shared by all tests of this binary. A test that stops or pauses a broker must start its own.
     pub fn shared() -> &'static Broker {
         static SHARED: OnceLock<Broker> = OnceLock::new();
-        SHARED.get_or_init(|| Self::start_at(Site { arguments: wanted_security(), ..Site::default() }, &[], &[]))
+        SHARED.get_or_init(|| {
+            Self::start_at(LaunchOptions { arguments: wanted_security(), ..LaunchOptions::default() }, &[], &[])
+        })
     }
 
-    /// What a client must be told, by librdkafka's names: for [`Broker::secured`] how to log in at that listener.
+    /// The librdkafka properties for connecting, including credentials for a secured broker.
     pub fn client_properties(&self) -> BTreeMap<String, String> {
         match self.state.get("client_properties") {
             Some(file) => pairs(&std::fs::read_to_string(file).expect("the properties of a client")),
@@ -116,9 +118,9 @@ impl Broker {
         }
     }
 
-    /// `127.0.0.1:<port>`, or the addresses of its whole cluster, without security; the same over restarts.
+    /// The plaintext bootstrap addresses. They do not change across restarts.
     pub fn bootstrap(&self) -> &str {
-        self.site.bootstrap.as_ref().unwrap_or(&self.state["bootstrap"])
+        self.options.bootstrap.as_ref().unwrap_or(&self.state["bootstrap"])
     }
 
     /// The address of a listener given to [`Broker::start_with_listeners`], by its name.
@@ -131,37 +133,35 @@ impl Broker {
         self.data.path()
     }
 
-    /// The process id; none while it is stopped.
     pub fn pid(&self) -> Option<u32> {
         self.running().as_ref().map(|running| running.child.id())
     }
 
-    /// Ends the broker in order (SIGTERM) and waits for it. The data stay.
+    /// Shuts the broker down with SIGTERM and keeps its data.
     pub fn stop(&self) -> ExitStatus {
         self.end(Signal::TERM)
     }
 
-    /// Kills the broker. The data stay.
+    /// Kills the broker and keeps its data.
     pub fn kill9(&self) -> ExitStatus {
         self.end(Signal::KILL)
     }
 
-    /// Starts a stopped broker again, on the same ports and data (1.5 s; after [`Broker::kill9`] 2 s more).
+    /// Starts a stopped broker with the same ports and data.
     pub fn start_again(&self) {
         let mut running = self.running();
         assert!(running.is_none(), "the broker {} is running", self.bootstrap());
-        let (again, state) = launch(&self.site, self.data.path(), &self.properties, &self.listeners);
+        let (again, state) = launch(&self.options, self.data.path(), &self.properties, &self.listeners);
         assert_eq!(state["bootstrap"], self.state["bootstrap"], "the broker's port was taken while it was stopped");
         *running = Some(again);
     }
 
-    /// [`Broker::stop`] and [`Broker::start_again`].
     pub fn restart(&self) {
         self.stop();
         self.start_again();
     }
 
-    /// Notes how much of a partition is on this broker's disk.
+    /// The current size of a partition on this broker's disk.
     pub fn log_size(&self, topic: &str, partition: i32) -> LogSize {
         let folder = self.data.path().join(format!("log/{topic}-{partition}"));
         let segments = files(&folder).filter(|file| file.extension().is_some_and(|extension| extension == "log"));
@@ -202,12 +202,11 @@ impl Broker {
         segment.and_then(|segment| segment.set_len(size.bytes)).expect("the segment can be truncated");
     }
 
-    /// Freezes the broker (SIGSTOP): its connections stay open, nothing answers.
+    /// Freezes the broker with SIGSTOP. Its connections stay open.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
     }
 
-    /// Ends a [`Broker::pause`].
     pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
@@ -220,7 +219,7 @@ impl Broker {
 
     fn end(&self, signal: Signal) -> ExitStatus {
         let mut running = self.running().take().expect("the broker is running");
-        // Without this its watcher would remove the data.
+        // Dismiss the watcher, which would otherwise delete the data.
         running.watch.write_all(b"leave\n").expect("the broker's watcher listens");
         let pid = Pid::from_child(&running.child);
         kill_process(pid, signal).expect("the broker takes the signal");
@@ -230,8 +229,8 @@ impl Broker {
         })
     }
 
-    /// A test that failed while it had the lock must not keep others from ending the broker.
-    fn running(&self) -> MutexGuard<'_, Option<Running>> {
+    /// Ignores poisoning, so that a failed test does not prevent stopping the broker.
+    fn running(&self) -> MutexGuard<'_, Option<BrokerProcess>> {
         self.running.lock()
     }
 }
@@ -246,7 +245,7 @@ impl Drop for Broker {
             );
         }
         if let Some(mut running) = self.running().take() {
-            // Errors mean that it has ended by itself.
+            // An error means that the broker has already exited.
             let _ = running.child.kill();
             let _ = running.child.wait();
         }
@@ -262,24 +261,24 @@ fn security_arguments(security: &str) -> Vec<String> {
     std::iter::once("--security").chain(security.split(' ')).map(str::to_owned).collect()
 }
 
-/// Arguments for `deploy/kafka/kafka` by which HOTSPARE_TEST_SECURITY, for example `sasl_ssl`, runs tests on a secured broker.
+/// The `deploy/kafka/kafka` arguments for the protocol in `HOTSPARE_TEST_SECURITY`, such as `sasl_ssl`.
 pub fn wanted_security() -> Vec<String> {
     std::env::var("HOTSPARE_TEST_SECURITY").map_or_else(|_| Vec::new(), |security| security_arguments(&security))
 }
 
-/// Runs the script until it has printed where the broker is.
+/// Runs the launch script and waits until it prints the broker's addresses.
 fn launch(
-    site: &Site,
+    site: &LaunchOptions,
     data: &Path,
     properties: &[(String, String)],
     listeners: &[String],
-) -> (Running, BTreeMap<String, String>) {
+) -> (BrokerProcess, BTreeMap<String, String>) {
     let script = hotspare_types::testing::repository_root().join("deploy/kafka/kafka");
     let told = data.join("harness.log");
     let told_file = std::fs::File::create(&told).expect("a file for what the script says");
     let mut words = site.prefix.iter().map(std::ffi::OsString::from).chain([script.clone().into_os_string()]);
     let mut command = Command::new(words.next().expect("at least the script"));
-    // For a machine that is busy with other things.
+    // Allow for a busy machine.
     command.env("HOTSPARE_KAFKA_START_TIMEOUT_S", "180");
     command.args(words).args(["run", "--until-eof", "--remove-data", "--data"]).arg(data).args(&site.arguments);
     for (name, value) in properties {
@@ -303,10 +302,10 @@ fn launch(
         let _ = child.wait();
         panic!("no broker was started ({read:?}); {} says:\n{}", script.display(), tail_of(&told, 40));
     }
-    (Running { child, watch }, state)
+    (BrokerProcess { child, watch }, state)
 }
 
-/// What lines `name=value` say.
+/// Parses `name=value` lines.
 fn pairs(lines: &str) -> BTreeMap<String, String> {
     let pairs = lines.lines().filter_map(|line| line.split_once('='));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()

@@ -1,59 +1,57 @@
-//! Several real Kafka brokers that are one cluster.
+//! A Kafka cluster of several real brokers.
 
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::broker::{Broker, LogSize, Site, wanted_security};
-use super::network::Place;
+use super::broker::{Broker, LaunchOptions, LogSize, wanted_security};
+use super::network::NetworkHost;
 use super::ports::Port;
 use super::wait_until;
 
-/// A broker answers when a majority is there, which may take long on a busy machine.
+/// A broker responds only after a majority has started, which is slow on a busy machine.
 const WITHIN: Duration = Duration::from_secs(90);
 
-/// Where one of them runs.
 #[derive(Debug)]
-pub struct Seat {
+pub struct BrokerAddress {
     prefix: Vec<String>,
     host: String,
     clients: Port,
     controller: Port,
 }
 
-impl Seat {
-    /// On this machine's loopback.
-    pub fn here() -> Seat {
+impl BrokerAddress {
+    pub fn loopback() -> BrokerAddress {
         let (clients, controller) = (Port::reserve(), Port::reserve());
-        Seat { prefix: Vec::new(), host: "127.0.0.1".to_owned(), clients, controller }
+        BrokerAddress { prefix: Vec::new(), host: "127.0.0.1".to_owned(), clients, controller }
     }
 
-    /// At a place of a network.
-    pub fn at(place: &Place) -> Seat {
+    pub fn at(place: &NetworkHost) -> BrokerAddress {
         let port = |number| Port::at(&place.host, number);
-        Seat { prefix: place.prefix(), host: place.host.clone(), clients: port(9092), controller: port(9093) }
+        BrokerAddress { prefix: place.prefix(), host: place.host.clone(), clients: port(9092), controller: port(9093) }
     }
 }
 
-/// Brokers of one cluster.
 #[derive(Debug)]
 pub struct Brokers {
-    /// Each has the id of its place here and one more; any of them stands for the whole.
+    /// Broker `i` has id `i + 1`. A client of any broker reaches the whole cluster.
     pub all: Vec<Broker>,
-    _seats: Vec<Seat>,
+    _addresses: Vec<BrokerAddress>,
 }
 
 impl Brokers {
-    /// Starts one at each seat. Of three or more, topics have three copies, of which two must be written.
-    pub fn start(seats: Vec<Seat>) -> Brokers {
+    /// Starts a broker at each address. With three or more, topics have three replicas and `min.insync.replicas=2`.
+    pub fn start(seats: Vec<BrokerAddress>) -> Brokers {
         let (copies, least) = if seats.len() < 3 { (1, "1") } else { (3, "2") };
-        let list = |each: &dyn Fn((usize, &Seat)) -> String| (1..).zip(&seats).map(each).collect::<Vec<_>>().join(",");
+        let list = |each: &dyn Fn((usize, &BrokerAddress)) -> String| {
+            (1..).zip(&seats).map(each).collect::<Vec<_>>().join(",")
+        };
         let bootstrap = list(&|(_, seat)| seat.clients.address());
         let voters = list(&|(id, seat)| format!("{id}@{}", seat.controller.address()));
         let of_a_cluster = ["--cluster-id", "hotspareTestingCluster", "--voters", &voters].map(str::to_owned).to_vec();
-        // Several brokers would need a common authority.
+        // Only a single broker can be secured, because several would need a shared certificate authority.
         let more = if seats.len() == 1 { wanted_security() } else { of_a_cluster };
-        let site = |id: usize, seat: &Seat| Site {
+        let site = |id: usize, seat: &BrokerAddress| LaunchOptions {
             prefix: seat.prefix.clone(),
             arguments: [
                 ("--host", seat.host.clone()),
@@ -77,7 +75,7 @@ impl Brokers {
             ("share.coordinator.state.topic.min.isr", least),
             ("default.replication.factor", &copies),
             ("min.insync.replicas", least),
-            // A broker that was killed is soon out of the way.
+            // Remove a killed broker from the in-sync replicas quickly.
             ("replica.lag.time.max.ms", "2000"),
         ];
         let all = std::thread::scope(|scope| {
@@ -88,7 +86,7 @@ impl Brokers {
             let starting: Vec<_> = (1..).zip(&seats).map(start).collect();
             starting.into_iter().map(|started| started.join().expect("a broker")).collect()
         });
-        Brokers { all, _seats: seats }
+        Brokers { all, _addresses: seats }
     }
 
     /// Kills all brokers, truncates each to the size that `kept` returns for its index, and starts them again. Returns whether
@@ -112,20 +110,20 @@ impl Brokers {
         truncated == self.all.len()
     }
 
-    /// What a cluster must be told about copies of its topics.
+    /// The `[topics]` section that matches the number of brokers.
     pub fn topics_config(&self) -> String {
         let (copies, least) = if self.all.len() < 3 { (1, 1) } else { (3, 2) };
         format!("[topics]\nreplication_factor = {copies}\nmin_insync_replicas = {least}")
     }
 
-    /// Whether all copies of a topic are in sync.
-    pub fn is_whole(&self, topic: &str) -> bool {
+    /// Whether all replicas of a topic are in sync.
+    pub fn is_in_sync(&self, topic: &str) -> bool {
         let client: BaseConsumer = self.all[0].client().create().expect("a client");
         let Ok(metadata) = client.fetch_metadata(Some(topic), WITHIN) else { return false };
         metadata.topics()[0].partitions().iter().all(|partition| partition.isr().len() == self.all.len())
     }
 
-    /// The place here of the broker that leads a partition.
+    /// The index of the broker that leads a partition.
     pub fn leader(&self, topic: &str, partition: usize) -> usize {
         let client: BaseConsumer = self.all[0].client().create().expect("a client");
         wait_until(&format!("{topic}/{partition} has a leader"), WITHIN, || {

@@ -1,21 +1,20 @@
-//! A wall clock of a node that a test may set, by libfaketime. Clocks that only count time are left alone.
+//! Lets a test shift a node's wall clock with libfaketime. Monotonic clocks are unaffected.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::node::Node;
 
-/// Preloaded as well.
+/// Source of a library that is preloaded together with libfaketime.
 const WAITS: &str = include_str!("clock.c");
 
-/// A node's wall clock.
 #[derive(Debug)]
 pub struct Clock {
     file: PathBuf,
 }
 
 impl Clock {
-    /// Gives a clock to a node that does not run yet; it begins right. An error says what is missing on this machine.
+    /// Attaches a clock with offset zero to a node that has not started. The error names the missing tool.
     pub fn of(node: &mut Node) -> Result<Clock, String> {
         let library = library()?;
         let waits = compiled(&node.config.with_file_name("clock.c"))?;
@@ -26,7 +25,7 @@ impl Clock {
             ("FAKETIME_TIMESTAMP_FILE", clock.file.display().to_string()),
             ("FAKETIME_NO_CACHE", "1".to_owned()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-            // Else it finds the first process's settings in a shared memory, which the shell before the node had made.
+            // Otherwise libfaketime may reuse another process's settings from shared memory.
             ("FAKETIME_DISABLE_SHM", "1".to_owned()),
         ] {
             node.env.insert(name.to_owned(), value);
@@ -34,7 +33,7 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Sets it to so many hours after the right time.
+    /// Sets the offset from the real time.
     pub fn set(&self, hours: i64) {
         let new = self.file.with_extension("new");
         std::fs::write(&new, format!("{hours:+}h\n")).expect("a file for the clock");
@@ -42,7 +41,7 @@ impl Clock {
     }
 }
 
-/// Where Debian, Fedora and a build by hand put it.
+/// Searches the libfaketime locations of Debian, Fedora and source builds.
 fn library() -> Result<PathBuf, String> {
     let mut folders: Vec<PathBuf> = std::fs::read_dir("/usr/lib")
         .into_iter()

@@ -7,16 +7,15 @@ use tempfile::TempDir;
 use toml::{Table, Value};
 
 use super::broker::Broker;
-use super::network::Place;
+use super::network::NetworkHost;
 use super::node::Node;
 use super::ports::Port;
-use super::{unique_name, wait_until_or_tell};
+use super::{unique_name, wait_until_or_explain};
 
-/// How long a cluster may take to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(90);
 
-/// The readings that clusters take unless told otherwise: `{"device":"a","ts":1700000000,"value":1.5}`.
-const READINGS: &str = r#"
+/// The default settings of test clusters, for readings such as `{"device":"a","ts":1700000000,"value":1.5}`.
+const DEFAULT_CONFIG: &str = r#"
 [input]
 format = "json"
 [input.device]
@@ -34,66 +33,65 @@ replication_factor = 1
 min_insync_replicas = 1
 "#;
 
-/// What a cluster is to be; see [`TestCluster::of`].
 #[derive(Debug)]
-pub struct Plan<'b> {
+pub struct ClusterBuilder<'b> {
     broker: &'b Broker,
     nodes: usize,
     partitions: i32,
     topic_settings: Vec<(&'static str, &'static str)>,
-    left_out: Vec<(&'static str, &'static str)>,
+    removed_keys: Vec<(&'static str, &'static str)>,
     config: Table,
     per_node: Vec<(usize, Table)>,
     env: Vec<(String, String)>,
-    places: Vec<Place>,
+    hosts: Vec<NetworkHost>,
 }
 
-impl<'b> Plan<'b> {
-    /// TOML that is laid over the configuration of each node: tables are merged, anything else takes the place.
+impl<'b> ClusterBuilder<'b> {
+    /// Overrides the configuration of every node with TOML. Tables are merged; other values are replaced.
     #[must_use]
     pub fn config(mut self, overrides: &str) -> Self {
         merge(&mut self.config, table(overrides));
         self
     }
 
-    /// The same for one node.
+    /// Overrides the configuration of one node.
     #[must_use]
     pub fn node_config(mut self, node: usize, overrides: &str) -> Self {
         self.per_node.push((node, table(overrides)));
         self
     }
 
-    /// Leaves a setting out that tests have otherwise.
+    /// Removes a key that the harness would otherwise set.
     #[must_use]
     pub fn without(mut self, section: &'static str, key: &'static str) -> Self {
-        self.left_out.push((section, key));
+        self.removed_keys.push((section, key));
         self
     }
 
-    /// A setting of the input topic.
+    /// Sets a configuration entry of the input topic.
     #[must_use]
     pub fn topic_setting(mut self, name: &'static str, value: &'static str) -> Self {
         self.topic_settings.push((name, value));
         self
     }
 
-    /// An environment variable of every node at every start.
+    /// Sets an environment variable for every node.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Runs each node at a place of its own.
+    /// Runs each node on its own network host.
     #[must_use]
-    pub fn places(mut self, places: &[Place]) -> Self {
-        self.places = places.to_vec();
+    pub fn hosts(mut self, places: &[NetworkHost]) -> Self {
+        self.hosts = places.to_vec();
         self
     }
 
     fn ports(&self) -> Vec<(Port, Port)> {
-        let of = |number| match self.places.get(number) {
-            Some(Place { host, .. }) => (Port::at(host, 7400), Port::at(host, 7401)),
+        let of = |number| match self.hosts.get(number) {
+            Some(NetworkHost { host, .. }) => (Port::at(host, 7400), Port::at(host, 7401)),
             None => (Port::reserve(), Port::reserve()),
         };
         (0..self.nodes).map(of).collect()
@@ -106,26 +104,24 @@ impl<'b> Plan<'b> {
         let topic = self.config.get("input").and_then(|input| input.get("topic")).and_then(Value::as_str);
         let topic = topic.map_or_else(|| format!("{name}-readings"), str::to_owned);
         if !self.broker.topics().contains_key(&topic) {
-            // Tests use records of past years, which must not be deleted for their age.
             self.broker.create_topic(&topic, self.partitions, &self.topic_settings);
         }
         let dir = tempfile::Builder::new().prefix("hotspare-test-").tempdir().expect("a folder for the cluster");
         let ports = self.ports();
-        // Three voters as usual; a smaller cluster has one, which is a trial without failover.
         let voters = if self.nodes < 3 { 1 } else { 3 };
         let slots: Vec<String> = (0..self.nodes).map(|number| format!("hotspare-{number}")).collect();
         let mut nodes = Vec::new();
         for (number, (peers, http)) in ports.iter().enumerate() {
             let base = dir.path().join(&slots[number]);
             std::fs::create_dir(&base).expect("a folder for the node");
-            let mut config = table(READINGS);
+            let mut config = table(DEFAULT_CONFIG);
             merge(&mut config, base_config(&name, &topic, self.broker, &slots[..voters], &ports[..voters], voters));
             merge(&mut config, node_config(&slots[number], &base, peers, http));
             merge(&mut config, self.config.clone());
             for (_, overrides) in self.per_node.iter().filter(|(node, _)| *node == number) {
                 merge(&mut config, overrides.clone());
             }
-            for (section, key) in &self.left_out {
+            for (section, key) in &self.removed_keys {
                 if let Some(Value::Table(section)) = config.get_mut(*section) {
                     section.remove(*key);
                 }
@@ -134,7 +130,7 @@ impl<'b> Plan<'b> {
             std::fs::write(&file, config.to_string()).expect("a configuration file");
             let mut node = Node::new(&slots[number], &file, &base.join("log"), &http.address());
             node.env.extend(self.env.iter().cloned());
-            if let Some(place) = self.places.get(number) {
+            if let Some(place) = self.hosts.get(number) {
                 node.move_to(place);
             }
             nodes.push(node);
@@ -162,16 +158,14 @@ impl<'b> Plan<'b> {
     }
 }
 
-/// A cluster. Its processes end, and its files are removed, when it is dropped; the logs are printed if the test fails.
+/// Dropping the cluster kills its nodes and deletes its files. If the test has failed, it prints the logs first.
 #[derive(Debug)]
 pub struct TestCluster<'b> {
-    /// The broker that it uses.
     pub broker: &'b Broker,
-    /// The cluster's name, with which its topics begin.
+    /// The cluster name, which is also the prefix of its topics.
     pub name: String,
     /// The input topic.
     pub topic: String,
-    /// The partitions of the input topic.
     pub partitions: i32,
     /// The nodes; `nodes[i]` has the slot `hotspare-i`.
     pub nodes: Vec<Node>,
@@ -180,47 +174,43 @@ pub struct TestCluster<'b> {
 }
 
 impl<'b> TestCluster<'b> {
-    /// Starts a cluster on the broker that the tests of this binary share; `overrides` as in [`Plan::config`].
+    /// Starts a cluster on the shared broker. See [`ClusterBuilder::config`] for `overrides`.
     pub fn start(nodes: usize, partitions: i32, overrides: &str) -> TestCluster<'static> {
         TestCluster::of(Broker::shared(), nodes, partitions).config(overrides).start()
     }
 
-    /// A cluster to be refined before it starts.
-    pub fn of(broker: &'b Broker, nodes: usize, partitions: i32) -> Plan<'b> {
-        Plan {
+    pub fn of(broker: &'b Broker, nodes: usize, partitions: i32) -> ClusterBuilder<'b> {
+        ClusterBuilder {
             broker,
             nodes,
             partitions,
             topic_settings: vec![("retention.ms", "-1")],
-            left_out: Vec::new(),
+            removed_keys: Vec::new(),
             config: Table::new(),
             per_node: Vec::new(),
             env: Vec::new(),
-            places: Vec::new(),
+            hosts: Vec::new(),
         }
     }
 
-    /// The topic with the windows.
     pub fn output_topic(&self) -> String {
         format!("{}-windows", self.name)
     }
 
-    /// The changelog topic.
     pub fn changelog_topic(&self) -> String {
         format!("{}-changelog", self.name)
     }
 
-    /// The topic with the dead letters.
     pub fn dead_letter_topic(&self) -> String {
         format!("{}-dead-letters", self.name)
     }
 
-    /// The folder with a folder for each node: `hotspare.toml`, `log`, `data`.
+    /// Contains a folder for each node, with `hotspare.toml`, `log` and `data`.
     pub fn dir(&self) -> &Path {
         self.dir.as_ref().expect("kept until the cluster is dropped").path()
     }
 
-    /// Waits until each node that runs is ready.
+    /// Waits until every started node is ready.
     pub fn wait_ready(&mut self) {
         self.wait_until("all running nodes are ready", READY_WITHIN, |cluster| {
             let mut dead = Vec::new();
@@ -234,23 +224,23 @@ impl<'b> TestCluster<'b> {
         });
     }
 
-    /// Waits until `check` gives a value. A failure tells what was waited for and how each node is.
+    /// Polls until `check` returns a value. On timeout, panics with the state of each node.
     pub fn wait_until<T>(&mut self, what: &str, within: Duration, mut check: impl FnMut(&mut Self) -> Option<T>) -> T {
         let this = std::cell::RefCell::new(self);
-        wait_until_or_tell(what, within, || check(&mut this.borrow_mut()), || this.borrow_mut().describe())
+        wait_until_or_explain(what, within, || check(&mut this.borrow_mut()), || this.borrow_mut().describe())
     }
 
-    /// The number of the node that says it is active for a partition.
+    /// The index of the node that reports itself active for the partition.
     pub fn active_of(&self, partition: u32) -> Option<usize> {
         self.nodes.iter().position(|node| node.is_active(partition))
     }
 
-    /// Waits for an active of the partition and returns its number.
+    /// Waits until the partition has an active, and returns that node's index.
     pub fn wait_active(&mut self, partition: u32, within: Duration) -> usize {
         self.wait_until(&format!("partition {partition} has an active"), within, |cluster| cluster.active_of(partition))
     }
 
-    /// How each node is.
+    /// Describes each node, for failure messages.
     pub fn describe(&mut self) -> String {
         self.nodes.iter_mut().map(Node::describe).collect::<Vec<_>>().join("\n")
     }
@@ -317,7 +307,6 @@ fn table(text: &str) -> Table {
     text.parse().unwrap_or_else(|error| panic!("configuration of a test: {error}\n{text}"))
 }
 
-/// Lays `over` upon `base`.
 fn merge(base: &mut Table, over: Table) {
     for (key, value) in over {
         match (base.get_mut(&key), value) {

@@ -1,4 +1,4 @@
-//! An OpenTelemetry collector that keeps what it is sent.
+//! An OpenTelemetry collector that keeps the received spans in memory.
 
 use std::sync::Arc;
 
@@ -13,35 +13,32 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 
 /// A span and the `service.instance.id` of the process that sent it.
-pub type Sent = (String, Span);
+pub type ReceivedSpan = (String, Span);
 
-/// The collector; it ends with the test.
 pub struct Collector {
     endpoint: String,
-    spans: Arc<Mutex<Vec<Sent>>>,
+    spans: Arc<Mutex<Vec<ReceivedSpan>>>,
     _runtime: tokio::runtime::Runtime,
 }
 
 impl Collector {
-    /// Listens on a free port of this host.
     pub fn start() -> Collector {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a runtime");
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("a port");
         let endpoint = format!("http://{}/v1/traces", listener.local_addr().expect("an address"));
-        let spans: Arc<Mutex<Vec<Sent>>> = Arc::default();
-        let app = axum::Router::new().route("/v1/traces", post(take)).with_state(Arc::clone(&spans));
+        let spans: Arc<Mutex<Vec<ReceivedSpan>>> = Arc::default();
+        let app = axum::Router::new().route("/v1/traces", post(receive)).with_state(Arc::clone(&spans));
         runtime.spawn(async { axum::serve(listener, app).await });
         Collector { endpoint, spans, _runtime: runtime }
     }
 
-    /// Where it takes traces.
     pub fn endpoint(&self) -> &str {
         &self.endpoint
     }
 
-    /// The spans until now that tell of an event.
-    pub fn spans_of(&self, event_id: &str) -> Vec<Sent> {
+    /// The spans received so far for a history event.
+    pub fn spans_of(&self, event_id: &str) -> Vec<ReceivedSpan> {
         let value = Value::StringValue(event_id.to_owned());
         let names_it = |attribute: &KeyValue| {
             let named = attribute.value.as_ref().and_then(|named| named.value.as_ref());
@@ -52,7 +49,7 @@ impl Collector {
     }
 }
 
-async fn take(State(spans): State<Arc<Mutex<Vec<Sent>>>>, body: Bytes) {
+async fn receive(State(spans): State<Arc<Mutex<Vec<ReceivedSpan>>>>, body: Bytes) {
     let request = ExportTraceServiceRequest::decode(body).expect("an OTLP request");
     let mut spans = spans.lock();
     for resource in request.resource_spans {

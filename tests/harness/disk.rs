@@ -1,10 +1,10 @@
-//! Disks of a node that may be filled or break. Needs the right to mount.
+//! Node disks that a test can fill or break. Requires permission to mount.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-/// Mounts, says so, and unmounts when its stdin ends, that is, when the test has ended, however it did.
+/// Mounts the disk, and unmounts it when stdin closes, which also happens if the test is killed.
 const KEEPER: &str = r#"trap '' INT TERM
 target=$1; shift
 "$@" "$target" >&2 || exit 1
@@ -12,25 +12,25 @@ echo mounted
 read -r _
 umount -l "$target""#;
 
-/// A disk mounted at a folder for as long as this lives.
+/// A file system that stays mounted until dropped.
 #[derive(Debug)]
 pub struct Disk {
     folder: PathBuf,
-    /// The file that is the device; none for one in memory.
+    /// The backing file of the loop device, or `None` for tmpfs.
     image: Option<PathBuf>,
     keeper: Option<(Child, ChildStdin)>,
 }
 
 impl Disk {
-    /// A disk of so many KiB in memory. An error says why this machine does not allow it.
+    /// Mounts a tmpfs. The error explains why this machine cannot.
     pub fn in_memory(folder: &Path, size_kib: u32) -> Result<Disk, String> {
         let size = format!("size={size_kib}k");
         Self { folder: folder.to_owned(), image: None, keeper: None }
             .mounted(&["mount", "-t", "tmpfs", "-o", &size, "tmpfs"])
     }
 
-    /// A disk that [`Disk::fail`] can break: a file with ext4 on it.
-    pub fn that_fails(folder: &Path, size_mib: u32) -> Result<Disk, String> {
+    /// Mounts an ext4 image that [`Disk::fail`] can break.
+    pub fn breakable(folder: &Path, size_mib: u32) -> Result<Disk, String> {
         let image = folder.with_extension("image");
         let file = std::fs::File::create(&image).map_err(|error| error.to_string())?;
         file.set_len(u64::from(size_mib) << 20).map_err(|error| error.to_string())?;
@@ -61,7 +61,7 @@ impl Disk {
         Ok(self)
     }
 
-    /// Fills it to the last byte.
+    /// Uses up all free space.
     pub fn fill(&self) {
         let mut file = std::fs::File::create(self.ballast()).expect("a file on the disk");
         for block in [64 * 1024, 512, 1] {
@@ -69,7 +69,7 @@ impl Disk {
         }
     }
 
-    /// Gives the space back.
+    /// Undoes [`Disk::fill`].
     pub fn free(&self) {
         std::fs::remove_file(self.ballast()).expect("the file is there");
     }
@@ -78,16 +78,16 @@ impl Disk {
         self.folder.join("ballast")
     }
 
-    /// Breaks it, as far as its file system can tell: from now on it can only be read.
+    /// Aborts the file system, which makes it read-only.
     pub fn fail(&self) {
         run(Command::new("mount").args(["-o", "remount,abort"]).arg(&self.folder)).expect("it breaks");
     }
 
-    /// Checks and mounts it again; nobody may use it.
+    /// Runs e2fsck and remounts. The disk must not be in use.
     pub fn repaired(mut self) -> Result<Disk, String> {
         self.unmount();
         let image = self.image.clone().ok_or("only a file can be repaired")?;
-        // 1: errors were corrected.
+        // Exit code 1 means that e2fsck corrected errors.
         let checked = Command::new("e2fsck").arg("-fy").arg(&image).output().map_err(|error| error.to_string())?;
         if checked.status.code().is_none_or(|code| code > 1) {
             return Err(format!("e2fsck: {}", String::from_utf8_lossy(&checked.stdout)));

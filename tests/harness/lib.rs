@@ -27,16 +27,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 pub use hotspare_types::testing::skip;
 
-/// How often a condition is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Waits until `check` gives a value, and returns it. Fails the test after `within`, naming `what` was waited for.
+/// Polls until `check` returns a value. Panics after `within`, with `what` in the message.
 pub fn wait_until<T>(what: &str, within: Duration, check: impl FnMut() -> Option<T>) -> T {
-    wait_until_or_tell(what, within, check, String::new)
+    wait_until_or_explain(what, within, check, String::new)
 }
 
-/// Like [`wait_until`], with `tell` giving the facts that the failure text ends with.
-pub fn wait_until_or_tell<T>(
+/// Like [`wait_until`], but appends diagnostics to the panic message.
+pub fn wait_until_or_explain<T>(
     what: &str,
     within: Duration,
     mut check: impl FnMut() -> Option<T>,
@@ -54,8 +53,7 @@ pub fn wait_until_or_tell<T>(
     }
 }
 
-/// A name that no other test of this or of another process has: `prefix-<time and process>-<count>`; letters, digits and
-/// dashes, at most 18 characters more than the prefix.
+/// Returns a name that is unique across test processes. Appends at most 18 letters, digits and dashes to `prefix`.
 pub fn unique_name(prefix: &str) -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);

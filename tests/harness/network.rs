@@ -1,5 +1,5 @@
-//! A network of a test's own: places with an address each, joined by a switch, between which packets can be dropped, lost
-//! and delayed. Made of Linux network namespaces, so it needs root, `ip`, `nsenter`, `nft` and `tc`.
+//! A private network of bridged hosts, in which a test can drop and delay packets. Uses Linux network namespaces, so it
+//! needs root, `ip`, `nsenter`, `nft` and `tc`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -9,32 +9,31 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::disk::run;
 
-/// Deletes all namespaces whose names begin so, when its stdin ends, that is, when the test has ended, however it did.
+/// Deletes all namespaces with the given prefix when stdin closes, which also happens if the test is killed.
 const KEEPER: &str = r#"trap '' INT TERM
 echo ready
 read -r _
 ip netns list | while read -r name _; do case $name in "$1"*) ip netns delete "$name" ;; esac; done"#;
 
-/// The network; everything of it is gone when this is dropped.
+/// Dropping the network deletes its namespaces.
 #[derive(Debug)]
 pub struct Network {
     prefix: String,
-    places: u8,
+    host_count: u8,
     has_netem: bool,
     keeper: Option<(Child, ChildStdin)>,
 }
 
-/// A place in the network.
+/// A network namespace with one IP address.
 #[derive(Clone, Debug)]
-pub struct Place {
-    /// Its address.
+pub struct NetworkHost {
     pub host: String,
     namespace: String,
     has_netem: bool,
 }
 
 impl Network {
-    /// A switch without anything. An error says why this machine does not allow it.
+    /// Creates a network without hosts. The error explains why this machine cannot.
     pub fn new() -> Result<Network, String> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         for tool in ["ip", "nsenter", "nft", "tc"] {
@@ -53,7 +52,7 @@ impl Network {
             .map_err(|error| error.to_string())?;
         let (watch, stdout) = (keeper.stdin.take().expect("a pipe"), keeper.stdout.take().expect("a pipe"));
         BufReader::new(stdout).read_line(&mut String::new()).map_err(|error| error.to_string())?;
-        let mut network = Network { prefix, places: 0, has_netem: false, keeper: Some((keeper, watch)) };
+        let mut network = Network { prefix, host_count: 0, has_netem: false, keeper: Some((keeper, watch)) };
         let switch = network.name("switch");
         ip(&["netns", "add", &switch])?;
         ip(&["-n", &switch, "link", "add", "switch", "type", "bridge"])?;
@@ -70,18 +69,18 @@ impl Network {
         format!("{}{name}", self.prefix)
     }
 
-    /// Adds a place; the name is short and its own.
-    pub fn place(&mut self, name: &str) -> Result<Place, String> {
-        self.places += 1;
+    /// The name must be unique and short enough for an interface name.
+    pub fn add_host(&mut self, name: &str) -> Result<NetworkHost, String> {
+        self.host_count += 1;
         let (namespace, switch) = (self.name(name), self.name("switch"));
-        let host = format!("10.77.0.{}", self.places);
+        let host = format!("10.77.0.{}", self.host_count);
         ip(&["netns", "add", &namespace])?;
         ip(&["-n", &switch, "link", "add", name, "type", "veth", "peer", "name", "net", "netns", &namespace])?;
         ip(&["-n", &switch, "link", "set", name, "master", "switch", "up"])?;
         ip(&["-n", &namespace, "address", "add", &format!("{host}/24"), "dev", "net"])?;
         ip(&["-n", &namespace, "link", "set", "net", "up"])?;
         ip(&["-n", &namespace, "link", "set", "lo", "up"])?;
-        let place = Place { host, namespace, has_netem: self.has_netem };
+        let place = NetworkHost { host, namespace, has_netem: self.has_netem };
         place.nft("add table inet nemesis")?;
         for hook in ["input", "output"] {
             place.nft(&format!("add chain inet nemesis {hook} {{ type filter hook {hook} priority 0; }}"))?;
@@ -89,7 +88,7 @@ impl Network {
         Ok(place)
     }
 
-    /// How packets are delayed here.
+    /// Describes the delay mechanism that this kernel supports.
     pub fn delay(&self) -> &'static str {
         if self.has_netem { "each by 20 to 60 ms" } else { "by a narrow line, for the kernel has no netem" }
     }
@@ -104,8 +103,8 @@ impl Drop for Network {
     }
 }
 
-impl Place {
-    /// What a program is run with to be here.
+impl NetworkHost {
+    /// The command prefix that runs a program on this host.
     pub fn prefix(&self) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net={}", self.path())]
     }
@@ -114,19 +113,19 @@ impl Place {
         format!("/run/netns/{}", self.namespace)
     }
 
-    /// Moves the calling thread, and all that it starts from now on, here.
+    /// Moves the calling thread and its future children into this namespace.
     pub fn enter(&self) -> Result<(), String> {
         let namespace = File::open(self.path()).map_err(|error| error.to_string())?;
         move_into_link_name_space(rustix::fd::AsFd::as_fd(&namespace), Some(LinkNameSpaceType::Network))
             .map_err(|error| error.to_string())
     }
 
-    /// From now on nothing from there arrives here.
-    pub fn cut_from(&self, there: &Place) {
+    /// Drops all incoming packets from the other host.
+    pub fn cut_from(&self, there: &NetworkHost) {
         self.nft(&format!("add rule inet nemesis input ip saddr {} drop", there.host)).expect("a rule");
     }
 
-    /// From now on packets are slow, and so many in a hundred are lost, in both directions.
+    /// Delays packets, and drops `lost` percent of them in both directions.
     pub fn slow(&self, lost: u32) {
         for hook in ["input", "output"] {
             let rule =
@@ -144,10 +143,10 @@ impl Place {
         run(&mut tc).expect("packets can be delayed");
     }
 
-    /// Ends all that was done here.
+    /// Removes all packet loss and delay.
     pub fn heal(&self) {
         self.nft("flush table inet nemesis").expect("rules can be removed");
-        // An error means that nothing is delayed.
+        // This fails harmlessly if no delay is configured.
         let _ = run(Command::new("tc").args(["-n", &self.namespace, "qdisc", "delete", "dev", "net", "root"]));
     }
 

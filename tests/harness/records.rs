@@ -1,4 +1,4 @@
-//! Topics of a test's broker: creating, writing, and reading them whole.
+//! Creates, writes and reads topics on a test broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,28 +16,23 @@ use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use super::broker::Broker;
 use super::{unique_name, wait_until};
 
-/// The longest time for one request, and for reading or writing a topic.
+/// The timeout for one request, and for reading or writing a whole topic.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A record as it is in a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rec {
-    /// The partition.
     pub partition: i32,
     /// The offset; ignored when written.
     pub offset: i64,
-    /// The record's own time in ms since 1970. When written, -1 means now.
+    /// The record timestamp in Unix milliseconds. When producing, -1 means now.
     pub timestamp: i64,
-    /// The key.
     pub key: Option<Vec<u8>>,
-    /// The value; none is a tombstone.
+    /// `None` is a tombstone.
     pub value: Option<Vec<u8>>,
-    /// The headers in order.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 impl Rec {
-    /// A record to write, without time and headers.
     pub fn new(partition: i32, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Rec {
         Rec {
             partition,
@@ -49,23 +44,22 @@ impl Rec {
         }
     }
 
-    /// The value as text, `""` for a tombstone.
+    /// The value as text, or an empty string for a tombstone.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.value.as_deref().unwrap_or_default()).into_owned()
     }
 }
 
-/// What a reader sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Committed transactions only, up to the last stable offset.
     Committed,
-    /// Open and aborted transactions too.
+    /// Includes open and aborted transactions.
     Uncommitted,
 }
 
 impl Broker {
-    /// librdkafka's settings for clients of this broker; quiet about what a test does to the broker on purpose.
+    /// The librdkafka configuration for this broker. The log level is low, because tests break brokers on purpose.
     pub fn client(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.extend(self.client_properties());
@@ -75,7 +69,7 @@ impl Broker {
 
     /// Creates a topic (`configs` such as `("cleanup.policy", "compact")`) and waits until each partition has a leader.
     pub fn create_topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
-        let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(self.site.replication));
+        let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(self.options.replication));
         for (key, value) in configs {
             topic = topic.set(key, value);
         }
@@ -94,7 +88,7 @@ impl Broker {
         });
     }
 
-    /// Adds partitions to a topic until it has so many.
+    /// Grows a topic to a total of `partitions`.
     pub fn add_partitions(&self, name: &str, partitions: usize) {
         let more = NewPartitions::new(name, partitions);
         let results = block_on(self.admin().create_partitions([&more], &admin_options())).expect("the broker answers");
@@ -102,14 +96,14 @@ impl Broker {
         self.wait_leaders(name, i32::try_from(partitions).expect("few"));
     }
 
-    /// Creates a topic under a name of its own and returns the name.
+    /// Creates a topic with a unique name and returns the name.
     pub fn new_topic(&self, prefix: &str, partitions: i32) -> String {
         let name = unique_name(prefix);
         self.create_topic(&name, partitions, &[]);
         name
     }
 
-    /// Deletes a topic and waits until the broker does not know it any more.
+    /// Deletes a topic and waits until it disappears from the metadata.
     pub fn delete_topic(&self, name: &str) {
         self.request_topic_deletion(name);
         wait_until(&format!("topic {name} is gone"), TIMEOUT, || (!self.topics().contains_key(name)).then_some(()));
@@ -130,7 +124,7 @@ impl Broker {
         element.error().unwrap_or_else(|error| panic!("records of {name} were not deleted: {error}"));
     }
 
-    /// The topics that there are, with their number of partitions.
+    /// Maps each topic to its partition count.
     pub fn topics(&self) -> BTreeMap<String, usize> {
         let probe: BaseConsumer = self.client().create().expect("a client");
         let metadata = probe.fetch_metadata(None, TIMEOUT).expect("the broker answers");
@@ -145,9 +139,9 @@ impl Broker {
         found.entries.iter().map(|entry| (entry.name.clone(), entry.value.clone().unwrap_or_default())).collect()
     }
 
-    /// Writes records, each to its partition and in order, exactly once, and waits until the broker has them all.
+    /// Produces records in order with an idempotent producer, and waits for all acknowledgements.
     pub fn produce(&self, topic: &str, records: &[Rec]) {
-        // One for all calls, for a new idempotent producer needs half a second to get its id.
+        // Reuse the producer, because a new idempotent producer needs half a second to get its id.
         let producer = self.producer.get_or_init(|| {
             self.client()
                 .set("linger.ms", "1")
@@ -168,7 +162,7 @@ impl Broker {
         assert!(failures.is_empty(), "{} records for {topic} were refused, the first: {}", failures.len(), failures[0]);
     }
 
-    /// A producer with transactions, initialised: whoever had this `transactional.id` before is fenced.
+    /// Creates a transactional producer, which fences earlier producers with this id.
     pub fn transactional_producer(&self, transactional_id: &str) -> BaseProducer<Failures> {
         let producer: BaseProducer<Failures> = self
             .client()
@@ -181,21 +175,20 @@ impl Broker {
         producer
     }
 
-    /// The end of each partition as the reader sees it; for [`Isolation::Committed`] the last stable offset.
+    /// The end offset of each partition. For [`Isolation::Committed`] this is the last stable offset.
     pub fn end_offsets(&self, topic: &str, isolation: Isolation) -> Vec<i64> {
         ends(&self.consumer(isolation), topic)
     }
 
-    /// All committed records up to the last stable offset of now, by partition and offset.
     pub fn read_committed(&self, topic: &str) -> Vec<Rec> {
         self.read(topic, Isolation::Committed)
     }
 
-    /// All records of a topic, by partition and offset.
+    /// Reads a topic up to its current end, sorted by partition and offset.
     pub fn read(&self, topic: &str, isolation: Isolation) -> Vec<Rec> {
         let begin = Instant::now();
         let consumer = self.consumer(isolation);
-        // Asked through the same client, which then knows the leaders; else it takes a second to find them.
+        // Query with the same client so that it caches the leaders. Otherwise the first fetch takes a second.
         let ends = ends(&consumer, topic);
         let mut assignment = TopicPartitionList::new();
         let mut open = Vec::new();
@@ -214,21 +207,21 @@ impl Broker {
             );
             match consumer.poll(Duration::from_millis(100)) {
                 Some(Ok(message)) => records.push(owned(&message)),
-                // What is after the last record may be control records only, so a position tells nothing; this does.
+                // Rely on EOF instead of offsets, because a partition may end with control records.
                 Some(Err(KafkaError::PartitionEOF(partition))) => open.retain(|&other| other != partition),
-                // The client reconnects by itself; the deadline above is the judge.
+                // librdkafka reconnects by itself, so only the deadline ends the loop.
                 Some(Err(_)) | None => {}
             }
         }
         consumer.unassign().expect("partitions can be given back");
-        // Committed after `ends` was taken: a later call has them.
+        // Drop records that were committed after the end offsets were taken.
         records
             .retain(|record| usize::try_from(record.partition).is_ok_and(|partition| record.offset < ends[partition]));
         records.sort_by_key(|record| (record.partition, record.offset));
         records
     }
 
-    /// A consumer without group for [`Consumer::assign`]; it tells the end of partitions.
+    /// A consumer for manual assignment that reports partition EOF.
     pub fn consumer(&self, isolation: Isolation) -> BaseConsumer {
         let level = match isolation {
             Isolation::Committed => "read_committed",
@@ -249,7 +242,7 @@ impl Broker {
     }
 }
 
-/// Puts a record into a producer's queue, waiting where it is full.
+/// Enqueues a record, and waits if the producer's queue is full.
 pub fn send(producer: &BaseProducer<Failures>, topic: &str, record: &Rec) {
     let headers = record
         .headers
@@ -261,7 +254,7 @@ pub fn send(producer: &BaseProducer<Failures>, topic: &str, record: &Rec) {
     message.timestamp = (record.timestamp >= 0).then_some(record.timestamp);
     while let Err((error, back)) = producer.send(message) {
         if error.rdkafka_error_code() == Some(RDKafkaErrorCode::UnknownPartition) {
-            // It came after the producer had looked.
+            // The partition was added after the producer fetched its metadata.
             let metadata = producer.client().fetch_metadata(Some(topic), TIMEOUT).expect("the broker answers");
             let count = metadata.topics().first().map_or(0, |topic| topic.partitions().len());
             assert!(usize::try_from(record.partition).is_ok_and(|partition| partition < count), "{topic}: {error}");
@@ -278,12 +271,12 @@ pub fn send(producer: &BaseProducer<Failures>, topic: &str, record: &Rec) {
     }
 }
 
-/// What the broker refused to write: topic and error.
+/// Collects the topic and error of each failed delivery.
 #[derive(Debug, Default)]
 pub struct Failures(Mutex<Vec<(String, String)>>);
 
 impl Failures {
-    /// Takes out the errors of one topic.
+    /// Removes and returns the errors of one topic.
     pub fn of(&self, topic: &str) -> Vec<String> {
         let mut all = self.0.lock();
         all.extract_if(.., |(other, _)| other == topic).map(|(_, error)| error).collect()
@@ -305,12 +298,12 @@ impl ProducerContext for Failures {
 
 fn ends(consumer: &BaseConsumer, topic: &str) -> Vec<i64> {
     let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT).expect("the broker answers");
-    // A topic that was just created may not be known everywhere yet.
+    // A new topic may not be known to every broker yet.
     let end = |partition| {
         wait_until(&format!("{topic}/{partition} has an end"), TIMEOUT, || {
             let watermarks = consumer.fetch_watermarks(topic, partition, TIMEOUT);
             if watermarks.is_err() {
-                // Else the client goes on remembering that there was no leader.
+                // Refresh the metadata, because librdkafka caches a missing leader.
                 let _ = consumer.fetch_metadata(Some(topic), TIMEOUT);
             }
             watermarks.ok().map(|(_, end)| end)

@@ -1,4 +1,4 @@
-//! What a cluster has made of its input, judged against a clean run.
+//! Checks the results of a test cluster against a clean run.
 
 use std::time::Duration;
 
@@ -12,14 +12,13 @@ use hotspare_windows::changelog::Progress;
 use serde_json::Value;
 
 use super::cluster::TestCluster;
-use super::wait_until_or_tell;
+use super::wait_until_or_explain;
 
-/// A cluster may take so long to consume what is in its input.
 const CONSUMED_WITHIN: Duration = Duration::from_secs(90);
-const LOOK_EVERY: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 impl TestCluster<'_> {
-    /// The configuration of the first node, as the node reads it.
+    /// Loads the configuration of the first node.
     pub fn loaded_config(&self) -> Config {
         hotspare_config::load(Some(&self.nodes[0].config), std::iter::empty(), &[])
             .unwrap_or_else(|errors| panic!("{errors}"))
@@ -30,13 +29,13 @@ impl TestCluster<'_> {
         let config = self.loaded_config();
         let mut last = String::new();
         let this = std::cell::RefCell::new((self, &mut last));
-        wait_until_or_tell(
+        wait_until_or_explain(
             "all input is consumed",
             CONSUMED_WITHIN,
             || {
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
                 match verify::run(&config, &Options::default()) {
-                    Ok(report) if is_whole(&report) => Some(report),
+                    Ok(report) if is_consumed(&report) => Some(report),
                     Ok(report) => {
                         *this.borrow_mut().1 = text(&report);
                         None
@@ -55,8 +54,8 @@ impl TestCluster<'_> {
         )
     }
 
-    /// Waits until all input is consumed. Outputs, dead letters, state and counters must then equal those of a clean run,
-    /// each record must be accounted for, and the changelog must be that of one writer after the other.
+    /// Waits until all input is consumed. Asserts that all results equal those of a clean run, that every record is
+    /// counted, and that the changelog had one writer at a time.
     pub fn wait_clean(&mut self) -> Report {
         let report = self.wait_consumed();
         assert!(report.is_clean(), "not what a clean run gives: {}", text(&report));
@@ -89,7 +88,7 @@ impl TestCluster<'_> {
             .collect()
     }
 
-    /// The events of the history, oldest first, as the first node that answers knows it.
+    /// The history events from the first node that responds, oldest first.
     pub fn history(&self) -> Vec<Value> {
         let answer = self.nodes.iter().find_map(|node| {
             let answer = node.http_get("/v1/history?limit=1000").ok()?;
@@ -100,7 +99,7 @@ impl TestCluster<'_> {
         events
     }
 
-    /// The node that leads Raft, as the first node that answers and knows one sees it.
+    /// The index of the Raft leader, according to the first node that knows a leader.
     pub fn raft_leader(&self) -> Option<usize> {
         self.nodes.iter().find_map(|node| {
             let status = node.status()?;
@@ -110,7 +109,7 @@ impl TestCluster<'_> {
     }
 }
 
-/// Each tenure follows the one before: epochs never go back, no commit is missing or there twice, no input is read twice.
+/// Asserts that epochs never decrease, commits are consecutive and no input is read twice.
 fn check_chain(progress: &[Progress]) {
     for pair in progress.windows(2) {
         let [before, after] = pair else { continue };
@@ -119,11 +118,11 @@ fn check_chain(progress: &[Progress]) {
     }
 }
 
-fn is_whole(report: &Report) -> bool {
+fn is_consumed(report: &Report) -> bool {
     report.partitions.iter().all(|part| part.next_input_offset >= part.input_end)
 }
 
-/// The report for the text of a failure.
+/// Formats a report for failure messages.
 pub fn text(report: &Report) -> String {
     serde_json::to_string_pretty(report).unwrap_or_default()
 }

@@ -1,11 +1,11 @@
-//! Readings as fleets send them: mostly in order, some late, some broken. The same seed gives the same records.
+//! A deterministic workload: mostly ordered readings, with some late and some invalid ones.
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::records::Rec;
 
-/// Settings under which every outcome of [`Workload`] occurs; for `Plan::config`.
+/// Cluster settings under which a [`Workload`] produces every kind of outcome.
 pub const MESSY: &str = r#"
 [window]
 size = "10s"
@@ -21,10 +21,9 @@ shutdown_linger = "10ms"
 
 /// 2024-01-01T00:00:00Z.
 const BEGIN_MS: i64 = 1_704_067_200_000;
-/// Event time from one record of a partition to the next.
+/// The event time between consecutive records of a partition.
 const STEP_MS: i64 = 250;
 
-/// Makes records.
 #[derive(Debug)]
 pub struct Workload {
     random: ChaCha8Rng,
@@ -33,18 +32,17 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// A fleet whose records are spread over so many partitions.
     pub fn new(seed: u64, partitions: i32) -> Self {
-        Self::beginning(seed, partitions, BEGIN_MS)
+        Self::starting_at(seed, partitions, BEGIN_MS)
     }
 
-    /// The same with another begin of its event time, in milliseconds since 1970.
-    pub fn beginning(seed: u64, partitions: i32, begin_ms: i64) -> Self {
+    /// Starts event time at `begin_ms`, in Unix milliseconds.
+    pub fn starting_at(seed: u64, partitions: i32, begin_ms: i64) -> Self {
         let partitions = usize::try_from(partitions).expect("partitions");
         Self { random: ChaCha8Rng::seed_from_u64(seed), now_ms: vec![begin_ms; partitions] }
     }
 
-    /// The next records, one candidate for a reading in each.
+    /// Returns the next records. Each holds at most one reading.
     pub fn chunk(&mut self, records: usize) -> Vec<Rec> {
         (0..records).map(|_| self.record()).collect()
     }

@@ -317,7 +317,7 @@ fn event_text(event: &Event<'_>) -> String {
         Event::Undecided(_, offset) => format!("undecided behind {}", offset.0),
         Event::Error(_, LogError::OffsetOutOfRange { .. }) => "out of range".to_owned(),
         Event::Error(_, LogError::Truncated { offset }) => format!("truncated at {offset}"),
-        Event::Error(_, LogError::CreatedAnew { .. }) => "another topic".to_owned(),
+        Event::Error(_, LogError::TopicRecreated { .. }) => "another topic".to_owned(),
         Event::Error(_, error) => panic!("{error}"),
     }
 }

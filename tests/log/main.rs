@@ -17,7 +17,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::records::Rec;
 use hotspare_harness::unique_name;
 use hotspare_kafka::{
-    CommitError, Committed, Event, KafkaLog, KafkaOptions, Log, Message, Properties, Topic, Topics, Writer,
+    CommitError, CommitResult, Event, KafkaLog, KafkaOptions, Log, Message, Properties, Topic, Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 use model::Model;
@@ -118,7 +118,7 @@ impl Room {
 }
 
 /// Like an active: what was aborted for a passing reason is written again.
-fn persist(writer: &mut dyn Writer, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
+fn persist(writer: &mut dyn Writer, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
     let begin = Instant::now();
     loop {
         match writer.transact(messages) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hotspare_harness::records::{Isolation, Rec};
 use hotspare_kafka::model::{
-    Code, Isolation as Seen, Kafka, ModelLog, ModelOptions, NewRecord, Producer, Seeded, TopicConfig, World,
+    Code, Isolation as Seen, Kafka, ModelLog, ModelOptions, NewRecord, Producer, SeededWorld, TopicConfig, World,
 };
 use hotspare_kafka::{Log, TopicNames};
 use hotspare_system::sync::Mutex;
@@ -16,13 +16,13 @@ use super::cluster::{Cluster, Ends, Owner, Settings};
 /// Without any trouble; every marker is written when something is asked again.
 pub struct Model {
     kafka: Arc<Mutex<Kafka>>,
-    world: Arc<Seeded>,
+    world: Arc<SeededWorld>,
     noted_ends: Vec<(String, i64)>,
 }
 
 impl Model {
     pub fn new() -> Self {
-        let world = Arc::new(Seeded::new(0, 0, 1_800_000_000_000));
+        let world = Arc::new(SeededWorld::new(0, 0, 1_800_000_000_000));
         Self { kafka: Arc::default(), world, noted_ends: Vec::new() }
     }
 

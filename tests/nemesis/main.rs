@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faults::Scene;
-use hotspare_harness::brokers::{Brokers, Seat};
+use hotspare_harness::brokers::{BrokerAddress, Brokers};
 use hotspare_harness::network::Network;
 use hotspare_harness::workload::Workload;
 use hotspare_harness::{skip, verdict};
@@ -184,7 +184,7 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         Err(reason) if variable("REQUIRED").is_none() => return skip("the nemesis", &reason),
         Err(reason) => panic!("no network can be made for the nemesis: {reason}"),
     };
-    let running = Brokers::start(places.brokers.iter().map(Seat::at).collect());
+    let running = Brokers::start(places.brokers.iter().map(BrokerAddress::at).collect());
     let (cluster, disks) = start_nodes(&running, &places);
     let mut scene = Scene { brokers: &running, cluster, places, disks };
     for partition in 0..PARTITIONS.unsigned_abs() {

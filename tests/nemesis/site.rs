@@ -3,7 +3,7 @@
 use hotspare_harness::brokers::Brokers;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::disk::Disk;
-use hotspare_harness::network::{Network, Place};
+use hotspare_harness::network::{Network, NetworkHost};
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::MESSY;
 
@@ -32,23 +32,24 @@ commit_interval = "100ms"
 #[derive(Debug)]
 pub struct Places {
     /// The brokers'.
-    pub brokers: Vec<Place>,
+    pub brokers: Vec<NetworkHost>,
     /// The nodes'.
-    pub nodes: Vec<Place>,
+    pub nodes: Vec<NetworkHost>,
 }
 
 impl Places {
     /// Makes them, and moves this thread to the client's.
     pub fn in_network(network: &mut Network, brokers: usize) -> Result<Places, String> {
-        let brokers = (1..=brokers).map(|number| network.place(&format!("kafka{number}"))).collect::<Result<_, _>>()?;
-        let nodes = (0..NODES).map(|number| network.place(&format!("node{number}"))).collect::<Result<_, _>>()?;
-        network.place("client")?.enter()?;
+        let brokers =
+            (1..=brokers).map(|number| network.add_host(&format!("kafka{number}"))).collect::<Result<_, _>>()?;
+        let nodes = (0..NODES).map(|number| network.add_host(&format!("node{number}"))).collect::<Result<_, _>>()?;
+        network.add_host("client")?.enter()?;
         Ok(Places { brokers, nodes })
     }
 
     /// Ends all cuts and delays.
     pub fn heal(&self) {
-        self.brokers.iter().chain(&self.nodes).for_each(Place::heal);
+        self.brokers.iter().chain(&self.nodes).for_each(NetworkHost::heal);
     }
 }
 
@@ -65,9 +66,9 @@ pub struct Disks {
 pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places) -> (TestCluster<'b>, Disks) {
     let plan = TestCluster::of(&brokers.all[0], NODES, PARTITIONS).config(MESSY).config(SETTINGS);
     let plan = plan.config(&brokers.topics_config());
-    let mut cluster = plan.places(&places.nodes).prepare();
+    let mut cluster = plan.hosts(&places.nodes).prepare();
     let data = |node: usize| cluster.dir().join(format!("hotspare-{node}/data"));
-    let disks = Disks { full: Disk::in_memory(&data(FULL), 16 * 1024), breaks: Disk::that_fails(&data(BREAKS), 32) };
+    let disks = Disks { full: Disk::in_memory(&data(FULL), 16 * 1024), breaks: Disk::breakable(&data(BREAKS), 32) };
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.wait_ready();
     (cluster, disks)

@@ -82,7 +82,7 @@ fn partitions_that_the_input_has_got_are_read_from_their_first_record_on_with_th
     cluster.wait_consumed();
     cluster.broker.add_partitions(&cluster.topic, 4);
     // Devices go to other partitions from now on, also before anybody reads these.
-    let mut workload = Workload::beginning(86, 4, 1_704_070_000_000);
+    let mut workload = Workload::starting_at(86, 4, 1_704_070_000_000);
     cluster.broker.produce(&cluster.topic, &workload.chunk(400));
     cluster.wait_until("it is said that partitions are not read", WITHIN, |cluster| {
         cluster.nodes[0].status()?["problems"].to_string().contains("hotspare adopt-partitions").then_some(())

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -39,7 +39,7 @@ impl Tokens {
         Self { dir }
     }
 
-    fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32) -> Plan<'b> {
+    fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32) -> ClusterBuilder<'b> {
         // A machine that is busy with other things may take long for anything.
         let patient = "[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"";
         let tokens = format!("[auth]\ntokens_file = {:?}\n{patient}", self.dir.path().join("tokens"));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_config::Config;
-use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
+use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World};
 use hotspare_kafka::{Log, Message, Topic, TopicNames};
 use hotspare_replica::machine::Replica;
 use hotspare_replica::reseed::{Limits, MARKER_KEY, reseed_offline};
@@ -26,7 +26,7 @@ const CONFIG: &str = "[cluster]\nname = \"plant\"\nexpected_slots = [\"a\", \"b\
 
 struct Partition {
     kafka: Arc<Mutex<Kafka>>,
-    world: Arc<Seeded>,
+    world: Arc<SeededWorld>,
     log: ModelLog,
     config: Config,
     options: Options,
@@ -48,7 +48,7 @@ impl Partition {
             kafka.create_topic(name, 1, TopicConfig::default()).unwrap();
             name.to_owned()
         });
-        let (kafka, world) = (Arc::new(Mutex::new(kafka)), Arc::new(Seeded::new(1, 0, BEGIN_MS)));
+        let (kafka, world) = (Arc::new(Mutex::new(kafka)), Arc::new(SeededWorld::new(1, 0, BEGIN_MS)));
         let options = ModelOptions {
             cluster: "plant".to_owned(),
             topics: TopicNames { input, changelog, output, dead_letters },
@@ -118,7 +118,7 @@ impl Partition {
         self.world.wait(Duration::from_millis(1));
         let batch = self.store.batch(self.epoch, Offset(self.next));
         self.store.committed();
-        self.origin.semantics = self.store.semantics().written().to_owned();
+        self.origin.semantics = self.store.semantics().serialized().to_owned();
         let (progress, headers) = (batch.progress.encode(), self.origin.headers());
         let message = |topic, key, value, headers| Message { topic, key, value, headers };
         let mut all = Vec::new();
@@ -135,13 +135,13 @@ impl Partition {
     /// Lets time pass without input, and commits a log-time fact.
     fn idle(&mut self, hours: u64) {
         self.world.wait(Duration::from_secs(hours * 3600));
-        self.store.log_time_fact(Offset(self.next), self.world.now_ms(), usize::MAX);
+        self.store.record_log_time(Offset(self.next), self.world.now_ms(), usize::MAX);
         self.commit();
     }
 
     fn configure(&mut self, more: &str) {
         let wanted = Semantics::from_toml(&format!("{CONFIG}{more}")).unwrap();
-        self.store.change_rules(self.store.changed_rules(&wanted, Offset(self.next)).unwrap());
+        self.store.reconfigure_in_batch(self.store.plan_reconfiguration(&wanted, Offset(self.next)).unwrap());
         self.commit();
     }
 
@@ -165,7 +165,7 @@ impl Partition {
     }
 
     fn reseed(&mut self, moves_input: bool) {
-        self.origin.semantics = self.store.semantics().written().to_owned();
+        self.origin.semantics = self.store.semantics().serialized().to_owned();
         self.origin.begun_anew_at = if moves_input { u64::MAX } else { 0 };
         let limits = Limits { entries: 1, bytes: 1000 };
         let progress = reseed_offline(&self.log, &self.store, self.origin.clone(), limits).unwrap();
@@ -328,7 +328,7 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
             let Some(record) = entry.data() else { continue };
             let headers: Vec<_> = record.headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
             if record.key.as_deref() == Some(Progress::key()) {
-                replica.note_origin(Origin::of(&headers));
+                replica.set_origin(Origin::from_headers(&headers));
             }
             replica.follow(Offset(entry.offset), record.key.as_deref(), record.value.as_deref()).unwrap();
         }

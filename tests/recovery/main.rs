@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::{Isolation, Rec};
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_validation::verify;
@@ -21,7 +21,7 @@ use serde_json::Value;
 /// Far more than anything here takes, for a machine that is busy with other things.
 const WITHIN: Duration = Duration::from_secs(90);
 
-fn plan<'b>(broker: &'b Broker, partitions: i32, config: &str) -> Plan<'b> {
+fn plan<'b>(broker: &'b Broker, partitions: i32, config: &str) -> ClusterBuilder<'b> {
     let patient = "[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"";
     TestCluster::of(broker, 3, partitions).config(MESSY).config(patient).config(config)
 }
@@ -253,7 +253,7 @@ fn outputs_are_compared_also_after_kafka_has_deleted_the_input_that_they_came_fr
     cluster.wait_clean();
     let (config, states) = (cluster.loaded_config(), cluster.dir().join("states"));
     let check = |states: Option<&std::path::PathBuf>| {
-        let options = Options { states: states.cloned(), patience: WITHIN, ..Options::default() };
+        let options = Options { states: states.cloned(), catch_up_timeout: WITHIN, ..Options::default() };
         verify::run(&config, &options).unwrap_or_else(|error| panic!("{error}"))
     };
     let first = check(Some(&states));

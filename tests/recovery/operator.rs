@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{Plan, TestCluster};
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_kafka::KafkaLog;
-use hotspare_replica::newest::newest;
+use hotspare_replica::newest::last_commit;
 use hotspare_types::PartitionId;
 use serde_json::{Value, json};
 
@@ -40,7 +40,7 @@ impl Operator {
     }
 
     /// A cluster with two partitions that accepts this operator's token.
-    pub fn plan<'b>(&self, broker: &'b Broker, nodes: usize) -> Plan<'b> {
+    pub fn plan<'b>(&self, broker: &'b Broker, nodes: usize) -> ClusterBuilder<'b> {
         TestCluster::of(broker, nodes, 2)
             .config(&format!("[auth]\ntokens_file = {:?}", self.path("tokens")))
             .config("[window]\nsize = \"1h\"\ngrace = \"0s\"\n[output]\nemit = \"final\"")
@@ -113,7 +113,7 @@ impl Readings {
         self.send(cluster, count);
         let log = KafkaLog::new(cluster.loaded_config().kafka_options()).expect("a client");
         cluster.wait_until("all readings are counted", WITHIN, |_| {
-            let counted = |partition| Some(newest(&log, PartitionId(partition)).ok()??.progress.counters.counted);
+            let counted = |partition| Some(last_commit(&log, PartitionId(partition)).ok()??.progress.counters.counted);
             (counted(0)? + counted(1)? >= self.sent.unsigned_abs()).then_some(())
         });
     }

@@ -3,7 +3,7 @@
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
-use hotspare_replica::checkpoint::{Directory, Loaded};
+use hotspare_replica::checkpoint::{CheckpointFile, Directory};
 
 use crate::WITHIN;
 use crate::operator::{Operator, RUNBOOKS, Readings, commands};
@@ -34,7 +34,7 @@ fn wait_for_checkpoints(cluster: &mut TestCluster<'_>, readings: &mut Readings, 
         let directory = Directory::open_to_read(cluster.dir().join(format!("hotspare-0/data/checkpoints/{partition}")));
         cluster.wait_until("there is a checkpoint", WITHIN, |cluster| {
             readings.feed(cluster, 10);
-            let newest = Loaded::open(&directory.list().ok()?.first()?.path).ok()?;
+            let newest = CheckpointFile::open(&directory.list().ok()?.first()?.path).ok()?;
             (newest.header.format() == format && newest.progress().ok()?.next_input_offset.0 >= 150).then_some(())
         });
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::Kafka;
-use hotspare_replica::active::End;
+use hotspare_replica::active::TenureEnd;
 use hotspare_replica::reseed::MARKER_KEY;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::{IncidentKind, Offset};
@@ -118,7 +118,7 @@ impl Pair {
         // A node without state shows that the changelog alone is complete.
         let digests = [&standby, &Node::start(&kafka, 3, 0)].map(|node| wait_for_state(node, TOTAL));
         assert_eq!(digests[0], digests[1]);
-        assert!(matches!(finish(running), End::Stopped));
+        assert!(matches!(finish(running), TenureEnd::Stopped));
         assert_eq!(published(), *EXPECTED, "after the repair");
         assert_eq!(*standby.troubles.lock(), [""; 0]);
     }
@@ -241,7 +241,7 @@ fn a_successor_reports_the_lost_records_that_only_the_dead_active_had() {
         let incidents = pair.standby.statuses.take_incidents();
         let reported = incidents.iter().filter(|incident| incident.kind == IncidentKind::OutputsLost).count();
         assert_eq!(reported, topics.len());
-        assert!(matches!(finish(running), End::Stopped));
+        assert!(matches!(finish(running), TenureEnd::Stopped));
     });
 }
 
@@ -277,7 +277,7 @@ fn a_node_without_state_does_not_start_empty_on_a_deleted_changelog() {
     kafka.lock().recreate_topic("changelog").expect("the topic exists");
     let node = Node::start(&kafka, 1, 0);
     let end = node.promote(2).1.join().expect("no panic");
-    assert!(matches!(&end, End::Barred(bar) if bar.why.contains("hotspare state reseed")), "{end:?}");
+    assert!(matches!(&end, TenureEnd::Barred(bar) if bar.why.contains("hotspare state reseed")), "{end:?}");
 }
 
 /// Deletes the changelog under an idle active, which dies when the new changelog has reached this end. Returns the offsets between

@@ -10,14 +10,16 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::model::{Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, Seeded, TopicConfig, World};
+use hotspare_kafka::model::{
+    Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World,
+};
 use hotspare_kafka::{Log, TopicNames};
-use hotspare_replica::active::{ActiveRules, End, Tenure};
+use hotspare_replica::active::{ActiveOptions, Tenure, TenureEnd};
 use hotspare_replica::amendment::amend;
-use hotspare_replica::checkpoint::Settings;
-use hotspare_replica::control::Control;
-use hotspare_replica::restore::Restore;
-use hotspare_replica::snapshot::CheckpointRules;
+use hotspare_replica::checkpoint::DirectoryOptions;
+use hotspare_replica::control::TenureControl;
+use hotspare_replica::restore::Restorer;
+use hotspare_replica::snapshot::CheckpointOptions;
 use hotspare_replica::standby::Standbys;
 use hotspare_replica::status::{ReplicaStatus, Statuses};
 use hotspare_system::sync::Mutex;
@@ -34,7 +36,7 @@ const LIFES: i64 = 12;
 
 /// Chance from a seed, time from the machine's clock. What is cut off gets no request through.
 struct Live {
-    chance: Seeded,
+    chance: SeededWorld,
     begin: Instant,
     is_cut_off: AtomicBool,
     /// Checked before and after each request: once it holds, the node is cut off.
@@ -75,11 +77,11 @@ struct Node {
     _checkpoints: tempfile::TempDir,
 }
 
-type Running = (Arc<Control>, JoinHandle<End>);
+type Running = (Arc<TenureControl>, JoinHandle<TenureEnd>);
 
 impl Node {
     fn start(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> Self {
-        let chance = Seeded::new(seed, trouble_permille, BEGIN_MS);
+        let chance = SeededWorld::new(seed, trouble_permille, BEGIN_MS);
         let world = Arc::new(Live {
             chance,
             begin: Instant::now(),
@@ -100,19 +102,19 @@ impl Node {
         let log: Arc<dyn Log> = Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options));
         let folder = tempfile::tempdir().expect("a folder");
         let semantics = Semantics::from_toml("[input]\ntopic = \"readings\"\n").expect("the defaults");
-        let rules = CheckpointRules {
+        let rules = CheckpointOptions {
             folder: folder.path().to_owned(),
             cluster: "plant".to_owned(),
             interval: Duration::from_millis(50),
             changelog_records: 100,
-            files: Settings { keep: 2, bytes_per_s_max: 1 << 30, read_back: true },
+            files: DirectoryOptions { keep: 2, bytes_per_s_max: 1 << 30, read_back: true },
             age_max: Duration::from_secs(3600),
         };
         let (statuses, troubles) = (Statuses::default(), Arc::<Mutex<Vec<String>>>::default());
         let told = Arc::clone(&troubles);
         let tell = move |trouble| told.lock().push(format!("{trouble:?}"));
         let standbys = Standbys::start(Arc::clone(&log), statuses.clone(), tell).expect("a thread");
-        let restore = Restore {
+        let restore = Restorer {
             log: Arc::clone(&log),
             semantics: Arc::new(semantics),
             rules,
@@ -136,7 +138,7 @@ impl Node {
 
     /// Runs a tenure, and renews it after each interruption, as the supervisor does.
     fn promote(&self, epoch: u64) -> Running {
-        let control = Arc::new(Control::default());
+        let control = Arc::new(TenureControl::default());
         let (log, standbys, statuses) = (Arc::clone(&self.log), self.standbys.link(), self.statuses.clone());
         let (cluster_id, commit_entries_max, shared) = (self.cluster_id, self.commit_entries_max, Arc::clone(&control));
         let tenure = move |renewed| Tenure {
@@ -148,7 +150,7 @@ impl Node {
             predecessor: None,
             log: Arc::clone(&log),
             standbys: standbys.clone(),
-            rules: ActiveRules {
+            rules: ActiveOptions {
                 input_start: InputStart::Earliest,
                 transaction_timeout: Duration::from_secs(10),
                 commit_interval: Duration::from_millis(2),
@@ -161,7 +163,7 @@ impl Node {
         };
         let run = move || {
             let mut end = tenure(false).run(|_| {});
-            while matches!(end, End::Interrupted(_)) {
+            while matches!(end, TenureEnd::Interrupted(_)) {
                 end = tenure(true).run(|_| {});
             }
             end
@@ -232,7 +234,7 @@ fn committed(kafka: &Mutex<Kafka>, topic: &str) -> Vec<String> {
     found.iter().filter_map(|entry| entry.data()).map(text).collect()
 }
 
-fn finish((control, thread): Running) -> End {
+fn finish((control, thread): Running) -> TenureEnd {
     control.finish();
     thread.join().expect("no panic")
 }
@@ -244,7 +246,7 @@ fn calm_run(records: i64) -> (Vec<String>, Vec<String>) {
     feed(&kafka, 0..records);
     let running = node.promote(1);
     node.wait_consumed(1, records, &running);
-    assert!(matches!(finish(running), End::Stopped));
+    assert!(matches!(finish(running), TenureEnd::Stopped));
     (committed(&kafka, "windows"), committed(&kafka, "dead-letters"))
 }
 
@@ -272,14 +274,14 @@ fn failovers_on_a_broker_that_loses_requests_change_no_output() {
             nodes[before].world.is_cut_off.store(false, Ordering::Relaxed);
             let end = finish(zombie);
             match end {
-                End::Fenced { .. } => fenced += 1,
-                End::Stopped => {}
+                TenureEnd::Fenced { .. } => fenced += 1,
+                TenureEnd::Stopped => {}
                 other => panic!("{other:?}"),
             }
         }
     }
     let (_, running) = old.expect("the last life");
-    assert!(matches!(finish(running), End::Stopped));
+    assert!(matches!(finish(running), TenureEnd::Stopped));
     assert!(fenced > 0, "nobody tried to write after it was deposed");
     let (changelog, end) = {
         let kafka = kafka.lock();
@@ -302,7 +304,7 @@ fn stopped_after(records: i64) -> (Arc<Mutex<Kafka>>, Node) {
     feed(&kafka, 0..records);
     let running = node.promote(1);
     node.wait_consumed(1, records, &running);
-    assert!(matches!(finish(running), End::Stopped));
+    assert!(matches!(finish(running), TenureEnd::Stopped));
     (kafka, node)
 }
 
@@ -322,7 +324,7 @@ fn an_input_that_was_created_anew_is_read_only_once_an_operator_says_from_where(
     create_input_anew(&kafka, 80);
     let (_, thread) = node.promote(2);
     let end = thread.join().expect("no panic");
-    let End::Barred(bar) = end else { panic!("{end:?}") };
+    let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
     assert!(bar.why.contains("created anew: offset 50 belongs to the one with id"), "{}", bar.why);
     assert_eq!(committed(&kafka, "windows"), before, "nothing is read");
     let topic_id = node.log.input_reader(P0).expect("a reader").topic_id();
@@ -336,7 +338,7 @@ fn an_input_that_was_created_anew_is_read_only_once_an_operator_says_from_where(
     });
     let running = node.promote(3);
     node.wait_consumed(3, 80, &running);
-    assert!(matches!(finish(running), End::Stopped));
+    assert!(matches!(finish(running), TenureEnd::Stopped));
     let counted = node.statuses.get(P0).and_then(|status| status.progress).expect("a commit").counters;
     assert_eq!(counted.records, 130, "of both topics");
 }
@@ -350,7 +352,7 @@ fn an_active_whose_input_is_created_anew_under_it_stops() {
     node.wait_consumed(1, 50, &running);
     create_input_anew(&kafka, 90);
     let end = running.1.join().expect("no panic");
-    assert!(matches!(&end, End::Failed(why) if why.contains("created anew")), "{end:?}");
+    assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("created anew")), "{end:?}");
     let read = node.statuses.get(P0).and_then(|status| status.progress).expect("a commit").next_input_offset;
     assert_eq!(read, Offset(50), "nothing of the other topic is counted");
 }
@@ -364,13 +366,13 @@ fn a_second_cluster_of_the_same_name_fences_nobody_and_names_the_owner() {
     node.wait_consumed(1, 50, &running);
     let other = Node { cluster_id: "theirs", ..Node::start(&kafka, 1, 0) };
     let end = other.promote(7).1.join().expect("no panic");
-    let End::Barred(bar) = end else { panic!("{end:?}") };
+    let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
     for part in ["id ours (last written by a at a:1)", "this one has id theirs", "take-over --cluster-id theirs"] {
         assert!(bar.why.contains(part), "{part}: {}", bar.why);
     }
     feed(&kafka, 50..90);
     node.wait_consumed(1, 90, &running);
-    assert!(matches!(finish(running), End::Stopped), "it was not disturbed");
+    assert!(matches!(finish(running), TenureEnd::Stopped), "it was not disturbed");
     let amended = amend(&*other.log, P0, |_, origin| "theirs".clone_into(&mut origin.cluster_id));
     assert!(amended.expect("it is written").is_some());
     wait_known(&other, "the new owner", |status| status.origin.as_ref().is_some_and(|it| it.cluster_id == "theirs"));
@@ -378,8 +380,11 @@ fn a_second_cluster_of_the_same_name_fences_nobody_and_names_the_owner() {
     feed(&kafka, 90..120);
     let running = other.promote(8);
     other.wait_consumed(8, 120, &running);
-    assert!(matches!(finish(running), End::Stopped));
-    assert!(matches!(node.promote(9).1.join().expect("no panic"), End::Barred(_)), "now it is the other way round");
+    assert!(matches!(finish(running), TenureEnd::Stopped));
+    assert!(
+        matches!(node.promote(9).1.join().expect("no panic"), TenureEnd::Barred(_)),
+        "now it is the other way round"
+    );
 }
 
 #[test]
@@ -398,7 +403,7 @@ fn a_transactional_id_that_kafka_forgot_in_a_quiet_week_is_taken_anew_by_the_sam
         feed(&kafka, round * 50..(round + 1) * 50);
         node.wait_consumed(1, (round + 1) * 50, &running);
     }
-    assert!(matches!(finish(running), End::Stopped));
+    assert!(matches!(finish(running), TenureEnd::Stopped));
 }
 
 #[test]
@@ -417,5 +422,5 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
         status.progress.as_ref().is_some_and(|it| it.commit == forged.commit)
     });
     let end = node.promote(2).1.join().expect("no panic");
-    assert!(matches!(&end, End::Failed(why) if why.contains("up to offset 5000, and it ends at 50")), "{end:?}");
+    assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("up to offset 5000, and it ends at 50")), "{end:?}");
 }

@@ -46,7 +46,7 @@ pub enum Accident {
 }
 
 impl Scenario {
-    /// Every third seed has one.
+    /// Picks an accident scenario for every third seed.
     pub fn of_seed(seed: u64) -> Option<Self> {
         seed.is_multiple_of(3).then(|| Dice::new(seed, 6).pick(Self::value_variants()))
     }

@@ -1,4 +1,4 @@
-//! What must hold at every moment, and what must hold in the end.
+//! The invariants checked during a simulation, and the checks at its end.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +19,17 @@ pub struct Checks {
     scenario: Option<Scenario>,
     /// By process, whether Kafka had lost a marker before the process started.
     started_after_loss: BTreeMap<u64, bool>,
-    /// What did not hold.
+    /// The failed checks.
     pub failures: Vec<String>,
-    /// Why not all replicas are level yet.
+    /// Why the replicas have not converged yet.
     pub missing: String,
-    /// Who is the active of an epoch.
+    /// The active node of each partition and epoch.
     actives: BTreeMap<(PartitionId, Epoch), NodeId>,
     /// The newest epoch that a process knows.
     newest: BTreeMap<(u64, PartitionId), Epoch>,
-    /// What is written in the history under a number.
+    /// The history event first seen under each sequence number.
     history: BTreeMap<u64, (PartitionId, Epoch, NodeId)>,
-    /// Up to where the changelog was looked at, and the epoch and number of its last commit.
+    /// For each partition: the changelog offset checked so far, and the epoch and number of the last commit.
     commits: BTreeMap<u32, (i64, Epoch, u64)>,
 }
 
@@ -53,13 +53,14 @@ impl Checks {
         }
     }
 
-    /// What holds at every moment.
+    /// Checks the invariants that must always hold.
     pub fn look(&mut self, nodes: &Nodes, kafka: &Kafka, config: &Config) {
         // A replica that is restored from a damaged changelog is divergent until the reseed.
         let may_lack_entries = self.scenario.is_some_and(Scenario::destroys_records);
         for node in running(nodes) {
             self.look_at_epochs(&node.cluster);
-            // Its checkpoint may hold a commit that Kafka aborted later. The digest shows that, and the replica is rebuilt.
+            // The node's checkpoint may hold a commit that Kafka aborted later. The digest reveals that, and the
+            // replica is rebuilt.
             let may_be_stale =
                 *self.started_after_loss.entry(node.cluster.incarnation()).or_insert(kafka.markers_lost() > 0);
             for (partition, status) in node.statuses.all() {
@@ -79,7 +80,7 @@ impl Checks {
         let known = cluster.assignments().borrow().clone();
         for (partition, assignment) in &known.by_partition {
             let epoch = assignment.epoch;
-            // None, where it is this node's and was ordered to an earlier process of it.
+            // The active is `None` if the order named an earlier process of this node.
             if let Some(active) = assignment.active {
                 let first = *self.actives.entry((*partition, epoch)).or_insert(active);
                 if first != active {
@@ -99,7 +100,7 @@ impl Checks {
         self.commits.clear();
     }
 
-    /// In the changelog no epoch comes after a higher one, and commits are numbered on.
+    /// Checks that epochs in the changelog never decrease and that commit numbers increase.
     fn look_at_commits(&mut self, partition: u32, kafka: &Kafka, config: &Config) {
         let start = kafka.bounds(config.topics.changelog(), partition).map_or(0, |bounds| bounds.start);
         let (from, epoch, commit) = self.commits.entry(partition).or_insert((start, Epoch(0), 0));
@@ -127,7 +128,7 @@ impl Checks {
         }
     }
 
-    /// Whether all is consumed and all replicas are at the same commit with the same digest.
+    /// Whether all input is consumed and all replicas are at the same commit with the same digest.
     pub fn is_level(&mut self, nodes: &Nodes, kafka: &Kafka, config: &Config) -> bool {
         self.missing = self.what_is_missing(nodes, kafka, config).err().unwrap_or_default();
         self.missing.is_empty()
@@ -162,7 +163,7 @@ impl Checks {
                     return Err(format!("a transaction in {topic}/{number} has no marker"));
                 }
             }
-            // What is aborted, and control records, need no commit.
+            // Aborted records and control records need no commit.
             let has_records = |from| {
                 let found = kafka.fetch(&config.input.topic, number, from, Isolation::Committed, usize::MAX);
                 found.is_ok_and(|(found, _)| found.iter().any(|entry| entry.data().is_some()))
@@ -180,7 +181,7 @@ impl Checks {
                     && replica.progress == replicas[0].progress
                     && replica.progress.as_ref().is_some_and(|progress| !has_records(progress.next_input_offset.0))
             });
-            // More than wanted while one is moved.
+            // A partition has an extra replica while it is being moved.
             let copies =
                 views[0].partitions.iter().find(|p| p.partition == partition).map_or(0, |p| p.standbys.len() + 1);
             if actives != 1 || replicas.len() != copies || !level {
@@ -190,10 +191,11 @@ impl Checks {
         Ok(())
     }
 
-    /// No checkpoint was other than it says, when it was written or loaded: here no disk damages one. No incident was a false alarm.
+    /// Checks that no checkpoint failed verification (simulated disks never corrupt one) and that no incident was a
+    /// false alarm.
     pub fn counters(&mut self, node: &Seen) {
         let slot = node.cluster.identity().slot;
-        let counted = node.statuses.meters().tally().values;
+        let counted = node.statuses.meters().snapshot().values;
         let refused = counted.get(CHECKPOINTS_DISCARDED.name).into_iter().flatten();
         if refused.flat_map(|(reasons, _)| reasons).any(|reason| reason == "checksum") {
             self.failures.push(format!("a checkpoint on {slot} does not hold the state that it names"));
@@ -208,7 +210,7 @@ impl Checks {
         }
     }
 
-    /// The outputs, the dead letters and the state are those of a clean run over the whole input.
+    /// Checks that outputs, dead letters and state match an uninterrupted run over the whole input.
     pub fn verify(&mut self, config: &Config, log: &dyn Log) {
         match verify::run_on(config, log, &verify::Options::default()) {
             Ok(report) if report.is_clean() => {}
@@ -220,7 +222,7 @@ impl Checks {
         }
     }
 
-    /// The history is the same everywhere, without gaps, and epochs grow in it.
+    /// Checks that all nodes have the same history, without gaps and with increasing epochs.
     pub fn history(&mut self, nodes: &Nodes) {
         for node in running(nodes) {
             let history = node.cluster.history();
@@ -238,7 +240,7 @@ impl Checks {
                     self.failures.push(violation.to_string());
                 }
                 if event.result == EventResult::Withheld {
-                    // It tells of the tenure that was not begun yet.
+                    // A withheld event names an epoch that has not been ordered yet.
                     continue;
                 }
                 let last = epochs.entry(event.partition).or_default();

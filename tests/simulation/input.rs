@@ -1,4 +1,4 @@
-//! What the nodes are configured to do, and the records that they get.
+//! The configuration and input records of the simulated nodes.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::messy::Messy;
 use crate::operators::TOKEN;
 use crate::world::{Shape, VOTERS};
 
-/// Of the hosts, in the order of their names.
+/// The hosts' addresses, in the order of their names.
 pub const ADDRESSES: [&str; 12] = [
     "10.0.0.1",
     "10.0.0.2",
@@ -31,16 +31,16 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Records for one seed.
 pub enum Input {
-    /// Readings of three devices for each partition, most of them sound: many windows open and close.
+    /// Mostly valid readings from three devices per partition, which open and close many windows.
     Plain(Dice, u32),
-    /// Everything that devices send when things go wrong, under settings of any kind.
+    /// All kinds of malformed device data, with random settings.
     Messy(Messy),
 }
 
 impl Input {
     pub fn new(seed: u64, shape: Shape) -> Self {
         match seed % 4 {
-            // The messy records are those of two partitions.
+            // The messy generator supports only two partitions.
             _ if shape != Shape::USUAL => Self::Plain(Dice::new(seed, 2), shape.partitions),
             0 | 1 => Self::Plain(Dice::new(seed, 2), shape.partitions),
             2 => Self::Messy(Messy::new("json", seed)),
@@ -63,7 +63,7 @@ impl Input {
                 ]);
                 let in_order = "[output.time_weighted_mean]\nhold = \"30s\"\n[output.increase]\nmax_step = 50\n";
                 let extra = dice.pick(&["", "", in_order, "[output.percentiles]\nof = [50, 99]\n"]);
-                // Sessions are shown when they are final only.
+                // Session windows emit only final results.
                 let emit = if window.contains("session") { "final" } else { dice.pick(&["final", "changes"]) };
                 let dedup = dice.pick(&["", "[input.dedup]\nby = \"reading\"\nkeep = \"30s\"\n"]);
                 format!(
@@ -73,7 +73,7 @@ impl Input {
         }
     }
 
-    /// The next record and its partition; none where there is nothing to send.
+    /// The next record and its partition, or `None` if there is nothing to send.
     pub fn next(&mut self, number: usize) -> Option<(u32, NewRecord)> {
         match self {
             Self::Plain(dice, partitions) => Some(plain(dice, *partitions, number)),
@@ -94,7 +94,7 @@ fn plain(dice: &mut Dice, partitions: u32, number: usize) -> (u32, NewRecord) {
     (u32::try_from(device).expect("few") % partitions, record)
 }
 
-/// A line of a file of records.
+/// Parses one line of a record file.
 fn read(line: &str) -> Option<(u32, NewRecord)> {
     let json: serde_json::Value = serde_json::from_str(line).expect("the generator writes JSON");
     let partition = u32::try_from(json.get("partition")?.as_u64()?).ok()?;
@@ -116,7 +116,7 @@ fn read(line: &str) -> Option<(u32, NewRecord)> {
     Some((partition, record))
 }
 
-/// The configuration of a node; the first three of the names are to be voters.
+/// The configuration of a node. The first three names are the voters.
 pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str) -> Config {
     let file = folder.join(format!("{slot}.toml"));
     let text = format!("{semantics}\n[kafka.properties]\n\"bootstrap.servers\" = \"modelled:9092\"\n");
@@ -140,7 +140,7 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str) -> Con
         format!("peers.advertise=\"{address}:7400\""),
         "peers.plaintext=true".to_owned(),
         format!("auth.tokens_file=\"{}\"", tokens.display()),
-        // One node keeps its state in files, and must have that of the others.
+        // One node keeps its state on disk, and must still match the others.
         format!("state.on_disk={}", slot == "b"),
         "node.shutdown_timeout=\"2s\"".to_owned(),
         "node.shutdown_linger=\"50ms\"".to_owned(),

@@ -1,4 +1,4 @@
-//! The way between simulated nodes and the modelled Kafka, with its weather.
+//! The unreliable network between simulated nodes and the Kafka model.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
-use hotspare_kafka::{Chunk, Fenced, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
+use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
 use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 use hotspare_system::sync::Mutex;
@@ -18,21 +18,21 @@ pub const BEGIN_MS: i64 = 1_767_225_600_000;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 const OPERATION_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// What Kafka leaves to chance now.
+/// The current faults on the connections to Kafka.
 pub struct Weather {
     pub dice: Dice,
-    /// Hosts that do not reach it.
+    /// Hosts that cannot reach Kafka.
     pub cut_off: BTreeSet<HostId>,
     /// Hosts whose connection for standbys stalls.
     pub stalled: BTreeSet<HostId>,
-    /// Of 1000 requests, so many get lost, or their answers.
+    /// How many of 1000 requests or their responses are lost.
     pub trouble_permille: u32,
 }
 
 /// How a node reaches Kafka.
 pub struct Way {
     pub host: HostId,
-    /// Whether standbys follow by it.
+    /// Whether standbys read the changelog over this connection.
     pub follows: bool,
     pub begin: Instant,
     pub weather: Arc<Mutex<Weather>>,
@@ -68,7 +68,7 @@ impl World for Way {
             Choice::Marker => 100 + u64::from(weather.trouble_permille),
             Choice::Compaction => 10,
             Choice::Partition => 500,
-            Choice::Answer => 300,
+            Choice::ResponseSize => 300,
         };
         let other = u64::try_from(options).expect("few") - 1;
         if weather.dice.chance(permille) && other > 0 {
@@ -79,7 +79,7 @@ impl World for Way {
     }
 }
 
-/// A way on which nothing goes wrong, for who looks from outside.
+/// A fault-free connection for the checks.
 struct Outside(i64);
 
 impl World for Outside {
@@ -103,7 +103,7 @@ fn options(owner: &str, config: &Config) -> ModelOptions {
     }
 }
 
-/// The topics as a node sees them: it follows by a connection of its own.
+/// A node's access to the topics. Its standbys use a separate connection.
 pub struct NodeLog {
     log: ModelLog,
     following: ModelLog,
@@ -125,8 +125,8 @@ impl Topics for NodeLog {
         self.log.bounds(topic, partition)
     }
 
-    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        self.log.before(topic, partition, time_ms)
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        self.log.offset_for_time(topic, partition, time_ms)
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
@@ -147,7 +147,7 @@ impl Log for NodeLog {
         self.log.prepare(partition)
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
+    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
         self.log.fence(partition)
     }
 
@@ -164,7 +164,7 @@ impl Log for NodeLog {
     }
 }
 
-/// The topics as they are.
+/// Fault-free access to the topics.
 pub fn log_outside(kafka: &Arc<Mutex<Kafka>>, config: &Config) -> ModelLog {
     let now_ms = kafka.lock().now_ms();
     ModelLog::new(Arc::clone(kafka), Arc::new(Outside(now_ms)), options("plant", config))
@@ -189,7 +189,7 @@ pub fn broker(config: &Config, partitions: u32) -> Kafka {
     kafka
 }
 
-/// A producer's transaction that may stay open for long.
+/// An input producer's long-running transaction.
 pub struct OpenTransaction {
     id: &'static str,
     producer: Producer,

@@ -1,19 +1,19 @@
-//! Mistakes that others made, put between a node and its topics: the simulation has to find each of them.
+//! Well-known bugs, injected between a node and its topics. The simulation must detect each of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_kafka::{
-    Chunk, CommitError, Committed, Event, Fenced, Log, LogEntry, LogError, LogIdentity, Message, Reader, Topic, Topics,
-    Writer,
+    Chunk, CommitError, CommitResult, Event, FenceResult, Log, LogEntry, LogError, LogIdentity, Message, Reader, Topic,
+    Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
-/// First byte of the key of a changelog entry that tells the life of a series.
+/// The first key byte of a series entry in the changelog.
 const SERIES: u8 = 2;
 
-/// What is done wrong.
+/// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mistake {
     /// The state is committed in one transaction, the outputs in one after it.
@@ -22,28 +22,28 @@ pub enum Mistake {
     OutputsBeforeState,
     /// Input offsets are counted instead of read, though control records take offsets too.
     OffsetsCounted,
-    /// A reader to which nothing came for a while is taken to be at the end.
+    /// A reader that times out is assumed to be caught up.
     CaughtUpByTimeout,
     /// Writers of other nodes are not fenced.
     NoFencing,
     /// A promotion does not wait until the changelog is applied to its end.
     NotCaughtUp,
-    /// How far the log time of a series went is not written to the changelog.
+    /// The watermark of a series is not written to the changelog.
     WatermarkNotReplicated,
-    /// Every other change of an entry is left out, as if the next one added to it.
+    /// Every second update of an entry is dropped.
     EntriesLeftOut,
-    /// What was read and not committed is not undone when a tenure ends.
+    /// Uncommitted input is not rolled back when a tenure ends.
     UndoForgotten,
-    /// What was written and refused is not taken back when a tenure ends.
+    /// A batch that Kafka rejected is not rolled back when a tenure ends.
     RefusedKept,
-    /// Whoever plans and orders forgets that automatic acts are paused.
+    /// The planner ignores pauses.
     PauseForgotten,
-    /// The active takes a checkpoint without waiting for the commit of what it holds.
+    /// The active checkpoints state that is not committed yet.
     CheckpointBeforeCommit,
 }
 
 impl Mistake {
-    /// Makes it, as far as it is in the product and not between it and the topics.
+    /// Enables the bug's failpoint, if it has one.
     pub fn arm(self) {
         let point = match self {
             Self::UndoForgotten => "stand_by_without_undo",
@@ -56,7 +56,7 @@ impl Mistake {
     }
 }
 
-/// Topics with a mistake between them and the node.
+/// A wrapper around the topics that injects a bug.
 pub struct Mistaken {
     pub log: Arc<dyn Log>,
     pub mistake: Mistake,
@@ -75,8 +75,8 @@ impl Topics for Mistaken {
         self.log.bounds(topic, partition)
     }
 
-    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        self.log.before(topic, partition, time_ms)
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        self.log.offset_for_time(topic, partition, time_ms)
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
@@ -90,11 +90,11 @@ impl Log for Mistaken {
         if self.mistake == Mistake::OffsetsCounted { Ok(Box::new(Counting { reader, next: 0 })) } else { Ok(reader) }
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
+    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
         let fenced = self.log.fence(partition)?;
         let changelog_end = if self.mistake == Mistake::NotCaughtUp { Offset(0) } else { fenced.changelog_end };
         let writer = Box::new(Sloppy { writer: fenced.writer, mistake: self.mistake, written: BTreeMap::new() });
-        Ok(Fenced { writer, changelog_end, ..fenced })
+        Ok(FenceResult { writer, changelog_end, ..fenced })
     }
 
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
@@ -136,8 +136,8 @@ struct Sloppy {
 }
 
 impl Sloppy {
-    /// Two transactions instead of one.
-    fn in_two(&mut self, messages: &[Message<'_>], state_first: bool) -> Result<Committed, CommitError> {
+    /// Commits the state and the outputs in separate transactions.
+    fn in_two(&mut self, messages: &[Message<'_>], state_first: bool) -> Result<CommitResult, CommitError> {
         let (state, outputs): (Vec<_>, Vec<_>) = messages.iter().partition(|message| message.topic == Topic::Changelog);
         if state_first {
             let committed = self.writer.transact(&state)?;
@@ -175,7 +175,7 @@ impl Writer for Sloppy {
         self.writer.producer_id()
     }
 
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
+    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         match self.mistake {
             Mistake::StateBeforeOutputs => self.in_two(messages, true),
             Mistake::OutputsBeforeState => self.in_two(messages, false),
@@ -197,7 +197,7 @@ impl Writer for Sloppy {
     }
 }
 
-/// Tells the end when nothing came.
+/// A reader that reports the end of the log whenever a poll returns nothing.
 struct Hasty {
     reader: Box<dyn Reader>,
     assigned: Vec<PartitionId>,

@@ -1,11 +1,10 @@
-//! What operators do while things go wrong: acts on the cluster, planned stops of nodes, and the deaths that meet them in the
-//! middle of it.
+//! Simulated operator activity during faults: operations, planned stops, and crashes in the middle of them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hotspare_cluster::{Act, ActRequest, TokenHash, View, Which};
+use hotspare_cluster::{OperationKind, OperationRequest, PartitionSelector, TokenHash, View};
 use hotspare_system::simulation::faults::Dice;
 use hotspare_system::simulation::{self, HostId};
 use hotspare_types::{PartitionId, Slot};
@@ -14,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::world::{NAMES, STORM_BEGIN, STORM_END, Shape};
 
-/// Points of the code at which a process dies: of the old active, of its successor and of the Raft leader.
+/// Failpoints at which the old active, its successor or the Raft leader can be killed.
 const POINTS: [&str; 11] = [
     "leader_before_switchover",
     "leader_after_switchover",
@@ -31,19 +30,19 @@ const POINTS: [&str; 11] = [
 
 #[derive(Debug, Clone)]
 pub enum Deed {
-    /// An operator asks the node on this host for it.
-    Ask(HostId, Act),
-    /// An operator asks the node on this host for other settings, of which there are many.
+    /// Submits an operation through this host.
+    Ask(HostId, OperationKind),
+    /// Submits one of many settings variants through this host.
     Configure(HostId, u64),
-    /// SIGTERM; the process is started again a while after its end.
+    /// Sends SIGTERM. The process restarts some time after it exits.
     Stop(HostId),
-    /// Whoever comes to this point next dies there.
+    /// Kills the next process that reaches this failpoint.
     KillAt(&'static str),
     /// The process of the Raft leader dies.
     KillLeader,
 }
 
-/// Deeds in the order of time.
+/// Generates a seed's operator actions in chronological order.
 pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
     let mut dice = Dice::new(seed, 4);
     let mut drawn = Vec::new();
@@ -52,7 +51,10 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
         let deed = one(&mut dice, shape);
         let moves = matches!(
             deed,
-            Deed::Ask(_, Act::Switchover { .. } | Act::Drain { .. } | Act::Failover { .. }) | Deed::Stop(_)
+            Deed::Ask(
+                _,
+                OperationKind::Switchover { .. } | OperationKind::Drain { .. } | OperationKind::Failover { .. }
+            ) | Deed::Stop(_)
         );
         if moves && dice.chance(400) {
             drawn.push((at, Deed::KillAt(dice.pick(&POINTS))));
@@ -61,7 +63,7 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
         }
         drawn.push((at, deed));
     }
-    // Of their own dice, so that the other acts of a seed stay what they are.
+    // Use a separate random stream, so that the seed's other actions do not change.
     let mut dice = Dice::new(seed, 6);
     for _ in 0..dice.below(4) {
         let at = dice.time(STORM_BEGIN, STORM_END);
@@ -74,7 +76,7 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
     drawn
 }
 
-/// Settings that differ from these in something with which a state can go on.
+/// Derives different settings that are compatible with the existing state.
 pub fn other_settings(settings: &str, number: u64) -> String {
     let mut settings: Value = serde_json::from_str(settings).expect("as it was written");
     settings.as_object_mut().expect("an object").remove("changes");
@@ -122,36 +124,36 @@ fn one(dice: &mut Dice, shape: Shape) -> Deed {
     let partition = PartitionId(u32::try_from(dice.below(shape.partitions.into())).expect("few"));
     let one = Some(partition).filter(|_| dice.chance(500));
     let which = match dice.below(4) {
-        0 => Which::All,
-        1 => Which::Node(slot(dice, shape)),
-        _ => Which::Partitions(vec![partition]),
+        0 => PartitionSelector::All,
+        1 => PartitionSelector::Node(slot(dice, shape)),
+        _ => PartitionSelector::Partitions(vec![partition]),
     };
     let to = Some(slot(dice, shape)).filter(|_| dice.chance(400));
     let allow_cold = dice.chance(200);
     let act = match dice.below(20) {
-        0..8 => Act::Switchover { which, to, allow_cold },
-        8..10 => Act::Failover { which, to, allow_cold, allow_nofailover: false },
-        10..12 => Act::Pause { partition: one, for_ms: 200 + dice.below(4_000) },
-        12 => Act::Resume { partition: one },
-        13..15 => Act::Drain { slot: slot(dice, shape), evacuate: dice.chance(200) },
-        15 => Act::Undrain { slot: slot(dice, shape) },
+        0..8 => OperationKind::Switchover { which, to, allow_cold },
+        8..10 => OperationKind::Failover { which, to, allow_cold, allow_nofailover: false },
+        10..12 => OperationKind::Pause { partition: one, for_ms: 200 + dice.below(4_000) },
+        12 => OperationKind::Resume { partition: one },
+        13..15 => OperationKind::Drain { slot: slot(dice, shape), evacuate: dice.chance(200) },
+        15 => OperationKind::Undrain { slot: slot(dice, shape) },
         _ => return Deed::Stop(through),
     };
     Deed::Ask(through, act)
 }
 
-/// What the one operator shows.
+/// The token of the only operator.
 pub const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 
 pub fn token_hash() -> TokenHash {
     TokenHash(Sha256::digest(TOKEN).into())
 }
 
-pub fn request(act: Act) -> ActRequest {
-    ActRequest { act, by: "alice".to_owned(), reason: "simulated".to_owned(), request_id: None, dry_run: false }
+pub fn request(act: OperationKind) -> OperationRequest {
+    OperationRequest { act, by: "alice".to_owned(), reason: "simulated".to_owned(), request_id: None, dry_run: false }
 }
 
-/// Arms a point: the first process that comes there dies.
+/// Arms a failpoint to kill the first process that reaches it.
 pub fn kill_at(point: &'static str) {
     let done = Arc::new(AtomicBool::new(false));
     let kill = move || {
@@ -163,18 +165,18 @@ pub fn kill_at(point: &'static str) {
     fail::cfg_callback(point, kill).expect("a callback is a valid action");
 }
 
-/// Nobody dies at a point any more.
+/// Disarms all kill failpoints.
 pub fn disarm() {
     POINTS.iter().for_each(fail::remove);
 }
 
-/// The acts that end what operators began and left: pauses and drains.
-pub fn tidy(view: &View) -> Vec<Act> {
+/// The operations that end all remaining pauses and drains.
+pub fn tidy(view: &View) -> Vec<OperationKind> {
     let of_partition = |partition: &hotspare_cluster::PartitionView| {
-        partition.pause.as_ref().map(|_| Act::Resume { partition: Some(partition.partition) })
+        partition.pause.as_ref().map(|_| OperationKind::Resume { partition: Some(partition.partition) })
     };
-    let all = view.pause.as_ref().map(|_| Act::Resume { partition: None });
+    let all = view.pause.as_ref().map(|_| OperationKind::Resume { partition: None });
     let drained = view.nodes.iter().filter(|node| node.drain.is_some());
-    let undrain = drained.map(|node| Act::Undrain { slot: node.slot.clone() });
+    let undrain = drained.map(|node| OperationKind::Undrain { slot: node.slot.clone() });
     all.into_iter().chain(view.partitions.iter().filter_map(of_partition)).chain(undrain).collect()
 }

@@ -20,7 +20,7 @@ use hotspare_system::simulation::seeds::{self, Arguments};
 use mistakes::Mistake;
 use world::{Shape, World};
 
-/// Within so many seeds each mistake must be found.
+/// Each injected bug must be detected within this many seeds.
 const FOUND_WITHIN: u64 = 200;
 
 fn main() -> ExitCode {
@@ -42,10 +42,10 @@ fn main() -> ExitCode {
     match arguments.seed {
         _ if arguments.bugs => find_mistakes(&arguments),
         Some(seed) => {
-            // Nothing unless RUST_LOG says so; in virtual time.
+            // Logging is off unless RUST_LOG is set. Timestamps are in virtual time.
             let filter = tracing_subscriber::EnvFilter::from_default_env();
             tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
-            // An accident must neither hide a mistake nor be taken for one.
+            // A Kafka accident could hide an injected bug or be mistaken for one.
             let drawn = Scenario::of_seed(seed).filter(|_| mistake.is_none() && shape == Shape::USUAL);
             seeds::run_here(seed, |seed| World::new(seed, shape, scenario.or(drawn), mistake).run())
         }
@@ -53,13 +53,13 @@ fn main() -> ExitCode {
     }
 }
 
-/// Makes all mistakes in parallel, and reports how many seeds it took to find each.
+/// Tests all injected bugs in parallel and reports how many seeds it took to detect each.
 fn find_mistakes(arguments: &Arguments) -> ExitCode {
     let seeds = arguments.first_seed..arguments.first_seed + FOUND_WITHIN;
     let search = |mistake: &Mistake| {
         let name = mistake.to_possible_value().expect("it has a name").get_name().to_owned();
         let found =
-            seeds.clone().find_map(|seed| Some((seed, seeds::run_apart(seed, arguments, Some(&name)).failure?)));
+            seeds.clone().find_map(|seed| Some((seed, seeds::run_in_child(seed, arguments, Some(&name)).failure?)));
         (name, found)
     };
     let results: Vec<_> = std::thread::scope(|scope| {

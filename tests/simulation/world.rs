@@ -1,17 +1,17 @@
-//! One seed: the nodes, their Kafka, a storm, and the calm after it.
+//! Runs one seed: the nodes and Kafka go through a storm of faults and then recover.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Act, Cluster};
+use hotspare_cluster::{Cluster, OperationKind};
 use hotspare_config::Config;
 use hotspare_kafka::model::Kafka;
 use hotspare_kafka::{Log, TopicNames};
 use hotspare_replica::status::Statuses;
-use hotspare_system::simulation::faults::{Dice, Fault, Storm};
-use hotspare_system::simulation::seeds::Course;
+use hotspare_system::simulation::faults::{Dice, Fault, FaultSchedule};
+use hotspare_system::simulation::seeds::SeedResult;
 use hotspare_system::simulation::{Crash, HostId, Simulation};
 use hotspare_system::sync::Mutex;
 use hotspare_types::Role;
@@ -26,20 +26,20 @@ use crate::mistakes::{Mistake, Mistaken};
 use crate::operators::{self, Deed};
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
-/// So many of the first nodes are voters.
+/// The number of Raft voters. They are the first nodes.
 pub const VOTERS: usize = 3;
-/// Of each partition: an active and two standbys.
+/// Replicas per partition: one active and two standbys.
 pub const COPIES: usize = 3;
 const FEED_BEGIN: Duration = Duration::from_secs(1);
 pub const STORM_BEGIN: Duration = Duration::from_secs(3);
 pub const STORM_END: Duration = Duration::from_secs(13);
 const FEED_END: Duration = Duration::from_millis(13_500);
 const FEED_EVERY: Duration = Duration::from_millis(40);
-/// After all faults have ended, all is consumed and all replicas are level within this time.
+/// After the faults end, all input must be consumed and all replicas must converge within this time.
 const BACK_WITHIN: Duration = Duration::from_secs(15);
-/// The periodic check of an active finds a loss that no later write shows within this time.
+/// The time within which an active's periodic check detects a loss that no later write reveals.
 const LOSS_FOUND_WITHIN: Duration = Duration::from_millis(2_500);
-/// In milliseconds, as the next.
+/// The interval between invariant checks, in milliseconds.
 const LOOK_EVERY: u128 = 5;
 const TIDY_EVERY: u128 = 500;
 
@@ -52,7 +52,7 @@ pub struct Shape {
 
 impl Shape {
     pub const USUAL: Self = Self { nodes: 3, partitions: 2 };
-    /// In which a node is lost together with its actives.
+    /// The cluster size for the scenario that loses a node with many actives.
     pub const LARGE: Self = Self { nodes: 12, partitions: 96 };
 
     fn hosts(self) -> impl Iterator<Item = HostId> {
@@ -60,14 +60,14 @@ impl Shape {
     }
 }
 
-/// A running node, to look at.
+/// Handles for inspecting a running node.
 #[derive(Clone)]
 pub struct Seen {
     pub cluster: Cluster,
     pub statuses: Statuses,
 }
 
-/// The nodes as they are to be looked at; none where no process has started.
+/// The inspection handles of each host, or `None` if it runs no process.
 pub type Nodes = Vec<Arc<Mutex<Option<Seen>>>>;
 
 pub struct World {
@@ -83,18 +83,18 @@ pub struct World {
     begin: Instant,
     input: Input,
     sent: usize,
-    /// Who holds the input back.
+    /// The open transaction that blocks the input, if any.
     connector: Option<OpenTransaction>,
-    /// Whose folder was copied.
+    /// The host whose data folder was backed up.
     copied: Option<HostId>,
     fed_at: Duration,
     nodes: Nodes,
-    /// Where a process is told to stop; none where it was.
+    /// The shutdown signal of each process, or `None` once it was sent.
     stops: Vec<Option<oneshot::Sender<()>>>,
     /// Processes to be started.
     starts: Vec<(Duration, HostId)>,
     dice: Dice,
-    /// What processes told at their end.
+    /// The messages with which processes exited.
     ends: Arc<Mutex<Vec<String>>>,
     checks: Checks,
 }
@@ -136,7 +136,7 @@ impl World {
         }
     }
 
-    pub fn run(mut self) -> Course {
+    pub fn run(mut self) -> SeedResult {
         self.shape.hosts().for_each(|host| self.start(host));
         match self.shape {
             Shape::USUAL => self.storm(),
@@ -159,7 +159,7 @@ impl World {
             _ if is_mild => 2,
             _ => 12,
         };
-        let storm = Storm { hosts: nodes, begin: STORM_BEGIN, end: STORM_END, faults, with_kafka: true };
+        let storm = FaultSchedule { hosts: nodes, begin: STORM_BEGIN, end: STORM_END, faults, with_kafka: true };
         let mut faults = storm.draw(self.seed).into_iter().peekable();
         let mut deeds = operators::draw(self.seed, self.shape).into_iter().filter(|_| !is_mild).peekable();
         let accidents = self.scenario.map(|scenario| scenario.draw(self.seed, self.shape.partitions));
@@ -216,7 +216,7 @@ impl World {
         until(self, STORM_END);
     }
 
-    /// Of every tenth seed, a node's folder as it was when the storm began is put back when it has passed.
+    /// For every tenth seed, backs up a node's data folder before the storm, to be restored afterwards.
     fn copy_a_disk(&mut self) {
         if self.seed.is_multiple_of(10) {
             let host = HostId(usize::try_from(self.seed / 10).expect("a short one") % self.shape.nodes);
@@ -235,7 +235,7 @@ impl World {
         self.befall(Fault::Start { host, without_disk: false });
     }
 
-    /// All faults have ended: until `end` everything is well again.
+    /// Ends all faults. The cluster must recover by `end`.
     fn calm(&mut self, end: Duration) {
         for host in self.shape.hosts() {
             self.simulation.set_frozen(host, false);
@@ -264,7 +264,7 @@ impl World {
         }
     }
 
-    fn judge(mut self) -> Course {
+    fn judge(mut self) -> SeedResult {
         if self.checks.failures.is_empty() {
             let log = kafka::log_outside(&self.kafka, &self.configs[0]);
             self.checks.verify(&self.configs[0], &log);
@@ -274,10 +274,10 @@ impl World {
             tell_operations(self.seen(HostId(0)));
         }
         let failure = (!self.checks.failures.is_empty()).then(|| self.checks.failures.join("; "));
-        Course { trace: self.simulation.trace(), failure }
+        SeedResult { trace: self.simulation.trace(), failure }
     }
 
-    /// A millisecond.
+    /// Advances the simulation by one millisecond.
     fn go_on(&mut self) {
         self.feed();
         self.simulation.step();
@@ -294,7 +294,7 @@ impl World {
         due.into_iter().for_each(|(_, host)| self.befall(Fault::Start { host, without_disk: false }));
     }
 
-    /// Processes that were told to stop, or that died of what they did, are started again.
+    /// Schedules a restart for a process that was stopped or killed.
     fn look_at_end(&mut self, host: HostId) {
         let was_told = self.stops[host.0].is_none();
         let died = self.simulation.is_killed(host);
@@ -320,12 +320,12 @@ impl World {
         match deed {
             Deed::Ask(host, act) => self.ask(host, act),
             Deed::Configure(host, number) => {
-                let settings = operators::other_settings(self.configs[host.0].semantics().written(), number);
-                self.ask(host, Act::Configure { settings, before: None });
+                let settings = operators::other_settings(self.configs[host.0].semantics().serialized(), number);
+                self.ask(host, OperationKind::Configure { settings, before: None });
             }
             Deed::Stop(host) => {
                 if let Some(stop) = self.stops[host.0].take().filter(|_| self.simulation.is_running(host)) {
-                    // It may be at its end already.
+                    // The process may have exited already.
                     let _ = stop.send(());
                 }
             }
@@ -340,20 +340,20 @@ impl World {
         }
     }
 
-    fn ask(&self, host: HostId, act: Act) {
+    fn ask(&self, host: HostId, act: OperationKind) {
         let Some(Seen { cluster, .. }) = self.seen(host) else { return };
         self.simulation.run_on(host, async move {
-            let answer = cluster.act(operators::request(act), Some(operators::token_hash())).await;
+            let answer = cluster.submit(operators::request(act), Some(operators::token_hash())).await;
             tracing::info!(?answer, "answered");
         });
     }
 
-    /// Ends pauses and drains that a node knows of, and lets who was removed join anew.
+    /// Ends pauses and drains, and rejoins removed nodes.
     fn tidy(&self) {
         for host in self.shape.hosts() {
             let removed = self.seen(host).filter(|seen| seen.cluster.view().removed);
             if let Some(Seen { cluster, .. }) = removed {
-                self.simulation.run_on(host, async move { drop(cluster.join_anew().await) });
+                self.simulation.run_on(host, async move { drop(cluster.rejoin().await) });
             }
         }
         let known = self.shape.hosts().find_map(|host| Some((host, self.seen(host)?)));
@@ -375,7 +375,7 @@ impl World {
         for _ in 0..3 * self.shape.partitions / 2 {
             self.sent += 1;
             let Some((partition, record)) = self.input.next(self.sent) else { continue };
-            // What a broker refuses is not in the input.
+            // A record that the broker rejects is simply not part of the input.
             let _refused = match self.sent % 7 {
                 // Control records take offsets too.
                 0 => OpenTransaction::begin(&mut kafka, "gateway", topic, (partition, record))
@@ -389,7 +389,7 @@ impl World {
     fn hold_input(&mut self, is_open: bool) {
         let mut kafka = self.kafka.lock();
         if let Some(connector) = self.connector.take() {
-            // Kafka may have ended it.
+            // Kafka may have aborted the transaction already.
             let _late = connector.end(&mut kafka, self.sent.is_multiple_of(3));
         }
         if is_open {
@@ -409,7 +409,7 @@ impl World {
         let mut config = Arc::clone(&self.configs[host.0]);
         let is_again = self.nodes[host.0].lock().is_some();
         if is_again && self.seed % 5 == 4 {
-            // Somebody has changed its file meanwhile.
+            // Simulate an edit of the node's configuration file while it was down.
             let other = format!("[input]\ntopic = \"{}\"\n[window]\nsize = \"7s\"\n", config.input.topic);
             let other = Semantics::from_toml(&other).expect("a configuration");
             config = Arc::new(config.with_semantics(Arc::new(other)));
@@ -454,7 +454,7 @@ impl World {
                 let seen = self.nodes[host.0].lock().take();
                 seen.iter().for_each(|seen| self.checks.counters(seen));
                 self.simulation.crash(host, how);
-                // Threads that are forgotten keep what they have open; a kernel gives the locks of the dead away.
+                // Killed simulated threads keep their files open, so release the lock as a real kernel would.
                 let _missing = std::fs::remove_file(self.disk(host).join("lock"));
             }
             Fault::Start { host, .. } if self.simulation.is_running(host) => {}
@@ -475,7 +475,7 @@ impl World {
                 self.kafka.lock().set_available(!is_silent);
             }
             Fault::InputHeld(is_open) => self.hold_input(is_open),
-            // Ids expire after a week without an active, and not between a loss and its repair.
+            // Transactional ids expire after an idle week, so never between a loss and its repair.
             Fault::IdsExpired if self.scenario.is_some() => {}
             Fault::IdsExpired => self.kafka.lock().expire_transactional_ids(),
             Fault::KafkaStall(host, true) => drop(weather.stalled.insert(host)),
@@ -494,7 +494,7 @@ fn count_actives(seen: Option<Seen>) -> usize {
     seen.map_or(0, |seen| seen.statuses.all().values().filter(|status| status.role == Role::Active).count())
 }
 
-/// For who looks at one seed.
+/// Logs all operations, for debugging a single seed.
 fn tell_operations(seen: Option<Seen>) {
     for operation in seen.iter().flat_map(|seen| seen.cluster.operations()) {
         let steps: Vec<_> = operation.steps.iter().map(|step| (step.partition, step.state)).collect();

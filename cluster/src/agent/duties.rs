@@ -1,34 +1,32 @@
-//! Gets into the log what this node has to tell, again and again until it is there.
+//! Sends this node's queued reports to the Raft leader and retries until they are committed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_types::{NodeId, Slot};
 
-use super::node::{Duty, Node};
+use super::node::{Node, Report};
 use super::serve::commit_outcome;
 use crate::history::EventResult;
 use crate::raft::ProposeError;
 use crate::state::{Batch, Command};
 use crate::transport::{Request, Response};
 
-/// Between attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// For the leader to commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Performs duties until the agent stops.
-pub(crate) async fn perform(node: Arc<Node>) {
+/// Drains the outbox until the agent stops.
+pub(crate) async fn run(node: Arc<Node>) {
     loop {
-        let waiting = node.duties().clone();
+        let waiting = node.outbox().clone();
         if waiting.is_empty() {
-            node.duties_changed.notified().await;
+            node.outbox_changed.notified().await;
             continue;
         }
         let mut failed = false;
         for duty in waiting {
-            if done(&node, &duty) || perform_one(&node, &duty).await {
-                node.duties().retain(|d| *d != duty);
+            if is_obsolete(&node, &duty) || send(&node, &duty).await {
+                node.outbox().retain(|d| *d != duty);
             } else {
                 failed = true;
             }
@@ -39,39 +37,39 @@ pub(crate) async fn perform(node: Arc<Node>) {
     }
 }
 
-/// Whether the replicated state shows that nothing is left to do.
-fn done(node: &Node, duty: &Duty) -> bool {
+/// Whether a report is already in the replicated state, or no longer applies.
+fn is_obsolete(node: &Node, duty: &Report) -> bool {
     let state = node.replicated.read();
     match duty {
-        Duty::Outcome(outcome) => state
+        Report::Outcome(outcome) => state
             .history
             .events
             .iter()
             .rev()
             .find(|e| e.partition == outcome.partition && e.epoch == outcome.epoch)
             .is_some_and(|e| e.result == EventResult::Success),
-        Duty::Command(Command::EpochSeen { partition, seen }) => {
+        Report::Command(Command::EpochSeen { partition, seen }) => {
             state.partitions.get(partition).is_some_and(|p| p.floor >= *seen || p.epoch >= *seen)
         }
-        // By now it may be active again, by itself.
-        Duty::Command(Command::Fenced { partition, epoch, .. }) => node.fenced().get(partition) != Some(epoch),
-        Duty::Command(Command::FalsePositive { node, incarnation }) => {
+        // This node may have become active again since it was fenced.
+        Report::Command(Command::Fenced { partition, epoch, .. }) => node.fenced().get(partition) != Some(epoch),
+        Report::Command(Command::FalsePositive { node, incarnation }) => {
             state.history.falsely_deposed(*node, *incarnation).next().is_none()
         }
-        Duty::Command(Command::TaskEnded { operation, partition, .. }) => {
+        Report::Command(Command::TaskEnded { operation, partition, .. }) => {
             state.operations.get(*operation).is_none_or(|operation| !operation.awaits(*partition))
         }
-        Duty::Command(_) => false,
+        Report::Command(_) => false,
     }
 }
 
-/// Sends a duty to the leader once. Returns whether it is committed.
-pub(super) async fn perform_one(node: &Arc<Node>, duty: &Duty) -> bool {
+/// Sends a report to the leader. Returns whether the leader committed it.
+pub(super) async fn send(node: &Arc<Node>, duty: &Report) -> bool {
     let status = node.raft_status();
     if status.is_leader {
         let result = match duty {
-            Duty::Outcome(outcome) => commit_outcome(node, outcome.clone()).await,
-            Duty::Command(command) => match node.group() {
+            Report::Outcome(outcome) => commit_outcome(node, outcome.clone()).await,
+            Report::Command(command) => match node.group() {
                 Some(group) => group.propose(Batch { commands: vec![command.clone()] }).await.map(drop),
                 None => Err(ProposeError::NotLeader(None)),
             },
@@ -79,8 +77,8 @@ pub(super) async fn perform_one(node: &Arc<Node>, duty: &Duty) -> bool {
         return result.is_ok();
     }
     let request = match duty {
-        Duty::Outcome(outcome) => Request::Outcome(outcome.clone()),
-        Duty::Command(command) => Request::Propose(Batch { commands: vec![command.clone()] }),
+        Report::Outcome(outcome) => Request::Outcome(outcome.clone()),
+        Report::Command(command) => Request::Propose(Batch { commands: vec![command.clone()] }),
     };
     let Some(mut slot) = status.leader.and_then(|id| slot_at(node, id)) else {
         return false;

@@ -1,4 +1,4 @@
-//! A vote at once, when the Raft leader's death is proved here and confirmed by another voter.
+//! Starts an election without waiting for the timeout when two voters have proof that the Raft leader is dead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,8 +10,8 @@ use super::node::Node;
 use crate::transport::{Request, Response};
 use crate::view::Liveness;
 
-/// Starts the proof election, if it is allowed and this node is the right one to stand.
-pub(crate) fn by_proof(node: &Arc<Node>, dead: Slot, incarnation: u64) {
+/// Starts an immediate election if the settings allow it and this node is the best candidate.
+pub(crate) fn start_proof_election(node: &Arc<Node>, dead: Slot, incarnation: u64) {
     let settings = &node.options.settings;
     let now_us = u64::try_from(node.now().as_micros()).unwrap_or(u64::MAX);
     let gap_us = u64::try_from(settings.proof_election_gap.as_micros()).unwrap_or(u64::MAX);
@@ -26,11 +26,11 @@ pub(crate) fn by_proof(node: &Arc<Node>, dead: Slot, incarnation: u64) {
     let node = node.clone();
     let spawner = node.clone();
     spawner.spawn_task(async move {
-        if stands(&node, &dead, incarnation).await
+        if should_campaign(&node, &dead, incarnation).await
             && let Some(group) = node.group()
         {
             node.voting_by_proof.store(true, Ordering::Release);
-            match group.vote_now().await {
+            match group.campaign_now().await {
                 Ok(()) => tracing::info!(%dead, "proof_election_started"),
                 Err(why) => tracing::info!(why, "proof_election_refused"),
             }
@@ -38,9 +38,9 @@ pub(crate) fn by_proof(node: &Arc<Node>, dead: Slot, incarnation: u64) {
     });
 }
 
-/// Asks the other voters. This node stands if one confirms, and if no other has a longer log, or an equal one and a
-/// lower id; all who know of the death come to the same answer.
-async fn stands(node: &Arc<Node>, dead: &Slot, incarnation: u64) -> bool {
+/// Polls the other voters. This node campaigns if one of them confirms the leader's death and no confirming voter has a
+/// longer log. The lowest id breaks ties, so all voters pick the same candidate.
+async fn should_campaign(node: &Arc<Node>, dead: &Slot, incarnation: u64) -> bool {
     let status = node.raft_status();
     let me = (status.last_log_index.unwrap_or(0), node.me());
     let voters: Vec<Slot> = {

@@ -1,8 +1,8 @@
-//! How a cluster is formed, and how an empty node joins one.
+//! Forms a new cluster, or joins an empty node to an existing one.
 //!
-//! A cluster is formed only when all expected slots are reachable and empty, by the node of the lowest slot. Each
-//! node first makes its id durable; then that node writes the first membership, once. A crash in between leaves
-//! ids without a log, and the same is done again.
+//! The node with the lowest slot forms the cluster once all expected slots are reachable and empty. Each node persists
+//! its id first. Then the forming node writes the initial membership. After a crash between these steps, the procedure
+//! simply runs again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::raft::{self, Group, Member};
 use crate::state::NewNode;
 use crate::transport::{Request, Response};
 
-/// For each peer to make its id durable.
+/// How long a peer may take to persist its node id.
 const FORM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts the Raft node of an identity that has an id.
+/// Starts Raft. The identity must already have a node id.
 pub(crate) async fn start_group(node: &Arc<Node>, identity: &Identity) -> Result<(), String> {
     let group = Group::start(
         identity.node_id,
@@ -32,11 +32,11 @@ pub(crate) async fn start_group(node: &Arc<Node>, identity: &Identity) -> Result
     )
     .await?;
     node.set_group(group);
-    let _ = node.inputs.try_send(Input::Poke);
+    let _ = node.inputs.try_send(Input::Wake);
     Ok(())
 }
 
-/// Makes an id durable and starts to take part under it.
+/// Persists the assigned node id and starts Raft with it.
 async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<(), String> {
     let alone = node.identity_change.lock().await;
     let before = node.identity();
@@ -45,7 +45,7 @@ async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<
     }
     let identity = Identity { cluster_id, node_id, ..before };
     let folder = node.options.data_dir.clone();
-    // The log first: an id without a log means that the log was lost.
+    // Create the log first: at startup, a node id without a log is treated as a lost log.
     let create = move || {
         raft::create_log(&folder).map_err(|e| format!("cannot create the raft log in {}: {e}", folder.display()))
     };
@@ -59,8 +59,8 @@ async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<
     Ok(())
 }
 
-/// A peer forms the cluster and gives this node its id.
-pub(crate) async fn formed(node: &Arc<Node>, cluster_id: String, members: &[(NodeId, Slot)]) -> Response {
+/// Accepts the node id assigned by the peer that is forming the cluster.
+pub(crate) async fn handle_form_request(node: &Arc<Node>, cluster_id: String, members: &[(NodeId, Slot)]) -> Response {
     if node.initialized() {
         return Response::Failed("this node belongs to a cluster already".into());
     }
@@ -76,7 +76,7 @@ pub(crate) async fn formed(node: &Arc<Node>, cluster_id: String, members: &[(Nod
     Response::Done
 }
 
-/// What an uninitialised node does next, if anything.
+/// Makes one attempt to form or join a cluster.
 pub(crate) async fn step(node: Arc<Node>) {
     if node.is_removed() {
         return;

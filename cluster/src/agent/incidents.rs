@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::duties;
-use super::node::{Duty, Node};
+use super::node::{Node, Report};
 use crate::features::INCIDENTS_SINCE;
 use crate::incident::{Incident, Incidents};
 use crate::state::{Command, State};
@@ -42,7 +42,7 @@ async fn propose(node: &Arc<Node>, incident: &Incident) -> bool {
         }
         command(&state, incident)
     };
-    duties::perform_one(node, &Duty::Command(command)).await
+    duties::send(node, &Report::Command(command)).await
 }
 
 /// After a rollback, an older program reads this command as a note on the newest event of the partition.

@@ -1,4 +1,4 @@
-//! What the Raft leader does: gathers facts, plans, commits, sends orders, and keeps the members in order.
+//! The Raft leader's work: gather facts, run the planner, commit the plan and send promotion orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hotspare_types::{Epoch, EventId, NodeId, PartitionId, Role, Slot, invariants};
 
-use super::node::{Input, Node, Peer, Start};
+use super::node::{Input, Node, OrderTiming, Peer};
 use crate::detector::Moment;
 use crate::features;
 use crate::history::EventKind;
@@ -19,15 +19,14 @@ use crate::view::Liveness;
 mod acting;
 mod membership;
 
-/// After a proposal that was not committed.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
-/// A leader without a quorum for so long says so.
+/// A new leader reports a missing quorum only after this delay.
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(500);
-/// Orders without outcome whose times are kept.
-const STARTS_MAX: usize = 100_000;
+/// Maximum number of unfinished promotions whose start times are tracked.
+const ORDER_TIMINGS_MAX: usize = 100_000;
 
-/// The leader's memory; empty on the others.
-pub(crate) struct Leading {
+/// In-memory state that is used only while this node is the Raft leader.
+pub(crate) struct Leader {
     node: Arc<Node>,
     since: Option<Moment>,
     calm_since: Moment,
@@ -38,7 +37,7 @@ pub(crate) struct Leading {
     retry_at: Moment,
 }
 
-impl Leading {
+impl Leader {
     pub(crate) fn new(node: Arc<Node>) -> Self {
         Self {
             node,
@@ -52,23 +51,23 @@ impl Leading {
         }
     }
 
-    /// A node came or went.
-    pub(crate) fn disturbed(&mut self) {
+    /// Restarts the quiet period that rebalancing waits for.
+    pub(crate) fn on_liveness_change(&mut self) {
         self.calm_since = self.node.now();
     }
 
-    pub(crate) fn proposed(&mut self, committed: bool) {
+    pub(crate) fn on_proposal_done(&mut self, committed: bool) {
         self.proposing = false;
         if !committed {
             self.retry_at = self.node.now() + RETRY_AFTER;
         }
     }
 
-    pub(crate) fn members_changed(&mut self) {
+    pub(crate) fn on_membership_change_done(&mut self) {
         self.changing_members = false;
     }
 
-    /// Does what is to be done now, if this node leads.
+    /// Runs one planning round if this node is the Raft leader.
     pub(crate) fn step(&mut self, group: &Group, status: &RaftStatus) {
         let now = self.node.now();
         if !status.is_leader {
@@ -92,27 +91,28 @@ impl Leading {
         if self.proposing || now < self.retry_at {
             return;
         }
-        // Raft takes no proposals before a quorum has answered, nor long after it did.
+        // Raft accepts proposals only while a quorum has acknowledged the leader recently.
         let lease_ms = self.node.options.settings.raft_election_timeout_max.as_millis();
         let quorum = status.quorum_age_ms.is_some_and(|age| u128::from(age) < lease_ms);
         if !quorum {
             if now.saturating_sub(since) >= NO_QUORUM_AFTER && !self.node.replicated.read().cluster_id.is_empty() {
                 let plan = self.plan(now, since).without_quorum();
-                self.show(&plan, now);
+                self.publish_findings(&plan, now);
             }
             return;
         }
         if status.led_index.is_none() {
-            // What the leader before committed may not be applied here yet: actives that it moved would count as dead.
+            // The previous leader's entries may not be applied yet. Planning now could repeat a failover that is
+            // already done.
             return;
         }
         if self.node.replicated.read().cluster_id.is_empty() {
             self.form(group, status);
             return;
         }
-        self.note_orders(now);
+        self.track_order_times(now);
         let plan = self.plan(now, since);
-        self.show(&plan, now);
+        self.publish_findings(&plan, now);
         for partition in &plan.reseeding {
             // The promotion timeout starts again when the reseed ends.
             self.ordered_at.remove(partition);
@@ -120,10 +120,10 @@ impl Leading {
         if !plan.commands.is_empty() {
             self.propose(group, plan);
         }
-        self.members(group, status, now);
+        self.reconcile_membership(group, status, now);
     }
 
-    /// The first command, when all members have told who they are.
+    /// Proposes the cluster's first command once every member has sent a heartbeat.
     fn form(&mut self, group: &Group, status: &RaftStatus) {
         let identity = self.node.identity();
         let own = self.node.heartbeat();
@@ -150,7 +150,7 @@ impl Leading {
     }
 
     /// Remembers when each order was first seen by this leader.
-    fn note_orders(&mut self, now: Moment) {
+    fn track_order_times(&mut self, now: Moment) {
         let state = self.node.replicated.read();
         for (partition, entry) in &state.partitions {
             let noted = self.ordered_at.entry(*partition).or_insert((entry.epoch, now));
@@ -164,7 +164,7 @@ impl Leading {
         self.with_facts(now, leader_since, |facts, state| plan(facts, state, &self.node.options.settings))
     }
 
-    /// Gathers what is known now.
+    /// Gathers the planner's input and passes it to the closure.
     fn with_facts<T>(&self, now: Moment, leader_since: Moment, then: impl FnOnce(&Facts<'_>, &State) -> T) -> T {
         let node = &self.node;
         let me = node.me();
@@ -200,12 +200,12 @@ impl Leading {
                 let incarnation = detector.incarnation(&known.slot);
                 let age = detector.age(&known.slot, now);
                 let last_heard_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-                let facts = of_peer(*id, liveness, incarnation, peers.get(&known.slot).map(Arc::as_ref), verdicts);
+                let facts = peer_facts(*id, liveness, incarnation, peers.get(&known.slot).map(Arc::as_ref), verdicts);
                 NodeFacts { last_heard_ms, ..facts }
             };
             nodes.insert(*id, facts);
         }
-        invariants::uphold(invariants::one_active_per_epoch(claims(&nodes)), None);
+        invariants::uphold(invariants::one_active_per_epoch(active_claims(&nodes)), None);
         let counts = peers.values().map(|p| &p.heartbeat.report).chain([&own_report]);
         let facts = Facts {
             now,
@@ -226,8 +226,8 @@ impl Leading {
         then(&facts, &state)
     }
 
-    /// Keeps what was withheld for the view.
-    fn show(&self, plan: &Plan, now: Moment) {
+    /// Stores the plan's withheld decisions and problems for the status view.
+    fn publish_findings(&self, plan: &Plan, now: Moment) {
         let mut findings = self.node.findings();
         for withheld in &plan.withheld {
             findings.withheld_since.entry(withheld.partition).or_insert(now);
@@ -237,7 +237,8 @@ impl Leading {
         findings.problems.clone_from(&plan.problems);
     }
 
-    /// Commits a plan as one entry, then sends the orders to whom they concern without waiting for Raft to do so.
+    /// Commits a plan as one log entry, then sends its orders directly to the affected nodes, which is faster than
+    /// replication.
     fn propose(&mut self, group: &Group, plan: Plan) {
         self.proposing = true;
         let mut concerned: Vec<PartitionId> = Vec::new();
@@ -257,20 +258,20 @@ impl Leading {
             let event_id = EventId(order.partition, order.epoch);
             tracing::info!(%event_id, kind = ?order.kind, reason = ?order.reason, "active_ordered");
             let last_sign = plan.last_signs.get(&(order.partition, order.epoch)).copied();
-            let start = Start {
+            let start = OrderTiming {
                 last_sign: last_sign.unwrap_or_else(|| self.node.now()),
                 phases_ms: order.phases_ms,
                 committed: None,
             };
-            let mut starts = self.node.starts();
-            while starts.len() >= STARTS_MAX {
+            let mut starts = self.node.order_timings();
+            while starts.len() >= ORDER_TIMINGS_MAX {
                 starts.pop_first();
             }
             starts.insert((order.partition, order.epoch), start);
         }
         let (node, group) = (self.node.clone(), group.clone());
         self.node.spawn_task(async move {
-            let steps: BTreeSet<_> = plan.commands.iter().filter_map(step_of).collect();
+            let steps: BTreeSet<_> = plan.commands.iter().filter_map(failpoint_name).collect();
             for step in &steps {
                 fail::fail_point!(&format!("leader_before_{step}"));
             }
@@ -293,8 +294,8 @@ impl Leading {
     }
 }
 
-/// What tests can disturb right before and right after it is committed.
-fn step_of(command: &Command) -> Option<&'static str> {
+/// The name of the failpoints around the commit of a command, if it has any.
+fn failpoint_name(command: &Command) -> Option<&'static str> {
     match command {
         Command::Form { .. } => Some("form"),
         Command::Drained { .. } => Some("drained"),
@@ -303,8 +304,8 @@ fn step_of(command: &Command) -> Option<&'static str> {
     }
 }
 
-/// Which nodes say that they are the active of a partition.
-fn claims<'a>(
+/// Lists the partitions and epochs for which each node reports the active role.
+fn active_claims<'a>(
     nodes: &'a BTreeMap<NodeId, NodeFacts<'_>>,
 ) -> impl Iterator<Item = (PartitionId, Epoch, NodeId)> + use<'a> {
     nodes.iter().flat_map(|(id, facts)| {
@@ -313,7 +314,7 @@ fn claims<'a>(
     })
 }
 
-fn of_peer<'a>(
+fn peer_facts<'a>(
     id: NodeId,
     liveness: Liveness,
     incarnation: Option<u64>,
@@ -324,9 +325,9 @@ fn of_peer<'a>(
         return NodeFacts { liveness, incarnation: None, verdicts, ..NodeFacts::default() };
     };
     let told = &peer.heartbeat;
-    // Another disk in the slot: the node with the old id is gone for good.
+    // A different node id in the same slot means that the disk was replaced, so the old node is gone.
     let replaced = told.node_id != id;
-    // The report of the process before must not speak for the present one.
+    // Ignore a report from the node's previous process.
     let current = incarnation == Some(peer.incarnation);
     NodeFacts {
         liveness: if replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },
@@ -344,13 +345,13 @@ fn of_peer<'a>(
     }
 }
 
-/// Sends the newest assignments of these partitions to all nodes they concern.
+/// Sends the current assignments of these partitions to their actives and standbys.
 fn send_orders(node: &Node, partitions: &[PartitionId]) {
     let committed = node.now();
     let mut by_slot: BTreeMap<Slot, Vec<_>> = BTreeMap::new();
     {
         let state = node.replicated.read();
-        let mut starts = node.starts();
+        let mut starts = node.order_timings();
         for partition in partitions {
             let Some(entry) = state.partitions.get(partition) else {
                 continue;

@@ -1,4 +1,4 @@
-//! What this node shows of the cluster.
+//! Builds this node's [`View`] of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::detector::Moment;
 use crate::features;
 use crate::history::EventKind;
 use crate::options::Settings;
-use crate::planner::flap;
+use crate::planner::failover_backoff;
 use crate::raft::RaftStatus;
 use crate::state::{Stage, State};
 use crate::transport::Heartbeat;
@@ -19,7 +19,6 @@ fn ms(moment: Moment) -> u64 {
     u64::try_from(moment.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The cluster as this node sees it.
 pub(crate) fn view(node: &Node) -> View {
     let now = node.now();
     let status = node.raft_status();
@@ -37,7 +36,7 @@ pub(crate) fn view(node: &Node) -> View {
     meters.peer_rtt = node.links.round_trips();
     let mut raft_fsync_us_max = 0;
     if let Some(group) = node.group() {
-        (raft_fsync_us_max, meters.raft_fsync) = (group.fsyncs().us_max(), group.fsyncs().times());
+        (raft_fsync_us_max, meters.raft_fsync) = (group.fsyncs().us_max(), group.fsyncs().histogram());
     }
     let wall = Node::wall();
     let recent_incidents = super::incidents::known(node, |incident| incident.shown_until() > wall);
@@ -94,7 +93,7 @@ pub(crate) fn view(node: &Node) -> View {
         partitions: partitions(&state, &node.options.settings),
         withheld: withheld.collect(),
         pause: state.paused(None, Node::wall()).cloned(),
-        operations: state.operations.running().map(|operation| state.shown(operation)).collect(),
+        operations: state.operations.running().map(|operation| state.with_progress(operation)).collect(),
         raft_failed: status.failed,
         problems,
         recent_incidents,
@@ -120,9 +119,9 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
     let peers = node.peers().clone();
     let detector = node.detector();
     let state = node.replicated.read();
-    // What a dead one told was against a clock that may have been set since.
+    // Skip dead peers: our clock may have been adjusted since their offset was measured.
     let live = peers.iter().filter(|(slot, _)| detector.liveness(slot) == Liveness::Live);
-    let middle_ms = middle(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
+    let middle_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
     let view = |(id, known): (&NodeId, &crate::state::Node)| {
         let mine = *id == own.node_id;
         let peer = peers.get(&known.slot).filter(|p| p.heartbeat.node_id == *id);
@@ -142,7 +141,7 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
             last_log_index: told.and_then(|t| t.last_log_index),
             nofailover: told.is_some_and(|t| t.nofailover),
             preferred: told.is_some_and(|t| t.preferred),
-            suspect_after_ms: detector.patience(&known.slot, now).filter(|_| !mine).map(ms),
+            suspect_after_ms: detector.suspect_timeout(&known.slot, now).filter(|_| !mine).map(ms),
             clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - middle_ms),
             stopping: known.stopping || told.is_some_and(|t| t.report.stopping),
             version: told.map(|t| t.version.clone()),
@@ -154,8 +153,8 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
     state.nodes.iter().map(view).collect()
 }
 
-/// The middle one; of an even number the lower of the two, so that all nodes name the same clock.
-fn middle(mut all: Vec<i64>) -> i64 {
+/// Returns the lower median, so that all nodes pick the same reference clock.
+fn median(mut all: Vec<i64>) -> i64 {
     all.sort_unstable();
     all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or_default()
 }
@@ -163,7 +162,7 @@ fn middle(mut all: Vec<i64>) -> i64 {
 fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
     let wall = Node::wall();
     let view = |(partition, entry): (&hotspare_types::PartitionId, &crate::state::Partition)| {
-        let flap = flap(state, *partition, entry, wall, settings, true);
+        let flap = failover_backoff(state, *partition, entry, wall, settings, true);
         let switchover = entry.order.as_ref().filter(|o| o.kind == EventKind::Switchover);
         PartitionView {
             partition: *partition,

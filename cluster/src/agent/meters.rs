@@ -1,4 +1,4 @@
-//! What this process counts of its own control plane.
+//! Records the control plane metrics of this process.
 
 use std::time::Duration;
 
@@ -7,20 +7,25 @@ use hotspare_types::{NodeId, Slot};
 
 use super::node::Node;
 use crate::raft::RaftStatus;
-use crate::view::{Liveness, Meters};
+use crate::view::{ControlPlaneMetrics, Liveness};
 
-/// What was last seen of leaders and elections.
+/// Derives election and leader change counts from successive Raft statuses.
 #[derive(Debug, Default)]
-pub(crate) struct Elections {
+pub(crate) struct ElectionTracker {
     leader: Option<NodeId>,
-    /// The term of this node's newest candidacy, and its cause while the result is open.
+    /// The last term in which this node was a candidate.
     candidate: u64,
     open: Option<&'static str>,
 }
 
-impl Elections {
-    /// Takes in how Raft looks now. `cause` is that of a candidacy that is new.
-    pub(crate) fn look(&mut self, status: &RaftStatus, cause: impl FnOnce() -> &'static str, meters: &mut Meters) {
+impl ElectionTracker {
+    /// Updates the counters from the current Raft status. Calls `cause` when this node has become a candidate.
+    pub(crate) fn observe(
+        &mut self,
+        status: &RaftStatus,
+        cause: impl FnOnce() -> &'static str,
+        meters: &mut ControlPlaneMetrics,
+    ) {
         if let Some(leader) = status.leader {
             if self.leader.is_some_and(|before| before != leader) {
                 meters.leader_changes += 1;
@@ -45,7 +50,7 @@ impl Elections {
     }
 }
 
-/// Counts the actives of a node that is gone, if no quorum lives that could replace them.
+/// Counts the partitions of a dead node that cannot fail over because there is no quorum.
 pub(crate) fn count_blocked(node: &Node, gone: &Slot) {
     let RaftStatus { voters, failed, .. } = node.raft_status();
     let me = node.me();
@@ -68,7 +73,6 @@ pub(crate) fn count_blocked(node: &Node, gone: &Slot) {
     }
 }
 
-/// Counts how long a commit took.
 pub(crate) fn count_commit(node: &Node, took: Duration) {
     node.meters().raft_commit.observe(SHORT_BOUNDS_S, took.as_secs_f64());
 }
@@ -79,7 +83,7 @@ mod tests {
 
     #[test]
     fn elections_are_counted_by_cause_and_result() {
-        let (mut elections, mut meters) = (Elections::default(), Meters::default());
+        let (mut elections, mut meters) = (ElectionTracker::default(), ControlPlaneMetrics::default());
         let mut look = |term, voted_for_me, leader: Option<u64>, cause| {
             let leader = leader.map(NodeId);
             let status = RaftStatus {
@@ -89,7 +93,7 @@ mod tests {
                 is_leader: leader == Some(NodeId(1)),
                 ..RaftStatus::default()
             };
-            elections.look(&status, || cause, &mut meters);
+            elections.observe(&status, || cause, &mut meters);
         };
         look(1, false, Some(2), "timeout");
         look(2, true, None, "proof");

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_types::{Epoch, EventId, NodeId, OperationId, PartitionId, Piece, PieceAsk, Slot};
+use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, EventId, NodeId, OperationId, PartitionId, Slot};
 use tokio::sync::{mpsc, watch};
 
 use crate::assignment::Assignments;
@@ -13,12 +13,12 @@ use crate::drill::Fault;
 use crate::history::HistoryEvent;
 use crate::identity::{self, Identity, IdentityError};
 use crate::incident::Incident;
-use crate::operation::{ActError, ActRequest, Acted, Operation, Task, TokenHash};
+use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash};
 use crate::options::Options;
 use crate::raft;
-use crate::report::{HandoverWord, PromotionOutcome, PromotionResult, Replicas};
+use crate::report::{HandoverMessage, PromotionOutcome, PromotionResult, Replicas};
 use crate::state::Command;
-use crate::transport::{Limits, Notice, Request, Response, net, serve_forever};
+use crate::transport::{Notice, Request, Response, TransportOptions, net, serve_forever};
 use crate::view::{Liveness, View};
 
 mod brain;
@@ -36,69 +36,51 @@ mod removed;
 mod serve;
 mod upgrade;
 
-use node::{Duty, Node};
+use node::{Node, Report};
 pub use removed::JoinError;
 use serve::Server;
 
-/// Inputs waiting for the brain.
+/// Capacity of the event loop's queue.
 const INPUTS_MAX: usize = 4096;
-/// For goodbyes to be written before connections are closed.
+/// Time allowed for sending goodbye messages before the connections close.
 const GOODBYE_TIME: Duration = Duration::from_millis(20);
 /// Longest wait for another node to take Raft leadership.
-const LEADERSHIP_MOVE_TIME: Duration = Duration::from_secs(2);
-/// A node that is stopping waits so long for another one that stays.
-const HELPER_WAIT: Duration = Duration::from_secs(1);
-/// Between looks while waiting.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stopping node waits for any live peer that could take over its partitions.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Why a node's control plane does not start.
+/// Why the control plane failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Data folder or identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The listening address.
     #[error("cannot listen for peers at {address}: {source}")]
-    Listen {
-        /// The address.
-        address: String,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// The Raft log or a snapshot.
+    Listen { address: String, source: io::Error },
     #[error("cannot open the Raft log in {folder}: {why}")]
-    Raft {
-        /// The folder.
-        folder: String,
-        /// What was wrong and what to do.
-        why: String,
-    },
-    /// The cluster was upgraded past this program.
+    Raft { folder: String, why: String },
+    /// The cluster uses a format level that this program does not support.
     #[error(
         "this program (version {version}) knows formats up to level {known}, but the cluster was raised to level {cluster} by \
          hotspare upgrade finalize, and there is no way back. Repair: run a program here that knows level {cluster}"
     )]
     TooOld {
-        /// Its version.
         version: String,
-        /// The newest level that it knows.
+        /// The highest format level that this program supports.
         known: u32,
-        /// The level of the cluster.
+        /// The cluster's format level.
         cluster: u32,
     },
-    /// Options that cannot work.
     #[error("{0}")]
     Options(String),
 }
 
-/// What became of a hand-over.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HandOver {
+pub struct HandoverSummary {
     /// Partitions whose active is still this node.
     pub actives_left: Vec<PartitionId>,
-    /// Whether this node gave Raft leadership away (false also where it had none).
+    /// Whether this node was the Raft leader and transferred the leadership.
     pub raft_leadership_moved: bool,
-    /// How long it took.
     pub took: Duration,
 }
 
@@ -109,11 +91,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Locks the data folder, reads the identity, opens the Raft log and starts to serve peers. Returns before a
-    /// leader exists.
-    ///
-    /// # Errors
-    /// When the data folder is in use, foreign or damaged, or the address cannot be listened at.
+    /// Locks the data folder, loads the identity, opens the Raft log and starts serving peers. Does not wait for a
+    /// leader.
     pub async fn start(options: Options, replicas: Arc<dyn Replicas>) -> Result<Cluster, StartError> {
         check_options(&options)?;
         let lock = identity::lock(&options.data_dir)?;
@@ -133,7 +112,7 @@ impl Cluster {
             .await
             .map_err(|source| StartError::Listen { address: options.listen.clone(), source })?;
         let settings = &options.settings;
-        let limits = Limits {
+        let limits = TransportOptions {
             probe_timeout: settings.probe_timeout,
             frame_bytes_max: settings.frame_bytes_max,
             idle_max: (settings.suspect_after * 4).max(Duration::from_secs(1)),
@@ -141,7 +120,7 @@ impl Cluster {
         };
         let (inputs, brain_inputs) = mpsc::channel(INPUTS_MAX);
         let node = Arc::new(Node::new(options, replicas, identity.clone(), lock, inputs));
-        let brain = brain::Brain::new(node.clone(), limits.clone(), brain_inputs);
+        let brain = brain::EventLoop::new(node.clone(), limits.clone(), brain_inputs);
         if joined
             && !identity.removed
             && let Err(why) = forming::start_group(&node, &identity).await
@@ -150,7 +129,7 @@ impl Cluster {
             node.stop().await;
             return Err(StartError::Raft { folder, why });
         }
-        // What is committed stands in the state by now; that it is also beside the identity, a kill may have prevented.
+        // Check the replicated state too: a crash may have kept a committed format level out of the identity file.
         let (cluster, known) = (node.replicated.read().format_level, node.options.format_level);
         if cluster > known {
             let version = node.options.version.clone();
@@ -160,23 +139,23 @@ impl Cluster {
         node.replicas.set_format_level(node.format_level());
         node.spawn_task(serve_forever(listener, Arc::new(Server(node.clone())), limits.clone()));
         node.spawn_task(brain.run());
-        node.spawn_task(brain::beat(node.clone()));
-        node.spawn_task(duties::perform(node.clone()));
+        node.spawn_task(brain::send_heartbeats(node.clone()));
+        node.spawn_task(duties::run(node.clone()));
         node.spawn_task(incidents::record(node.clone()));
         node.spawn_task(raft_restart::supervise(node.clone()));
         for address in &node.options.seeds {
-            if *address != node.options.advertise && node.dial_newly(address) {
+            if *address != node.options.advertise && node.mark_dialled(address) {
                 brain::dial(&node, address, &limits);
             }
         }
         Ok(Self { node })
     }
 
-    /// The newest assignments this node knows of, from the replicated log or directly from the leader, whichever
-    /// is first. Epochs only grow.
+    /// Subscribes to partition assignments. They arrive through the Raft log or directly from the leader. Epochs never
+    /// decrease.
     #[must_use]
     pub fn assignments(&self) -> watch::Receiver<Arc<Assignments>> {
-        self.node.replicated.board.subscribe()
+        self.node.replicated.assignments.subscribe()
     }
 
     /// The cluster as this node sees it.
@@ -203,56 +182,55 @@ impl Cluster {
         self.node.format_level()
     }
 
-    /// Tells how a promotion ended; repeated until it is in the history.
+    /// Reports the outcome of a promotion. Retries in the background until the history contains it.
     pub fn report_promotion(&self, outcome: PromotionOutcome) {
         if outcome.result == PromotionResult::Ok {
             self.node.fenced().remove(&outcome.partition);
         }
-        self.node.add_duty(Duty::Outcome(outcome));
+        self.node.enqueue_report(Report::Outcome(outcome));
     }
 
-    /// An epoch at or above the ordered one stands in the changelog: the planner jumps above it.
+    /// Reports that the changelog already contains the ordered epoch or a higher one. The planner then orders an epoch
+    /// above it.
     pub fn report_epoch_seen(&self, partition: PartitionId, seen: Epoch) {
-        self.node.add_duty(Duty::Command(Command::EpochSeen { partition, seen }));
+        self.node.enqueue_report(Report::Command(Command::EpochSeen { partition, seen }));
     }
 
-    /// This node was fenced as active of `partition` with `epoch`; shown in the view. `ask`: if that tenure is still the
-    /// newest, it is ordered anew, which is faster than to wait and to try it again.
+    /// Reports that Kafka fenced this node's active. With `reassign`, the leader orders a new epoch if `epoch` is still
+    /// the latest, which is faster than a local retry.
     pub fn report_fenced(&self, partition: PartitionId, epoch: Epoch, ask: bool) {
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, "active_fenced");
         self.node.fenced().insert(partition, epoch);
         if ask {
             let node = self.node.me();
-            self.node.add_duty(Duty::Command(Command::Fenced { partition, node, epoch }));
+            self.node.enqueue_report(Report::Command(Command::Fenced { partition, node, epoch }));
         }
     }
 
-    /// What operations ask of the actives of partitions, until these have told by [`Cluster::report_task`] that it is done.
+    /// The pending task of each partition's active. A task stays pending until [`Cluster::report_task`] is committed.
     #[must_use]
     pub fn tasks(&self) -> BTreeMap<PartitionId, Task> {
         self.node.replicated.read().operations.tasks()
     }
 
-    /// The active of a partition has done what an operation asked of it, in words; or cannot, with the reason.
+    /// Reports the result of a task: a description of the work done, or the reason for the failure.
     pub fn report_task(&self, operation: OperationId, partition: PartitionId, result: Result<String, String>) {
         let (is_done, detail) = result.map_or_else(|why| (false, why), |detail| (true, detail));
         let at = Node::wall();
-        self.node.add_duty(Duty::Command(Command::TaskEnded { operation, partition, is_done, detail, at }));
+        self.node.enqueue_report(Report::Command(Command::TaskEnded { operation, partition, is_done, detail, at }));
     }
 
-    /// Asks the Raft leader, whichever node that is, for an act of the operator with this token. Only a dry run needs none.
-    ///
-    /// # Errors
-    /// It is refused, or nobody can decide.
-    pub async fn act(&self, request: ActRequest, token: Option<TokenHash>) -> Result<Acted, ActError> {
-        operating::act(&self.node, request, token).await
+    /// Submits an operation to the Raft leader. Every request except a dry run needs an operator's token.
+    pub async fn submit(
+        &self,
+        request: OperationRequest,
+        token: Option<TokenHash>,
+    ) -> Result<OperationResponse, OperationError> {
+        operating::submit(&self.node, request, token).await
     }
 
-    /// Has a node do something to itself, for the drill that goes on and the operator with this token: the milliseconds until it
-    /// happens.
-    ///
-    /// # Errors
-    /// The node refuses, or does not answer.
+    /// Asks a node to inject a fault into itself during a running drill. Returns the delay until the fault, in
+    /// milliseconds.
     pub async fn inject(
         &self,
         slot: &Slot,
@@ -263,28 +241,24 @@ impl Cluster {
         operating::inject(&self.node, slot, drill, fault, token).await
     }
 
-    /// The operations that are kept, oldest first.
+    /// All retained operations, oldest first.
     #[must_use]
     pub fn operations(&self) -> Vec<Operation> {
         let state = self.node.replicated.read();
-        state.operations.iter().map(|operation| state.shown(operation)).collect()
+        state.operations.iter().map(|operation| state.with_progress(operation)).collect()
     }
 
-    /// One operation, as far as this node knows.
+    /// Looks up an operation in this node's copy of the replicated state.
     #[must_use]
     pub fn operation(&self, id: OperationId) -> Option<Operation> {
         let state = self.node.replicated.read();
-        state.operations.get(id).map(|operation| state.shown(operation))
+        state.operations.get(id).map(|operation| state.with_progress(operation))
     }
 
-    /// Of a node that was removed, or that belongs to a cluster that is not there any more: moves its old identity and Raft
-    /// log aside and joins under a new id. Gives the folder with the old ones; checkpoints stay, for they are checked at
-    /// each use.
-    ///
-    /// # Errors
-    /// It was not removed, or the data folder refuses.
-    pub async fn join_anew(&self) -> Result<std::path::PathBuf, JoinError> {
-        removed::join_anew(&self.node).await
+    /// Rejoins under a new id after this node was removed or its cluster was replaced. Returns the folder that now
+    /// holds the old identity and Raft log. Checkpoints stay, because they are verified on every use.
+    pub async fn rejoin(&self) -> Result<std::path::PathBuf, JoinError> {
+        removed::rejoin(&self.node).await
     }
 
     /// Live peers that hold a replica of a partition and can be asked for its checkpoints.
@@ -300,16 +274,13 @@ impl Cluster {
         peers.iter().filter(|(slot, peer)| holds(slot, &peer.heartbeat)).map(|(slot, _)| slot.clone()).collect()
     }
 
-    /// Asks a peer for a piece of a checkpoint; none: it has no such file.
-    ///
-    /// # Errors
-    /// There was no answer within that time.
-    pub async fn checkpoint_piece(
+    /// Fetches a chunk of a checkpoint from a peer. Returns `None` if the peer has no such file.
+    pub async fn fetch_checkpoint_chunk(
         &self,
         from: &Slot,
-        ask: PieceAsk,
+        ask: ChunkRequest,
         within: Duration,
-    ) -> Result<Option<Piece>, String> {
+    ) -> Result<Option<CheckpointChunk>, String> {
         match self.node.links.request(from, &Request::Piece(ask), within).await {
             Ok(Response::Piece(piece)) => Ok(piece),
             Ok(other) => Err(format!("{from} answered {other:?}")),
@@ -317,7 +288,7 @@ impl Cluster {
         }
     }
 
-    /// How a node looks from here.
+    /// The liveness of a node according to the local failure detector.
     #[must_use]
     pub fn liveness(&self, node: NodeId) -> Liveness {
         match self.node.slot_of(node) {
@@ -327,30 +298,30 @@ impl Cluster {
         }
     }
 
-    /// Tells the old active or its successor a word of a handover. It may be lost.
-    pub fn tell_handover(&self, to: NodeId, word: HandoverWord) {
+    /// Sends a handover message to a peer. Delivery is not guaranteed.
+    pub fn send_handover(&self, to: NodeId, word: HandoverMessage) {
         if let Some(slot) = self.node.slot_of(to) {
             self.node.links.notify(&slot, &Notice::Handover(word));
         }
     }
 
-    /// What this node is told of handovers, and by whom. To be taken once; none the second time.
+    /// Returns the receiver of incoming handover messages and their senders. Later calls return `None`.
     #[must_use]
-    pub fn take_handovers(&self) -> Option<mpsc::Receiver<(NodeId, HandoverWord)>> {
+    pub fn take_handovers(&self) -> Option<mpsc::Receiver<(NodeId, HandoverMessage)>> {
         self.node.take_handovers()
     }
 
-    /// For SIGTERM: this node is stopping. The leader moves its actives away; Raft leadership is given away if it
-    /// is here. Returns when no active is assigned here, or after `timeout`. Membership does not change.
-    pub async fn hand_over(&self, timeout: Duration) -> HandOver {
+    /// Prepares a graceful shutdown: waits up to `timeout` for the leader to move all actives off this node, then
+    /// transfers Raft leadership if this node has it. Membership does not change.
+    pub async fn hand_over(&self, timeout: Duration) -> HandoverSummary {
         let node = &self.node;
         let started = node.now();
         node.set_stopping();
         let me = node.me();
-        node.add_duty(Duty::Command(Command::Stopping { node: me, incarnation: node.incarnation }));
+        node.enqueue_report(Report::Command(Command::Stopping { node: me, incarnation: node.incarnation }));
         let left = || {
             let state = node.replicated.read();
-            // Of one that could not begin there is nothing to hand over.
+            // A partition whose promotion failed has nothing to hand over.
             let mine = state.partitions.iter().filter(|(_, p)| p.active == Some(me) && !p.stage.is_failed());
             mine.filter(|(_, p)| p.active_incarnation == node.incarnation).map(|(id, _)| *id).collect::<Vec<_>>()
         };
@@ -362,18 +333,18 @@ impl Cluster {
                 |peer: &crate::NodeView| peer.node_id != me && peer.state == crate::Liveness::Live && !peer.stopping;
             if view.nodes.iter().any(helps) {
                 helper_seen = node.now();
-            } else if node.now().saturating_sub(helper_seen) > HELPER_WAIT {
+            } else if node.now().saturating_sub(helper_seen) > SUCCESSOR_WAIT {
                 // All others are dead or stopping too: nobody will ever take over.
                 break;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let rest = timeout.saturating_sub(node.now().saturating_sub(started));
-        let raft_leadership_moved = self.give_leadership(rest.min(LEADERSHIP_MOVE_TIME)).await;
-        HandOver { actives_left: left(), raft_leadership_moved, took: node.now().saturating_sub(started) }
+        let raft_leadership_moved = self.transfer_leadership(rest.min(LEADERSHIP_TRANSFER_TIMEOUT)).await;
+        HandoverSummary { actives_left: left(), raft_leadership_moved, took: node.now().saturating_sub(started) }
     }
 
-    async fn give_leadership(&self, within: Duration) -> bool {
+    async fn transfer_leadership(&self, within: Duration) -> bool {
         let node = &self.node;
         let started = node.now();
         let Some(group) = node.group() else {
@@ -383,7 +354,7 @@ impl Cluster {
         loop {
             let status = group.status();
             if !status.is_leader {
-                // Only a new leader shows that somebody took it.
+                // The transfer is complete only when another node is known to lead.
                 if !asked || status.leader.is_some_and(|l| l != node.me()) {
                     return asked;
                 }
@@ -391,7 +362,7 @@ impl Cluster {
                 let Some(to) = look::successor(node, &status) else {
                     return false;
                 };
-                if group.give_leadership_to(to).await.is_err() {
+                if group.transfer_leadership(to).await.is_err() {
                     return false;
                 }
                 asked = true;
@@ -399,25 +370,25 @@ impl Cluster {
             if node.now().saturating_sub(started) >= within {
                 return false;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Says goodbye to the peers, stops all tasks of the control plane here and gives the data folder back. Without
-    /// [`Cluster::hand_over`] before, the others take over what was here as after a death.
+    /// Notifies the peers, stops all control plane tasks and unlocks the data folder. Without a prior
+    /// [`Cluster::hand_over`], this node's partitions fail over as after a crash.
     pub async fn shutdown(self) {
         self.node.links.notify_all(&Notice::Goodbye);
         tokio::time::sleep(GOODBYE_TIME).await;
         self.node.stop().await;
     }
 
-    /// Who this node is; its id is 0 until it has joined.
+    /// This node's identity. The node id is 0 until the node has joined.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.node.identity()
     }
 
-    /// Number of this process, drawn at its start.
+    /// The random id of this process.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.node.incarnation

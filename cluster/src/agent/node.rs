@@ -1,4 +1,4 @@
-//! What all parts of the agent share.
+//! State shared by all tasks of the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -11,71 +11,88 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::detector::{Detector, Moment, PeerView, Seen};
+use crate::detector::{Detector, Moment, Observation, PeerView};
 use crate::history::Phases;
 use crate::identity::{self, Identity, Lock};
 use crate::incident::Incidents;
-use crate::operation::{ActError, ActRequest, Acted};
+use crate::operation::{OperationError, OperationRequest, OperationResponse};
 use crate::options::Options;
 use crate::planner::Withheld;
-use crate::raft::{Group, RaftStatus, Replicated};
-use crate::report::{HandoverWord, PromotionOutcome, RAFT_STOPPED, Replicas};
+use crate::raft::{Group, RaftStatus, SharedState};
+use crate::report::{HandoverMessage, PromotionOutcome, RAFT_STOPPED, Replicas};
 use crate::state::Command;
 use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS};
-use crate::view::Meters;
+use crate::view::ControlPlaneMetrics;
 
-/// Words of handovers that wait to be heard; more are lost, and said again.
+/// Capacity of the handover queue. Excess messages are dropped, and their senders retry.
 const HANDOVERS_MAX: usize = 1024;
 
-/// What the brain is told.
+/// A message to the event loop.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// Something was seen of a peer.
-    Seen { slot: Slot, seen: Seen, at: Moment },
-    /// A heartbeat arrived.
-    Heartbeat { slot: Slot, incarnation: u64, heartbeat: Box<Heartbeat>, at: Moment },
-    /// Another node told its view of a peer.
-    Told { about: Slot, teller: Slot, view: PeerView },
-    /// A plan was committed, or was not.
-    Proposed { committed: bool },
-    /// A change of the members has ended, or has failed.
+    /// An observation for the failure detector.
+    Observed {
+        slot: Slot,
+        seen: Observation,
+        at: Moment,
+    },
+    Heartbeat {
+        slot: Slot,
+        incarnation: u64,
+        heartbeat: Box<Heartbeat>,
+        at: Moment,
+    },
+    /// Another node reported its view of a suspected peer.
+    PeerView {
+        about: Slot,
+        teller: Slot,
+        view: PeerView,
+    },
+    /// The proposal of a plan finished.
+    Proposed {
+        committed: bool,
+    },
+    /// A membership change succeeded or failed.
     MembersChanged,
     /// An attempt to form or to join has ended.
     JoinEnded,
     /// The Raft instance was replaced: Raft restarted, or this node joins under a new id.
-    Renewed,
-    /// An operator asks this leader for something.
-    Act { request: Box<ActRequest>, reply: oneshot::Sender<Result<Acted, ActError>> },
-    /// Look again.
-    Poke,
+    RaftReplaced,
+    /// An operation request for the leader.
+    Operation {
+        request: Box<OperationRequest>,
+        reply: oneshot::Sender<Result<OperationResponse, OperationError>>,
+    },
+    /// Triggers another iteration of the event loop.
+    Wake,
 }
 
-/// From when the time of an order counts.
+/// Timestamps of a promotion order, used to measure the failover.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Start {
+pub(crate) struct OrderTiming {
     pub(crate) last_sign: Moment,
-    /// Phases known at the decision.
+    /// The phase durations known when the order was planned.
     pub(crate) phases_ms: Phases,
     pub(crate) committed: Option<Moment>,
 }
 
-/// What this node has to get into the log, again and again until it is.
+/// A report that this node resends to the leader until it is committed.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Duty {
+pub(crate) enum Report {
     Outcome(PromotionOutcome),
     Command(Command),
 }
 
-/// What a peer last told.
+/// The latest heartbeat of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) incarnation: u64,
     pub(crate) heartbeat: Heartbeat,
-    /// How far its wall clock was ahead of this node's when that arrived, in milliseconds; none: not told.
+    /// How far the peer's wall clock was ahead of ours, or `None` if the heartbeat had no timestamp.
     pub(crate) clock_ahead_ms: Option<i64>,
 }
 
-/// What the leader found at its last look, for the view.
+/// Results of the latest planning round, for the status view.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) withheld: Vec<Withheld>,
@@ -89,7 +106,7 @@ pub(crate) struct Node {
     pub(crate) replicas: Arc<dyn Replicas>,
     pub(crate) incarnation: u64,
     pub(crate) links: Arc<Links>,
-    pub(crate) replicated: Arc<Replicated>,
+    pub(crate) replicated: Arc<SharedState>,
     pub(crate) inputs: mpsc::Sender<Input>,
     started: Instant,
     identity: RwLock<Identity>,
@@ -100,35 +117,35 @@ pub(crate) struct Node {
     stopping: AtomicBool,
     /// The id of this node is tombstoned.
     removed: AtomicBool,
-    /// Held by who changes the identity, for there is one file of it: see [`Node::save_identity`].
+    /// Serialises updates of the identity file. See [`Node::save_identity`].
     pub(crate) identity_change: tokio::sync::Mutex<()>,
-    /// Peers say that they belong to another cluster of this name.
+    /// Set when a peer rejects this node because their cluster ids differ.
     foreign: Mutex<Option<String>>,
     detector: Mutex<Detector>,
-    /// Shared, for each look of the leader takes them all.
+    /// The values are `Arc`s because every planning round clones the map.
     peers: Mutex<BTreeMap<Slot, Arc<Peer>>>,
-    /// When each node id was last heard of.
-    heard: Mutex<BTreeMap<NodeId, Moment>>,
-    /// Addresses that are dialled.
+    /// When the last heartbeat of each node id arrived.
+    last_heard: Mutex<BTreeMap<NodeId, Moment>>,
+    /// Addresses that already have a dialer task.
     dialled: Mutex<BTreeSet<String>>,
-    starts: Mutex<BTreeMap<(PartitionId, Epoch), Start>>,
-    duties: Mutex<Vec<Duty>>,
+    order_timings: Mutex<BTreeMap<(PartitionId, Epoch), OrderTiming>>,
+    outbox: Mutex<Vec<Report>>,
     pending_incidents: Mutex<Incidents>,
-    pub(crate) duties_changed: tokio::sync::Notify,
+    pub(crate) outbox_changed: tokio::sync::Notify,
     findings: Mutex<Findings>,
     refused: Mutex<BTreeMap<String, u64>>,
     fenced: Mutex<BTreeMap<PartitionId, Epoch>>,
-    meters: Mutex<Meters>,
-    /// A vote by proof was begun and not yet seen.
+    meters: Mutex<ControlPlaneMetrics>,
+    /// Set when this node triggers a proof election, and cleared when the metrics have counted it.
     pub(crate) voting_by_proof: AtomicBool,
     pub(crate) voted_at_us: AtomicU64,
-    /// What old actives and their successors tell this node.
-    pub(crate) handovers: mpsc::Sender<(NodeId, HandoverWord)>,
-    handovers_told: Mutex<Option<mpsc::Receiver<(NodeId, HandoverWord)>>>,
+    /// Forwards incoming handover messages to the data plane.
+    pub(crate) handovers: mpsc::Sender<(NodeId, HandoverMessage)>,
+    handover_receiver: Mutex<Option<mpsc::Receiver<(NodeId, HandoverMessage)>>>,
 }
 
-/// Who holds it is the only one that changes the identity.
-pub(crate) type IdentityChange<'a> = tokio::sync::MutexGuard<'a, ()>;
+/// Grants the exclusive right to update the identity.
+pub(crate) type IdentityGuard<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
@@ -144,7 +161,7 @@ impl Node {
     ) -> Self {
         let (incarnation, _) = uuid::Uuid::new_v4().as_u64_pair();
         let incarnation = (incarnation >> 11).max(1); // also exact in programs that read numbers as doubles
-        let board = crate::assignment::Board::new(identity.node_id, incarnation);
+        let board = crate::assignment::AssignmentPublisher::new(identity.node_id, incarnation);
         let events_max = options.settings.history_events_max;
         let (handovers, handovers_told) = mpsc::channel(HANDOVERS_MAX);
         let detector = Detector::new(options.slot.clone(), options.settings.clone());
@@ -156,7 +173,7 @@ impl Node {
             replicas,
             incarnation,
             links: Arc::default(),
-            replicated: Arc::new(Replicated::new(board, events_max)),
+            replicated: Arc::new(SharedState::new(board, events_max)),
             inputs,
             started: Instant::now(),
             identity: RwLock::new(identity),
@@ -170,12 +187,12 @@ impl Node {
             identity_change: tokio::sync::Mutex::default(),
             detector: Mutex::new(detector),
             peers: Mutex::default(),
-            heard: Mutex::default(),
+            last_heard: Mutex::default(),
             dialled: Mutex::default(),
-            starts: Mutex::default(),
-            duties: Mutex::default(),
+            order_timings: Mutex::default(),
+            outbox: Mutex::default(),
             pending_incidents: Mutex::default(),
-            duties_changed: tokio::sync::Notify::new(),
+            outbox_changed: tokio::sync::Notify::new(),
             findings: Mutex::default(),
             refused: Mutex::default(),
             fenced: Mutex::default(),
@@ -183,7 +200,7 @@ impl Node {
             voting_by_proof: AtomicBool::new(false),
             voted_at_us: AtomicU64::new(0),
             handovers,
-            handovers_told: Mutex::new(Some(handovers_told)),
+            handover_receiver: Mutex::new(Some(handovers_told)),
             options,
         }
     }
@@ -203,13 +220,13 @@ impl Node {
     }
 
     pub(crate) fn set_identity(&self, identity: Identity) {
-        self.replicated.board.set_me(identity.node_id);
+        self.replicated.assignments.set_me(identity.node_id);
         *self.identity.write() = identity;
     }
 
-    /// Makes a change of the identity durable, and only then known here. Who calls it holds [`Node::identity_change`] since before
-    /// it read the identity.
-    pub(crate) async fn save_identity(&self, _alone: &IdentityChange<'_>, identity: Identity) -> Result<(), String> {
+    /// Persists the identity, then updates the copy in memory. The caller must take the guard before reading the old
+    /// identity.
+    pub(crate) async fn save_identity(&self, _alone: &IdentityGuard<'_>, identity: Identity) -> Result<(), String> {
         let (folder, saved) = (self.options.data_dir.clone(), identity.clone());
         let save = move || identity::save(&folder, &saved).map_err(|error| error.to_string());
         hotspare_system::spawn_blocking(save).await.map_err(|error| error.to_string())??;
@@ -229,7 +246,6 @@ impl Node {
         *self.group.write() = Some(group);
     }
 
-    /// The group, which the caller ends.
     pub(crate) fn take_group(&self) -> Option<Group> {
         self.group.write().take()
     }
@@ -238,17 +254,17 @@ impl Node {
         self.removed.load(Ordering::Acquire)
     }
 
-    /// Gives whether it was not known before.
+    /// Marks this node as removed. Returns `false` if it already was.
     pub(crate) fn set_removed(&self) -> bool {
         !self.removed.swap(true, Ordering::AcqRel)
     }
 
-    /// Peers refuse this node as one of another cluster of the same name.
+    /// Records that a peer rejected this node because their cluster ids differ.
     pub(crate) fn set_foreign(&self, why: &str) {
         *held(&self.foreign) = Some(why.to_owned());
     }
 
-    /// Why peers take this node for one of another cluster, if they do.
+    /// The message with which a peer rejected this node's cluster id, if any.
     pub(crate) fn foreign(&self) -> Option<String> {
         held(&self.foreign).clone()
     }
@@ -261,7 +277,7 @@ impl Node {
     pub(crate) fn raft_status(&self) -> RaftStatus {
         let mut status = self.group().map(|g| g.status()).unwrap_or_default();
         if status.failed.is_some() {
-            // A stopped instance names its last leader for ever. Reports and operations must reach the present one.
+            // A stopped Raft instance keeps reporting its last leader, so find the current leader from the heartbeats.
             let peers = self.peers();
             let heartbeats = peers.values().map(|peer| &peer.heartbeat);
             let leaders = heartbeats.filter(|peer| peer.leader == Some(peer.node_id) && !peer.report.raft_stopped());
@@ -270,7 +286,7 @@ impl Node {
         status
     }
 
-    /// Whether the Raft log here has anything in it.
+    /// Whether the local Raft log has any entry.
     pub(crate) fn initialized(&self) -> bool {
         self.raft_status().last_log_index.is_some()
     }
@@ -283,12 +299,12 @@ impl Node {
         held(&self.peers)
     }
 
-    pub(crate) fn heard(&self) -> MutexGuard<'_, BTreeMap<NodeId, Moment>> {
-        held(&self.heard)
+    pub(crate) fn last_heard(&self) -> MutexGuard<'_, BTreeMap<NodeId, Moment>> {
+        held(&self.last_heard)
     }
 
-    pub(crate) fn starts(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Epoch), Start>> {
-        held(&self.starts)
+    pub(crate) fn order_timings(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, Epoch), OrderTiming>> {
+        held(&self.order_timings)
     }
 
     pub(crate) fn findings(&self) -> MutexGuard<'_, Findings> {
@@ -303,17 +319,17 @@ impl Node {
         held(&self.fenced)
     }
 
-    pub(crate) fn meters(&self) -> MutexGuard<'_, Meters> {
+    pub(crate) fn meters(&self) -> MutexGuard<'_, ControlPlaneMetrics> {
         held(&self.meters)
     }
 
-    /// Where words of handovers are heard; only once.
-    pub(crate) fn take_handovers(&self) -> Option<mpsc::Receiver<(NodeId, HandoverWord)>> {
-        held(&self.handovers_told).take()
+    /// Returns the receiver of handover messages. Later calls return `None`.
+    pub(crate) fn take_handovers(&self) -> Option<mpsc::Receiver<(NodeId, HandoverMessage)>> {
+        held(&self.handover_receiver).take()
     }
 
-    pub(crate) fn duties(&self) -> MutexGuard<'_, Vec<Duty>> {
-        held(&self.duties)
+    pub(crate) fn outbox(&self) -> MutexGuard<'_, Vec<Report>> {
+        held(&self.outbox)
     }
 
     /// Incidents of this node that no leader has committed yet.
@@ -327,17 +343,17 @@ impl Node {
         crate::features::level(replicated.max(self.identity().format_level))
     }
 
-    pub(crate) fn add_duty(&self, duty: Duty) {
-        let mut duties = self.duties();
+    pub(crate) fn enqueue_report(&self, duty: Report) {
+        let mut duties = self.outbox();
         if !duties.contains(&duty) {
             duties.push(duty);
         }
         drop(duties);
-        self.duties_changed.notify_one();
+        self.outbox_changed.notify_one();
     }
 
-    /// Whether an address is new to the dialler.
-    pub(crate) fn dial_newly(&self, address: &str) -> bool {
+    /// Records that an address has a dialer. Returns `false` if it already had one.
+    pub(crate) fn mark_dialled(&self, address: &str) -> bool {
         held(&self.dialled).insert(address.to_owned())
     }
 
@@ -359,7 +375,7 @@ impl Node {
         tasks.spawn(task);
     }
 
-    /// Ends all tasks and gives the data folder back.
+    /// Stops all tasks and unlocks the data folder.
     pub(crate) async fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         let mut tasks = std::mem::take(&mut *held(&self.tasks));
@@ -372,7 +388,7 @@ impl Node {
         drop(held(&self.lock).take());
     }
 
-    /// The slot of a node by what is replicated.
+    /// Looks up a node's slot in the replicated state.
     pub(crate) fn slot_of(&self, id: NodeId) -> Option<Slot> {
         self.replicated.read().nodes.get(&id).map(|n| n.slot.clone())
     }
@@ -395,7 +411,6 @@ impl Node {
         }
     }
 
-    /// What this node tells of itself.
     pub(crate) fn heartbeat(&self) -> Heartbeat {
         let identity = self.identity();
         let raft = self.raft_status();

@@ -1,4 +1,4 @@
-//! Carries what operators ask for to the Raft leader.
+//! Forwards operator requests to the node that must handle them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,35 +9,34 @@ use super::duties::slot_at;
 use super::node::Node;
 use super::serve;
 use crate::drill::Fault;
-use crate::operation::{ActError, ActRequest, Acted, PassedOn, TokenHash};
+use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
 use crate::transport::{Request, Response};
 
-/// For the leader to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A leader that is just being elected is waited for so long.
-const LEADER_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for a leader to be elected.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Asks the leader, whichever node that is. A request without an id gets one, so that it can be asked again.
-pub(crate) async fn act(
+/// Sends a request to the Raft leader. Assigns a request id if there is none, so that retries are idempotent.
+pub(crate) async fn submit(
     node: &Arc<Node>,
-    mut request: ActRequest,
+    mut request: OperationRequest,
     token: Option<TokenHash>,
-) -> Result<Acted, ActError> {
+) -> Result<OperationResponse, OperationError> {
     request.request_id.get_or_insert_with(|| uuid::Uuid::new_v4().to_string());
     let begin = Instant::now();
-    let asked = PassedOn { request, token };
+    let asked = ForwardedRequest { request, token };
     loop {
-        let answer = once(node, &asked).await;
-        let again = matches!(answer, Err(ActError::NoLeader | ActError::Unknown(_)));
-        if !again || begin.elapsed() > LEADER_WITHIN {
+        let answer = try_submit(node, &asked).await;
+        let again = matches!(answer, Err(OperationError::NoLeader | OperationError::Unknown(_)));
+        if !again || begin.elapsed() > LEADER_WAIT {
             return answer;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// Asks the node itself, whichever it is.
+/// Sends a fault injection request to the node in `slot`, which may be this node.
 pub(crate) async fn inject(
     node: &Arc<Node>,
     slot: &Slot,
@@ -48,22 +47,22 @@ pub(crate) async fn inject(
     if *slot == node.identity().slot {
         return serve::inject(node, drill, &fault);
     }
-    match node.links.request(slot, &Request::Inject { drill, fault, token }, ANSWER_WITHIN).await {
+    match node.links.request(slot, &Request::Inject { drill, fault, token }, RESPONSE_TIMEOUT).await {
         Ok(Response::Injected(answer)) => answer,
         Ok(other) => Err(format!("{slot} answered {other:?}")),
         Err(error) => Err(error.to_string()),
     }
 }
 
-async fn once(node: &Arc<Node>, asked: &PassedOn) -> Result<Acted, ActError> {
+async fn try_submit(node: &Arc<Node>, asked: &ForwardedRequest) -> Result<OperationResponse, OperationError> {
     let status = node.raft_status();
     if status.is_leader {
-        return serve::act(node, asked.request.clone()).await;
+        return serve::handle_operation(node, asked.request.clone()).await;
     }
-    let slot = status.leader.and_then(|id| slot_at(node, id)).ok_or(ActError::NoLeader)?;
-    match node.links.request(&slot, &Request::Act(Box::new(asked.clone())), ANSWER_WITHIN).await {
+    let slot = status.leader.and_then(|id| slot_at(node, id)).ok_or(OperationError::NoLeader)?;
+    match node.links.request(&slot, &Request::Act(Box::new(asked.clone())), RESPONSE_TIMEOUT).await {
         Ok(Response::Acted(answer)) => answer,
-        Ok(other) => Err(ActError::Unknown(format!("{slot} answered {other:?}"))),
-        Err(error) => Err(ActError::Unknown(error.to_string())),
+        Ok(other) => Err(OperationError::Unknown(format!("{slot} answered {other:?}"))),
+        Err(error) => Err(OperationError::Unknown(error.to_string())),
     }
 }

@@ -35,7 +35,7 @@ async fn restart_if_stopped(node: &Arc<Node>) -> Result<(), String> {
     let rewritten = hotspare_system::spawn_blocking(move || raft::rewrite_log(&data_dir)).await;
     rewritten.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     forming::start_group(node, &node.identity()).await?;
-    let _ = node.inputs.send(Input::Renewed).await;
+    let _ = node.inputs.send(Input::RaftReplaced).await;
     tracing::info!("raft_resumed");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A node that was removed: it fences itself, and joins anew only when an operator says so.
+//! Handles the removal of this node: it stops all work, and rejoins only at an operator's request.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,37 +8,37 @@ use crate::identity::{self, Identity};
 use crate::state::State;
 use crate::transport::{Hello, Refusal};
 
-/// Why a node does not join anew.
+/// Why a node could not rejoin the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// It belongs to the cluster, as far as it knows.
+    /// The node has not been removed.
     #[error("{0}")]
     Refused(String),
-    /// The data folder refuses.
+    /// The data folder could not be updated.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A peer refuses this node. If its id is tombstoned, nothing here may go on under it.
+/// Handles a peer's rejection of our handshake. If our node id is tombstoned, this node stops all work.
 pub(super) fn refused_by_peer(node: &Arc<Node>, ours: &Hello, refusal: &Refusal) {
     if ours.store_uuid != node.identity().store_uuid {
         return; // the answer to who it was before it joined anew
     }
     match refusal.reason.as_str() {
         "tombstoned" => retire(node, &refusal.detail),
-        // Perhaps that peer is the wrong one: an operator has to say which.
+        // The peer may be the one in the wrong cluster, so an operator must decide.
         "cluster_id" => node.set_foreign(&refusal.detail),
         _ => {}
     }
 }
 
-/// Ends all that this node does under its id, for good: also after a restart.
+/// Permanently stops all work under the current node id. The removal survives a restart.
 fn retire(node: &Arc<Node>, why: &str) {
     if !node.set_removed() {
         return;
     }
     tracing::error!(node_id = %node.me(), why, "node_removed");
-    node.replicated.board.retire();
+    node.replicated.assignments.retire();
     let node = node.clone();
     let spawner = node.clone();
     spawner.spawn_task(async move {
@@ -56,8 +56,8 @@ fn retire(node: &Arc<Node>, why: &str) {
     });
 }
 
-/// Moves the old identity and the old Raft log aside, and joins under a new id. Gives the folder in which the old ones are.
-pub(super) async fn join_anew(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
+/// Moves the identity and the Raft log to a backup folder and rejoins under a new id. Returns the backup folder.
+pub(super) async fn rejoin(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
     let _alone = node.identity_change.lock().await;
     if !node.is_removed() && node.foreign().is_none() {
         let me = node.me();
@@ -71,7 +71,7 @@ pub(super) async fn join_anew(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
     if let Some(group) = node.take_group() {
         group.shutdown().await;
     }
-    node.replicated.board.retire();
+    node.replicated.assignments.retire();
     let (folder, name, slot) =
         (node.options.data_dir.clone(), node.options.cluster_name.clone(), node.options.slot.clone());
     let old = node.identity();
@@ -84,13 +84,13 @@ pub(super) async fn join_anew(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
     tracing::info!(aside = %aside.display(), "state_discarded");
     node.replicated.replace(State::default(), 0);
     node.set_identity(fresh);
-    node.replicated.board.revive();
+    node.replicated.assignments.reset();
     node.clear_removed();
-    let _ = node.inputs.send(Input::Renewed).await;
+    let _ = node.inputs.send(Input::RaftReplaced).await;
     Ok(aside)
 }
 
-/// The identity goes first: without it the folder is that of an empty node, whatever else is in it.
+/// Moves the identity file first: a data folder without one counts as empty, whatever else it contains.
 fn set_aside(folder: &Path, old: &Identity) -> Result<PathBuf, String> {
     let short: String = old.store_uuid.chars().take(8).collect();
     let aside = folder.join(format!("removed-{}-{short}", old.node_id));

@@ -1,38 +1,38 @@
-//! What peers ask, and what they tell.
+//! Handles requests and notices from peers.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use hotspare_types::{NodeId, OperationId, PieceAsk, Slot};
+use hotspare_types::{ChunkRequest, NodeId, OperationId, Slot};
 use tokio::sync::oneshot;
 
 use super::forming;
 use super::node::{Input, Node};
-use crate::detector::{Seen, ms_between};
+use crate::detector::{Observation, ms_between};
 use crate::drill::Fault;
 use crate::features;
 use crate::history::Phases;
-use crate::operation::{ActError, ActRequest, Acted, PassedOn, TokenHash};
-use crate::raft::{Carrier, CarryError, ProposeError};
+use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
+use crate::raft::{ProposeError, RaftTransport, RequestError};
 use crate::report::PromotionOutcome;
 use crate::state::{Batch, Command, NewNode, Timing};
-use crate::transport::{Handler, Heartbeat, Hello, Known, Notice, Refusal, Request, Response};
+use crate::transport::{Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, Request, Response};
 
-/// How long a proof is waited for when asked: the asker may have seen the death first.
+/// How long to wait for our own proof of a death. The requesting peer may have noticed the death first.
 const PROOF_WAIT: Duration = Duration::from_millis(20);
 
-/// The handler as the transport holds it.
+/// Connects the transport and Raft to the agent.
 pub(crate) struct Server(pub(crate) std::sync::Arc<Node>);
 
-impl Carrier for Server {
-    fn carry<'a>(
+impl RaftTransport for Server {
+    fn send<'a>(
         &'a self,
         to: NodeId,
         slot: &'a Slot,
         body: Vec<u8>,
         timeout: Duration,
-    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, CarryError>> + Send + 'a>> {
+    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, RequestError>> + Send + 'a>> {
         Box::pin(self.0.links.raft(to, slot, body, timeout))
     }
 }
@@ -46,14 +46,14 @@ impl Handler for Server {
         let known = {
             let state = self.0.replicated.read();
             let store_uuid = state.nodes.get(&theirs.node_id).map(|n| n.store_uuid.clone());
-            Known { store_uuid, tombstoned: state.tombstones.contains_key(&theirs.node_id) }
+            MemberRecord { store_uuid, tombstoned: state.tombstones.contains_key(&theirs.node_id) }
         };
         crate::transport::check(&self.0.hello(), theirs, &known)
     }
 
-    async fn seen(&self, slot: &Slot, seen: Seen) {
+    async fn observe(&self, slot: &Slot, seen: Observation) {
         let at = self.0.now();
-        let _ = self.0.inputs.send(Input::Seen { slot: slot.clone(), seen, at }).await;
+        let _ = self.0.inputs.send(Input::Observed { slot: slot.clone(), seen, at }).await;
     }
 
     async fn notice(&self, from: &Hello, notice: Notice) {
@@ -65,12 +65,12 @@ impl Handler for Server {
                 let _ = node.inputs.send(Input::Heartbeat { slot, incarnation, heartbeat, at }).await;
             }
             Notice::Goodbye => {
-                let seen = Seen::Goodbye { incarnation: from.incarnation };
-                let _ = node.inputs.send(Input::Seen { slot, seen, at }).await;
+                let seen = Observation::Goodbye { incarnation: from.incarnation };
+                let _ = node.inputs.send(Input::Observed { slot, seen, at }).await;
             }
-            Notice::Assigned(news) => node.replicated.board.merge(news),
+            Notice::Assigned(news) => node.replicated.assignments.merge(news),
             Notice::Handover(word) => {
-                // By its slot, for at the handshake it may not have had its id yet.
+                // Look up the sender by slot, because it may not have had a node id at the handshake.
                 let id = node.replicated.read().nodes.iter().find(|(_, n)| n.slot == from.slot).map(|(id, _)| *id);
                 if let Some(id) = id {
                     drop(node.handovers.try_send((id, word)));
@@ -82,25 +82,25 @@ impl Handler for Server {
     async fn serve(&self, from: &Hello, request: Request) -> Response {
         let node = &self.0;
         match request {
-            Request::Propose(batch) if batch.commands.iter().all(Command::is_of_a_node) => {
-                answer(propose(node, batch).await)
+            Request::Propose(batch) if batch.commands.iter().all(Command::is_node_report) => {
+                to_response(propose(node, batch).await)
             }
             Request::Propose(_) => Response::Failed("no node asks for this of itself".to_owned()),
-            Request::Outcome(outcome) => answer(commit_outcome(node, outcome).await),
+            Request::Outcome(outcome) => to_response(commit_outcome(node, outcome).await),
             Request::ViewOf(slot) => Response::View(node.detector().view_of(&slot, node.now())),
             Request::Proof { slot, incarnation } => proof(node, &slot, incarnation).await,
-            Request::Form { cluster_id, members } => forming::formed(node, cluster_id, &members).await,
+            Request::Form { cluster_id, members } => forming::handle_form_request(node, cluster_id, &members).await,
             Request::Join(new) => join(node, from, new).await,
-            Request::Piece(ask) => piece(node, ask).await,
-            Request::Act(asked) => Response::Acted(passed_on(node, &from.slot, *asked).await),
+            Request::Piece(ask) => checkpoint_chunk(node, ask).await,
+            Request::Act(asked) => Response::Acted(handle_forwarded(node, &from.slot, *asked).await),
             Request::Inject { drill, fault, token } => {
-                let known = operator(node, &from.slot, token, "inject");
+                let known = authorize(node, &from.slot, token, "inject");
                 Response::Injected(known.and_then(|_| inject(node, drill, &fault)))
             }
         }
     }
 
-    fn gone(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal> {
+    fn check_removed(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal> {
         let told = Hello { node_id: heartbeat.node_id, ..theirs.clone() };
         self.check(&told).err().filter(|refusal| refusal.reason == "tombstoned")
     }
@@ -127,24 +127,24 @@ impl Handler for Server {
     }
 }
 
-async fn piece(node: &Node, ask: PieceAsk) -> Response {
+async fn checkpoint_chunk(node: &Node, ask: ChunkRequest) -> Response {
     let replicas = node.replicas.clone();
-    match hotspare_system::spawn_blocking(move || replicas.checkpoint_piece(&ask)).await {
+    match hotspare_system::spawn_blocking(move || replicas.checkpoint_chunk(&ask)).await {
         Ok(piece) => Response::Piece(piece),
         Err(error) => Response::Failed(error.to_string()),
     }
 }
 
-/// Has this node do something to itself, for the drill that goes on.
+/// Injects a fault into this node if the given drill is running.
 pub(crate) fn inject(node: &Node, drill: OperationId, fault: &Fault) -> Result<u64, String> {
-    let goes_on = node.replicated.read().drill().map(|drill| drill.id);
+    let goes_on = node.replicated.read().running_drill().map(|drill| drill.id);
     if goes_on != Some(drill) {
         return Err(format!("{drill} is no drill that goes on, as far as {} knows", node.identity().slot));
     }
     node.replicas.inject(fault)
 }
 
-fn answer(result: Result<(), ProposeError>) -> Response {
+fn to_response(result: Result<(), ProposeError>) -> Response {
     match result {
         Ok(()) => Response::Done,
         Err(ProposeError::NotLeader(leader)) => Response::NotLeader(leader),
@@ -155,14 +155,14 @@ fn answer(result: Result<(), ProposeError>) -> Response {
 async fn propose(node: &Node, batch: Batch) -> Result<(), ProposeError> {
     let group = node.group().ok_or(ProposeError::NotLeader(None))?;
     group.propose(batch).await?;
-    let _ = node.inputs.try_send(Input::Poke);
+    let _ = node.inputs.try_send(Input::Wake);
     Ok(())
 }
 
-/// On the leader: puts the end of a promotion into the history, with the times this clock has.
+/// Records a promotion's outcome in the history, with durations from the leader's clock. Leader only.
 pub(crate) async fn commit_outcome(node: &Node, outcome: PromotionOutcome) -> Result<(), ProposeError> {
     let now = node.now();
-    let start = node.starts().get(&(outcome.partition, outcome.epoch)).copied();
+    let start = node.order_timings().get(&(outcome.partition, outcome.epoch)).copied();
     let timing = start.map(|start| {
         let Phases { detect, held, elect, .. } = start.phases_ms;
         let committed = start.committed.unwrap_or(now);
@@ -173,37 +173,44 @@ pub(crate) async fn commit_outcome(node: &Node, outcome: PromotionOutcome) -> Re
     let key = (outcome.partition, outcome.epoch);
     let command = Command::Outcome { outcome, timing, at: Node::wall() };
     propose(node, Batch { commands: vec![command] }).await?;
-    node.starts().remove(&key);
+    node.order_timings().remove(&key);
     Ok(())
 }
 
-/// On the leader: what an operator asks for through a peer. Who that is, this node finds out itself.
-async fn passed_on(node: &Node, peer: &Slot, asked: PassedOn) -> Result<Acted, ActError> {
-    let PassedOn { mut request, token } = asked;
+/// Handles an operation that a peer forwarded. The leader verifies the operator's token itself.
+async fn handle_forwarded(
+    node: &Node,
+    peer: &Slot,
+    asked: ForwardedRequest,
+) -> Result<OperationResponse, OperationError> {
+    let ForwardedRequest { mut request, token } = asked;
     let needs_token = features::may_write(&node.replicated.read(), features::TOKENS_SINCE);
     if needs_token && !request.dry_run {
-        let told = operator(node, peer, token, request.act.name());
+        let told = authorize(node, peer, token, request.act.name());
         request.by =
-            told.map_err(|why| ActError::refused(format!("the Raft leader {}: {why}", node.identity().slot)))?;
+            told.map_err(|why| OperationError::refused(format!("the Raft leader {}: {why}", node.identity().slot)))?;
     }
-    act(node, request).await
+    handle_operation(node, request).await
 }
 
-/// The name of the operator whose token a peer shows.
-fn operator(node: &Node, peer: &Slot, token: Option<TokenHash>, act: &str) -> Result<String, String> {
+/// Checks a token that a peer forwarded and returns the operator's name.
+fn authorize(node: &Node, peer: &Slot, token: Option<TokenHash>, act: &str) -> Result<String, String> {
     let known = match token {
-        Some(token) => node.replicas.operator(token, act),
+        Some(token) => node.replicas.authorize(token, act),
         None => Err(format!("{act} needs the token of an operator, and {peer} shows none")),
     };
     known.inspect_err(|why| tracing::warn!(%peer, act, why, "operator_refused"))
 }
 
-/// On the leader: takes or refuses what an operator asks for.
-pub(crate) async fn act(node: &Node, request: ActRequest) -> Result<Acted, ActError> {
+/// Passes an operation request to the event loop and waits for the decision. Leader only.
+pub(crate) async fn handle_operation(
+    node: &Node,
+    request: OperationRequest,
+) -> Result<OperationResponse, OperationError> {
     let (reply, answer) = oneshot::channel();
-    let input = Input::Act { request: Box::new(request), reply };
-    node.inputs.send(input).await.map_err(|_| ActError::NoLeader)?;
-    answer.await.unwrap_or_else(|_| Err(ActError::Unknown("this node stops".to_owned())))
+    let input = Input::Operation { request: Box::new(request), reply };
+    node.inputs.send(input).await.map_err(|_| OperationError::NoLeader)?;
+    answer.await.unwrap_or_else(|_| Err(OperationError::Unknown("this node stops".to_owned())))
 }
 
 async fn proof(node: &Node, slot: &Slot, incarnation: u64) -> Response {
@@ -219,7 +226,7 @@ async fn proof(node: &Node, slot: &Slot, incarnation: u64) -> Response {
     }
 }
 
-/// On the leader: admits an empty node. The slot's old holder must have been silent for long.
+/// Admits an empty node, once the previous holder of its slot has been silent for long enough. Leader only.
 async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
     let status = node.raft_status();
     let Some(group) = node.group().filter(|_| status.is_leader) else {
@@ -232,7 +239,7 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
     let holder = {
         let state = node.replicated.read();
         if state.cluster_id.is_empty() {
-            // The first members are not written down yet, and an id of theirs would be given away.
+            // The founding members are not in the state yet, so a new id could collide with one of theirs.
             return Response::Wait("the cluster is being formed".into());
         }
         let holder = state.holder(&new.slot);
@@ -243,7 +250,7 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
             return Response::Joined { cluster_id: identity.cluster_id, node_id };
         }
         Some((old, _, lost)) => {
-            let last = node.heard().get(&old).copied().unwrap_or_default();
+            let last = node.last_heard().get(&old).copied().unwrap_or_default();
             let silent = node.now().saturating_sub(last);
             let settings = &node.options.settings;
             let wanted = if lost { settings.suspect_after } else { settings.slot_takeover_after };

@@ -12,11 +12,11 @@ fn detector() -> Detector {
     Detector::new(slot("a"), Settings::default())
 }
 
-/// A detector that has heard of `b` (process 7) and `c` (process 8) at time 0.
+/// A detector that connected to `b` (incarnation 7) and `c` (incarnation 8) at time 0.
 fn connected() -> Detector {
     let mut d = detector();
-    let _ = d.see(&slot("b"), Seen::Connected { incarnation: 7 }, ms(0));
-    let _ = d.see(&slot("c"), Seen::Connected { incarnation: 8 }, ms(0));
+    let _ = d.observe(&slot("b"), Observation::Connected { incarnation: 7 }, ms(0));
+    let _ = d.observe(&slot("c"), Observation::Connected { incarnation: 8 }, ms(0));
     d
 }
 
@@ -26,7 +26,7 @@ fn run(d: &mut Detector, from: u64, to: u64, beating: &[(&str, u64)]) -> Vec<Fin
     for now in (from..=to).step_by(10) {
         if now.is_multiple_of(50) {
             for (name, incarnation) in beating {
-                findings.extend(d.see(&slot(name), Seen::Heard { incarnation: *incarnation }, ms(now)));
+                findings.extend(d.observe(&slot(name), Observation::Heard { incarnation: *incarnation }, ms(now)));
             }
         }
         findings.extend(d.tick(ms(now)));
@@ -34,16 +34,16 @@ fn run(d: &mut Detector, from: u64, to: u64, beating: &[(&str, u64)]) -> Vec<Fin
     findings
 }
 
-fn told(age_ms: u64, incarnation: u64) -> Seen {
-    Seen::ToldBy { teller: slot("c"), view: PeerView { age_ms, proved: false, incarnation } }
+fn reported(age_ms: u64, incarnation: u64) -> Observation {
+    Observation::Reported { teller: slot("c"), view: PeerView { age_ms, proved: false, incarnation } }
 }
 
 #[test]
 fn a_reset_and_a_refused_reconnect_prove_death_at_once() {
     let mut d = connected();
-    assert!(d.see(&slot("b"), Seen::Reset { incarnation: 7 }, ms(1000)).is_empty());
+    assert!(d.observe(&slot("b"), Observation::Reset { incarnation: 7 }, ms(1000)).is_empty());
     assert_eq!(d.liveness(&slot("b")), Liveness::Live);
-    assert_eq!(d.see(&slot("b"), Seen::Refused, ms(1001)), vec![Finding::Gone(slot("b"))]);
+    assert_eq!(d.observe(&slot("b"), Observation::Refused, ms(1001)), vec![Finding::Gone(slot("b"))]);
     let verdict = d.verdict(&slot("b"), 7).unwrap();
     assert_eq!((verdict.cause, verdict.last_sign, verdict.at), (Cause::ProcessDead, ms(1000), ms(1001)));
     assert_eq!(verdict.evidence.iter().map(|e| e.at_ms).collect::<Vec<_>>(), [0.0, 1.0]);
@@ -53,23 +53,23 @@ fn a_reset_and_a_refused_reconnect_prove_death_at_once() {
 #[test]
 fn a_refused_connection_alone_or_a_reset_alone_proves_nothing() {
     let mut d = connected();
-    assert!(d.see(&slot("b"), Seen::Refused, ms(10)).is_empty());
-    let _ = d.see(&slot("b"), Seen::Reset { incarnation: 7 }, ms(20));
-    let _ = d.see(&slot("b"), Seen::Connected { incarnation: 7 }, ms(22));
-    assert!(d.see(&slot("b"), Seen::Refused, ms(30)).is_empty());
+    assert!(d.observe(&slot("b"), Observation::Refused, ms(10)).is_empty());
+    let _ = d.observe(&slot("b"), Observation::Reset { incarnation: 7 }, ms(20));
+    let _ = d.observe(&slot("b"), Observation::Connected { incarnation: 7 }, ms(22));
+    assert!(d.observe(&slot("b"), Observation::Refused, ms(30)).is_empty());
     assert_eq!(d.liveness(&slot("b")), Liveness::Live);
-    // The reset of an older process's connection says nothing of the present one.
-    let _ = d.see(&slot("b"), Seen::Reset { incarnation: 3 }, ms(40));
-    assert!(d.see(&slot("b"), Seen::Refused, ms(41)).is_empty());
+    // A reset of an older process's connection says nothing about the current process.
+    let _ = d.observe(&slot("b"), Observation::Reset { incarnation: 3 }, ms(40));
+    assert!(d.observe(&slot("b"), Observation::Refused, ms(41)).is_empty());
 }
 
 #[test]
 fn silence_needs_the_confirmation_of_another_node() {
     let mut d = connected();
     assert_eq!(run(&mut d, 0, 290, &[("c", 8)]), vec![Finding::Probe(slot("b"))]);
-    assert_eq!(run(&mut d, 300, 300, &[("c", 8)]), vec![Finding::Ask(slot("b"))]);
+    assert_eq!(run(&mut d, 300, 300, &[("c", 8)]), vec![Finding::Confirm(slot("b"))]);
     assert_eq!(d.liveness(&slot("b")), Liveness::Suspect);
-    assert_eq!(d.see(&slot("b"), told(280, 7), ms(302)), vec![Finding::Gone(slot("b"))]);
+    assert_eq!(d.observe(&slot("b"), reported(280, 7), ms(302)), vec![Finding::Gone(slot("b"))]);
     assert_eq!(d.verdict(&slot("b"), 7).unwrap().cause, Cause::Silent);
     assert_eq!(d.suspicions(), Suspicions { confirmed: 1, refuted: 0, cleared: 0 });
 }
@@ -78,16 +78,16 @@ fn silence_needs_the_confirmation_of_another_node() {
 fn a_node_that_another_one_hears_is_not_deposed() {
     let mut d = connected();
     let _ = run(&mut d, 0, 300, &[("c", 8)]);
-    assert!(d.see(&slot("b"), told(30, 7), ms(302)).is_empty());
+    assert!(d.observe(&slot("b"), reported(30, 7), ms(302)).is_empty());
     assert_eq!(d.liveness(&slot("b")), Liveness::Suspect);
-    assert_eq!(run(&mut d, 310, 360, &[("c", 8)]), vec![Finding::Ask(slot("b"))], "asked again");
-    let _ = d.see(&slot("b"), Seen::Heard { incarnation: 7 }, ms(370));
+    assert_eq!(run(&mut d, 310, 360, &[("c", 8)]), vec![Finding::Confirm(slot("b"))], "asked again");
+    let _ = d.observe(&slot("b"), Observation::Heard { incarnation: 7 }, ms(370));
     assert_eq!(d.liveness(&slot("b")), Liveness::Live);
     assert_eq!(d.suspicions(), Suspicions { confirmed: 0, refuted: 1, cleared: 0 });
 }
 
 #[test]
-fn a_node_that_was_held_up_itself_accuses_nobody() {
+fn a_stalled_node_suspects_no_peer() {
     let mut d = connected();
     let _ = run(&mut d, 0, 200, &[("b", 7), ("c", 8)]);
     assert!(d.tick(ms(5_000)).is_empty());
@@ -99,24 +99,27 @@ fn a_node_that_was_held_up_itself_accuses_nobody() {
 #[test]
 fn a_new_process_in_the_slot_proves_that_the_old_one_is_gone() {
     let mut d = connected();
-    let _ = d.see(&slot("b"), Seen::Reset { incarnation: 7 }, ms(1000));
-    let findings = d.see(&slot("b"), Seen::Connected { incarnation: 9 }, ms(1003));
+    let _ = d.observe(&slot("b"), Observation::Reset { incarnation: 7 }, ms(1000));
+    let findings = d.observe(&slot("b"), Observation::Connected { incarnation: 9 }, ms(1003));
     let back = Finding::Back { slot: slot("b"), incarnation: 9, falsely_deposed: false };
     assert_eq!(findings, vec![Finding::Gone(slot("b")), back]);
     assert_eq!(d.liveness(&slot("b")), Liveness::Live);
     let verdict = d.verdict(&slot("b"), 7).unwrap();
     assert_eq!((verdict.cause, verdict.last_sign), (Cause::ProcessDead, ms(1000)));
     assert!(d.verdict(&slot("b"), 9).is_none());
-    assert!(d.see(&slot("b"), Seen::Heard { incarnation: 7 }, ms(1004)).is_empty(), "a late message of the old one");
+    assert!(
+        d.observe(&slot("b"), Observation::Heard { incarnation: 7 }, ms(1004)).is_empty(),
+        "a late message of the old one"
+    );
     assert_eq!(d.incarnation(&slot("b")), Some(9));
 }
 
 #[test]
 fn a_goodbye_is_no_failure() {
     let mut d = connected();
-    assert_eq!(d.see(&slot("b"), Seen::Goodbye { incarnation: 7 }, ms(50)), vec![Finding::Gone(slot("b"))]);
-    let _ = d.see(&slot("b"), Seen::Reset { incarnation: 7 }, ms(51));
-    assert!(d.see(&slot("b"), Seen::Refused, ms(52)).is_empty());
+    assert_eq!(d.observe(&slot("b"), Observation::Goodbye { incarnation: 7 }, ms(50)), vec![Finding::Gone(slot("b"))]);
+    let _ = d.observe(&slot("b"), Observation::Reset { incarnation: 7 }, ms(51));
+    assert!(d.observe(&slot("b"), Observation::Refused, ms(52)).is_empty());
     assert!(run(&mut d, 60, 1000, &[("c", 8)]).is_empty());
     assert_eq!(d.liveness(&slot("b")), Liveness::Stopped);
     assert_eq!(d.suspicions(), Suspicions::default());
@@ -126,27 +129,27 @@ fn a_goodbye_is_no_failure() {
 fn a_deposed_process_heard_again_was_deposed_falsely() {
     let mut d = connected();
     let _ = run(&mut d, 0, 300, &[("c", 8)]);
-    let _ = d.see(&slot("b"), told(280, 7), ms(302));
+    let _ = d.observe(&slot("b"), reported(280, 7), ms(302));
     let back = Finding::Back { slot: slot("b"), incarnation: 7, falsely_deposed: true };
-    assert_eq!(d.see(&slot("b"), Seen::Heard { incarnation: 7 }, ms(900)), vec![back]);
+    assert_eq!(d.observe(&slot("b"), Observation::Heard { incarnation: 7 }, ms(900)), vec![back]);
     assert_eq!(d.liveness(&slot("b")), Liveness::Live);
 }
 
 #[test]
 fn a_node_never_heard_of_is_suspected_only_after_a_longer_while() {
     let mut d = detector();
-    d.expect(&slot("b"), ms(0));
+    d.track(&slot("b"), ms(0));
     assert!(run(&mut d, 0, 3_200, &[]).is_empty());
     assert_eq!(d.liveness(&slot("b")), Liveness::Unknown);
-    assert_eq!(run(&mut d, 3_210, 3_300, &[]), vec![Finding::Ask(slot("b"))]);
-    assert_eq!(d.see(&slot("b"), told(5_000, 7), ms(3_310)), vec![Finding::Gone(slot("b"))]);
+    assert_eq!(run(&mut d, 3_210, 3_300, &[]), vec![Finding::Confirm(slot("b"))]);
+    assert_eq!(d.observe(&slot("b"), reported(5_000, 7), ms(3_310)), vec![Finding::Gone(slot("b"))]);
     assert!(d.verdict(&slot("b"), 0).is_some());
 }
 
 #[test]
-fn who_is_heard_regularly_is_suspected_sooner_and_never_later_than_configured() {
+fn regular_heartbeats_shorten_the_timeout() {
     let suspected_after = |d: &mut Detector, from: u64| {
-        let asked = |now: &u64| run(d, *now, *now, &[("c", 8)]).contains(&Finding::Ask(slot("b")));
+        let asked = |now: &u64| run(d, *now, *now, &[("c", 8)]).contains(&Finding::Confirm(slot("b")));
         (from + 10..from + 1_000).step_by(10).find(asked).unwrap() - from
     };
     let mut d = connected();
@@ -154,25 +157,25 @@ fn who_is_heard_regularly_is_suspected_sooner_and_never_later_than_configured() 
     assert_eq!(suspected_after(&mut d, 9_000), 300, "not yet known for regular");
     let mut d = connected();
     let _ = run(&mut d, 0, 11_000, &[("b", 7), ("c", 8)]);
-    assert_eq!(d.patience(&slot("b"), ms(11_000)), Some(ms(200)), "four heartbeats at least");
+    assert_eq!(d.suspect_timeout(&slot("b"), ms(11_000)), Some(ms(200)), "four heartbeats at least");
     assert_eq!(suspected_after(&mut d, 11_000), 200);
-    assert!(d.see(&slot("b"), told(120, 7), ms(11_200)).is_empty(), "it was heard elsewhere since");
-    assert_eq!(d.see(&slot("b"), told(190, 7), ms(11_200)), vec![Finding::Gone(slot("b"))]);
+    assert!(d.observe(&slot("b"), reported(120, 7), ms(11_200)).is_empty(), "it was heard elsewhere since");
+    assert_eq!(d.observe(&slot("b"), reported(190, 7), ms(11_200)), vec![Finding::Gone(slot("b"))]);
     let mut d = connected();
     let _ = run(&mut d, 0, 11_000, &[("b", 7), ("c", 8)]);
     let _ = run(&mut d, 11_010, 11_140, &[("c", 8)]);
     let _ = run(&mut d, 11_150, 20_000, &[("b", 7), ("c", 8)]);
-    assert_eq!(d.patience(&slot("b"), ms(20_000)), Some(ms(300)), "a pause of 150 ms is remembered");
+    assert_eq!(d.suspect_timeout(&slot("b"), ms(20_000)), Some(ms(300)), "a pause of 150 ms is remembered");
     assert_eq!(suspected_after(&mut d, 20_000), 300);
 }
 
 #[test]
-fn a_silent_peer_whose_host_takes_connections_in_is_told_apart() {
+fn an_accepted_probe_is_recorded_as_evidence() {
     let mut d = connected();
     assert_eq!(run(&mut d, 0, 290, &[("c", 8)]), vec![Finding::Probe(slot("b"))]);
-    assert!(d.see(&slot("b"), Seen::Accepts, ms(151)).is_empty());
+    assert!(d.observe(&slot("b"), Observation::Accepts, ms(151)).is_empty());
     let _ = run(&mut d, 300, 300, &[("c", 8)]);
-    let _ = d.see(&slot("b"), told(280, 7), ms(302));
+    let _ = d.observe(&slot("b"), reported(280, 7), ms(302));
     let evidence = &d.verdict(&slot("b"), 7).unwrap().evidence;
     let evidence: Vec<_> = evidence.iter().map(|e| (e.what.as_str(), e.at_ms)).collect();
     assert_eq!(evidence, [("heartbeats_missed", 300.0), ("heartbeats_missed", 302.0), ("accepts_connections", 151.0)]);

@@ -1,24 +1,24 @@
-//! Who is promoted, and why the others are not.
+//! Chooses the node to promote and records why the others were rejected.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use hotspare_types::{Epoch, NodeId, PartitionId, Role};
 
-use super::{Facts, Loads, Need, placement};
+use super::{Facts, Loads, Trigger, placement};
 use crate::features::major_and_minor;
-use crate::history::{CandidateReason, EventKind, PassedOver, Reason};
+use crate::history::{CandidateReason, EventKind, Reason, RejectedCandidate};
 use crate::judge::{self, Host};
 use crate::state::{Partition, Stage, State};
 
-/// A node that Kafka has not answered for so long cannot be promoted.
+/// After a failed promotion, a candidate must have had a Kafka response within this time.
 const KAFKA_AGE_MAX: Duration = Duration::from_secs(3);
 
-/// The target of an order, and those passed over.
+/// The node to promote and the rejected candidates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Choice {
     pub(crate) target: Option<NodeId>,
-    pub(crate) passed_over: Vec<PassedOver>,
+    pub(crate) passed_over: Vec<RejectedCandidate>,
     /// The highest epoch that any replica has seen.
     pub(crate) highest_epoch: Epoch,
 }
@@ -29,26 +29,27 @@ pub(crate) fn choose(
     state: &State,
     partition: PartitionId,
     entry: &Partition,
-    need: &Need,
+    need: &Trigger,
     loads: &Loads,
 ) -> Choice {
-    let judge = Judge { facts, state, partition, entry, need };
+    let judge = Evaluator { facts, state, partition, entry, need };
     let mut choice = Choice { highest_epoch: judge.highest_epoch(), ..Choice::default() };
     let mut good = Vec::new();
     for (rank, node) in judge.candidates().into_iter().enumerate() {
-        match judge.judge(node) {
-            Ok(_) if need.wish.to.is_some_and(|to| to != node) => {}
+        match judge.evaluate(node) {
+            Ok(_) if need.intent.to.is_some_and(|to| to != node) => {}
             Ok(applied) => good.push((node, applied, rank)),
             Err(reason) => choice.passed_over.push(passed_over(state, node, reason)),
         }
     }
-    // Preferred ones that are warm, then furthest first; of equals the one with fewest actives, not the Raft leader if it can be helped.
-    // A planned change waits for its successor, so there the load decides, and only who is warm comes before it; where a node
-    // ends, for a rollout may be going on, also who is not to be restarted by it, or last: so a partition moves at most twice.
+    // A failover ranks warm preferred nodes first, then the highest offset, then the fewest actives, and avoids the
+    // Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores offsets. A shutdown
+    // may be part of a rolling restart, so it also favours nodes that restart last or have restarted. Each partition
+    // then moves at most twice.
     let planned = need.kind == EventKind::Switchover;
     let best = good.iter().max_by_key(|(node, applied, rank)| {
         let (warm, far) = if planned { (judge.is_warm(*node), 0) } else { (true, *applied) };
-        let stays = (need.reason == Reason::Shutdown).then(|| judge.stays(*node));
+        let stays = (need.reason == Reason::Shutdown).then(|| judge.rollout_rank(*node));
         let preferred = facts.is_preferred(*node) && judge.is_warm(*node);
         (warm, stays, preferred, far, Reverse(loads.actives(*node)), *node != facts.me, Reverse(*rank), Reverse(*node))
     });
@@ -65,45 +66,46 @@ pub(crate) fn choose(
 }
 
 /// Major, minor and patch.
-type Release = (u64, u64, u64);
+type Version = (u64, u64, u64);
 
-/// What comes after major, minor and patch is not looked at.
-fn release(version: &str) -> Option<Release> {
+/// Parses `major.minor.patch` and ignores any suffix.
+fn parse_version(version: &str) -> Option<Version> {
     let (major, minor) = major_and_minor(version)?;
     let patch = version.split('.').nth(2)?;
     let digits = patch.find(|c: char| !c.is_ascii_digit()).unwrap_or(patch.len());
     Some((major, minor, patch[..digits].parse().ok()?))
 }
 
-/// The number at the end of a slot's name, by which a StatefulSet restarts its pods from the highest down.
+/// The numeric suffix of a slot name. A StatefulSet restarts its pods from the highest ordinal down.
 fn ordinal(slot: &str) -> Option<u64> {
     slot[slot.trim_end_matches(|c: char| c.is_ascii_digit()).len()..].parse().ok()
 }
 
-fn passed_over(state: &State, node_id: NodeId, reason: CandidateReason) -> PassedOver {
-    PassedOver { slot: state.slot_of(node_id), node_id, reason }
+fn passed_over(state: &State, node_id: NodeId, reason: CandidateReason) -> RejectedCandidate {
+    RejectedCandidate { slot: state.slot_of(node_id), node_id, reason }
 }
 
-struct Judge<'a> {
+struct Evaluator<'a> {
     facts: &'a Facts<'a>,
     state: &'a State,
     partition: PartitionId,
     entry: &'a Partition,
-    need: &'a Need,
+    need: &'a Trigger,
 }
 
-impl Judge<'_> {
+impl Evaluator<'_> {
     fn candidates(&self) -> Vec<NodeId> {
         if self.need.kind == EventKind::Initial {
             return self.state.nodes.keys().copied().collect();
         }
         if self.need.reason == Reason::EpochJump {
-            // The log is above the order, not the node wrong: the same one again, above the log.
+            // Only the epoch is outdated, so promote the same node again with a higher one.
             return self.entry.active.into_iter().collect();
         }
         let mut all = self.entry.standbys.clone();
         if self.need.kind == EventKind::Failover {
-            // A node that returned, or that failed and is the only one; never the very process that is to be replaced.
+            // The active's node is a candidate too, after a restart or as a last resort, unless its current process is
+            // being replaced.
             let replaced = matches!(self.need.reason, Reason::Operator | Reason::Stuck | Reason::Stalled);
             let without = |a: &NodeId| replaced && self.is_ordered_process(*a);
             all.extend(self.entry.active.filter(|a| !self.entry.standbys.contains(a) && !without(a)));
@@ -123,7 +125,7 @@ impl Judge<'_> {
     }
 
     /// The changelog offset of an eligible replica, or why it is not eligible.
-    fn judge(&self, node: NodeId) -> Result<i64, CandidateReason> {
+    fn evaluate(&self, node: NodeId) -> Result<i64, CandidateReason> {
         let initial = self.need.kind == EventKind::Initial;
         let known = self.state.nodes.get(&node).ok_or(CandidateReason::Dead)?;
         let seen = self.facts.nodes.get(&node).ok_or(CandidateReason::Dead)?;
@@ -136,17 +138,17 @@ impl Judge<'_> {
             version: &seen.version,
             report: seen.report,
         };
-        host.answers()?;
+        host.check_live()?;
         let again = self.entry.active == Some(node) && self.is_ordered_process(node);
         if again && self.need.reason == Reason::EpochJump {
             return Ok(0);
         }
         let active = self.entry.active.and_then(|id| self.facts.nodes.get(&id));
         let version = active.map(|node| node.version.as_str()).unwrap_or_default();
-        let report = host.may_follow(version, self.need.wish.allow_nofailover)?;
+        let report = host.check_eligible(version, self.need.intent.allow_nofailover)?;
         let is_cut_off = match self.need.reason {
-            Reason::Stalled => !seen.hears_kafka(self.facts.stalled_after),
-            // What failed because Kafka was away fails again.
+            Reason::Stalled => !seen.reaches_kafka(self.facts.stalled_after),
+            // A promotion would fail again while Kafka is unreachable.
             Reason::PromotionFailed => Duration::from_millis(report.kafka_age_ms) > KAFKA_AGE_MAX,
             _ => false,
         };
@@ -154,59 +156,62 @@ impl Judge<'_> {
             return Err(CandidateReason::KafkaUnreachable);
         }
         if again {
-            self.again(node)?;
+            self.check_retry(node)?;
         }
         let Some(replica) = report.replica(self.partition) else {
             return if initial || again { Ok(0) } else { Err(CandidateReason::NoReplica) };
         };
-        match judge::may_begin(replica) {
+        match judge::check_promotable(replica) {
             Err(reason @ (CandidateReason::Divergent | CandidateReason::PromotionFailed)) => Err(reason),
             _ if again || initial => Ok(replica.applied.0),
             Ok(()) if self.must_be_warm() && !self.is_warm(node) => Err(CandidateReason::Cold),
             Ok(()) => Ok(replica.applied.0),
-            // The successor did not come: it works on, and may go on under another epoch.
-            Err(_) if replica.role == Role::Active && self.hands_over(node, replica.epoch) => Ok(replica.applied.0),
+            // The switchover failed and the old active is still working, so it can continue in a new epoch.
+            Err(_) if replica.role == Role::Active && self.is_handing_over(node, replica.epoch) => {
+                Ok(replica.applied.0)
+            }
             Err(reason) => Err(reason),
         }
     }
 
-    /// What operators ask for needs a warm successor, unless they say otherwise; who ends or has died does not wait.
+    /// Operator requests and drains need a warm successor unless `allow_cold` is set. Shutdowns and failures cannot
+    /// wait for one.
     fn must_be_warm(&self) -> bool {
-        matches!(self.need.reason, Reason::Operator | Reason::Drain) && !self.need.wish.allow_cold
+        matches!(self.need.reason, Reason::Operator | Reason::Drain) && !self.need.intent.allow_cold
     }
 
     fn is_warm(&self, node: NodeId) -> bool {
-        placement::warm(self.facts, self.partition, node)
+        placement::is_warm(self.facts, self.partition, node)
     }
 
-    /// How likely a node is to go on while others are restarted one after the other: the newest version, because it has been
-    /// restarted already; else the lowest ordinal, because it will be the last.
-    fn stays(&self, node: NodeId) -> (Option<Release>, Reverse<Option<u64>>) {
-        let version = self.facts.nodes.get(&node).and_then(|seen| release(&seen.version));
+    /// Ranks nodes by how long they will stay up in a rolling restart. The newest version has already restarted, and
+    /// the lowest ordinal restarts last.
+    fn rollout_rank(&self, node: NodeId) -> (Option<Version>, Reverse<Option<u64>>) {
+        let version = self.facts.nodes.get(&node).and_then(|seen| parse_version(&seen.version));
         (version, Reverse(ordinal(&self.state.slot_of(node).0)))
     }
 
-    /// Whether a node is the old active of a switchover that has not come to its end.
-    fn hands_over(&self, node: NodeId, epoch: Epoch) -> bool {
+    /// Whether a node is the old active of an unfinished switchover.
+    fn is_handing_over(&self, node: NodeId, epoch: Epoch) -> bool {
         let order = self.entry.order.as_ref();
         let switchover = order.is_some_and(|o| o.kind == EventKind::Switchover && o.from == Some(node));
         self.need.kind == EventKind::Failover && switchover && epoch < self.entry.epoch
     }
 
-    /// Whether the node whose promotion failed may be ordered again: after a pause, and if no other can.
-    fn again(&self, node: NodeId) -> Result<(), CandidateReason> {
+    /// A node may retry its failed promotion only after a delay, and only if no other node is eligible.
+    fn check_retry(&self, node: NodeId) -> Result<(), CandidateReason> {
         if self.need.reason != Reason::PromotionFailed {
             return Ok(());
         }
         let others = self.entry.standbys.iter().filter(|s| **s != node);
-        if others.into_iter().any(|s| self.judge(*s).is_ok()) {
+        if others.into_iter().any(|s| self.evaluate(*s).is_ok()) {
             return Err(CandidateReason::PromotionFailed);
         }
         let Stage::Failed { at } = self.entry.stage else {
             return Ok(());
         };
         let passed = u64::try_from(self.facts.wall.0.saturating_sub(at.0)).unwrap_or(0);
-        // Another leader's clock may have been ahead: nobody waits for it to come true.
+        // The failure's timestamp may come from a leader whose clock was ahead, so also count the time waited locally.
         let waited = self.facts.withheld_since.get(&self.partition).map(|since| self.facts.now.saturating_sub(*since));
         if Duration::from_millis(passed).max(waited.unwrap_or_default()) < self.facts.promote_retry_after {
             return Err(CandidateReason::PromotionFailed);

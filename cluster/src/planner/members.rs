@@ -1,39 +1,38 @@
-//! Who votes, who only learns, and who goes: the next step towards the members that the replicated state names.
+//! Plans the Raft membership changes that match the nodes in the replicated state.
 
 use std::collections::BTreeSet;
 
 use hotspare_types::{NodeId, Slot};
 
-use super::preflight::{Resolved, allowed, refused};
+use super::preflight::{Approval, allowed, refused};
 use super::{Facts, NodeFacts};
 use crate::features;
-use crate::operation::{Act, ActError};
+use crate::operation::{OperationError, OperationKind};
 use crate::raft::{Member, RaftStatus};
 use crate::report::NodeReport;
 use crate::state::State;
 use crate::view::Liveness;
 
-/// A step of the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
-    /// A node that does not belong to it yet follows the log.
+pub(crate) enum MembershipChange {
+    /// Adds a node as a learner.
     Learn(NodeId, Member),
-    /// A learner takes a voter's place, in one joint change.
+    /// Replaces a voter with a learner in one joint change.
     Swap { old: NodeId, new: NodeId },
     /// Learners become voters.
     Promote(BTreeSet<NodeId>),
-    /// A voter goes, and nobody takes its place.
+    /// Removes a voter without a replacement.
     Retire(NodeId),
-    /// A learner goes.
+    /// Removes a learner.
     Forget(NodeId),
-    /// A node that is no member any more is gone for good.
+    /// Permanently retires the id of a node that has left the Raft group.
     Tombstone(NodeId),
-    /// The leader itself is to go: another one leads first.
+    /// Transfers leadership, because the leader itself is being removed.
     GiveWay,
 }
 
-impl Change {
-    /// What tests call it when they disturb the leader right before or right after it.
+impl MembershipChange {
+    /// The name of the failpoints around this change.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Learn(..) => "learn",
@@ -47,20 +46,20 @@ impl Change {
     }
 }
 
-/// What is to be done next, if anything. `fit`: the node is live and lacks few entries of the log.
+/// Returns the next membership change, if any. `fit` tells whether a node is live and its log is nearly caught up.
 pub(crate) fn next_change(
     state: &State,
     status: &RaftStatus,
     me: NodeId,
     voters_wanted: usize,
     fit: impl Fn(NodeId) -> bool,
-) -> Option<Change> {
+) -> Option<MembershipChange> {
     let replaced: Vec<NodeId> = state.nodes.values().filter_map(|n| n.replaces).collect();
     let goes = |id: &NodeId| replaced.contains(id) || state.nodes.get(id).is_none_or(|n| n.leaving.is_some());
     for (id, known) in &state.nodes {
         if !status.members.contains(id) && !goes(id) {
             let member = Member { slot: known.slot.0.clone(), address: known.address.clone() };
-            return Some(Change::Learn(*id, member));
+            return Some(MembershipChange::Learn(*id, member));
         }
     }
     let spare = |id: &NodeId| {
@@ -70,9 +69,9 @@ pub(crate) fn next_change(
     let spares: Vec<NodeId> = state.nodes.keys().copied().filter(spare).collect();
     for (id, known) in &state.nodes {
         let step = if let Some(old) = known.replaces {
-            out(status, old, Some(*id).filter(|new| status.members.contains(new) && fit(*new)), false, me)
+            removal_step(status, old, Some(*id).filter(|new| status.members.contains(new) && fit(*new)), false, me)
         } else if known.leaving.is_some() {
-            out(status, *id, spares.first().copied(), true, me)
+            removal_step(status, *id, spares.first().copied(), true, me)
         } else {
             None
         };
@@ -80,25 +79,31 @@ pub(crate) fn next_change(
             return step;
         }
     }
-    // An even number of voters survives no more deaths than one less, so the number stays odd, or becomes so.
+    // Keep the number of voters odd: an even number tolerates no additional failure.
     let voters = status.voters.len();
     let more = if voters % 2 == 1 { 2 } else { 1 };
     let room = voters > 0 && voters + more <= voters_wanted && spares.len() >= more;
-    room.then(|| Change::Promote(spares.into_iter().take(more).collect()))
+    room.then(|| MembershipChange::Promote(spares.into_iter().take(more).collect()))
 }
 
-/// The next step of a node that goes.
-fn out(status: &RaftStatus, old: NodeId, new: Option<NodeId>, may_shrink: bool, me: NodeId) -> Option<Change> {
+/// The next step in removing the node `old`.
+fn removal_step(
+    status: &RaftStatus,
+    old: NodeId,
+    new: Option<NodeId>,
+    may_shrink: bool,
+    me: NodeId,
+) -> Option<MembershipChange> {
     if !status.voters.contains(&old) {
         let member = status.members.contains(&old);
-        return Some(if member { Change::Forget(old) } else { Change::Tombstone(old) });
+        return Some(if member { MembershipChange::Forget(old) } else { MembershipChange::Tombstone(old) });
     }
     if old == me && status.voters.len() > 1 {
-        return Some(Change::GiveWay);
+        return Some(MembershipChange::GiveWay);
     }
     match new {
-        Some(new) => Some(Change::Swap { old, new }),
-        None if may_shrink && status.voters.len() > 1 => Some(Change::Retire(old)),
+        Some(new) => Some(MembershipChange::Swap { old, new }),
+        None if may_shrink && status.voters.len() > 1 => Some(MembershipChange::Retire(old)),
         None => None,
     }
 }
@@ -114,8 +119,13 @@ fn last_heard(seen: Option<&NodeFacts<'_>>) -> String {
     }
 }
 
-/// Whether a node may be taken out for good.
-pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId, act: &Act) -> Result<Resolved, ActError> {
+/// Checks that a node can be removed permanently.
+pub(super) fn remove(
+    facts: &Facts<'_>,
+    state: &State,
+    node: NodeId,
+    act: &OperationKind,
+) -> Result<Approval, OperationError> {
     let Some(known) = state.nodes.get(&node) else { return refused("the node is gone".to_owned()) };
     let slot = &known.slot;
     if let Some(why) = features::closed(state, act, Some(node)) {
@@ -152,15 +162,20 @@ pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId, act: &Act) 
             return refused(format!("it is not certain that {slot} is dead: {}; ask again", last_heard(seen)));
         }
     }
-    quorum_stands(facts, state, node, slot)
+    check_quorum_without(facts, state, node, slot)
 }
 
 fn evacuated(known: &crate::state::Node, seen: Option<&NodeFacts<'_>>) -> bool {
     known.drain.as_ref().is_some_and(|drain| drain.evacuate) || seen.is_some_and(|seen| !seen.replicas_here)
 }
 
-/// Whether enough voters live without a node; a learner takes its place where there is one.
-fn quorum_stands(facts: &Facts<'_>, state: &State, node: NodeId, slot: &Slot) -> Result<Resolved, ActError> {
+/// Checks that a quorum of live voters remains without the node. A live learner replaces it if there is one.
+fn check_quorum_without(
+    facts: &Facts<'_>,
+    state: &State,
+    node: NodeId,
+    slot: &Slot,
+) -> Result<Approval, OperationError> {
     if !facts.voters.contains(&node) {
         return allowed(format!("{slot} goes, node id {node} is never used again; it has no vote"));
     }
@@ -188,8 +203,13 @@ fn quorum_stands(facts: &Facts<'_>, state: &State, node: NodeId, slot: &Slot) ->
     allowed(format!("{slot} goes, node id {node} is never used again; {place}"))
 }
 
-/// Whether a disk may be declared lost.
-pub(super) fn replace(facts: &Facts<'_>, state: &State, node: NodeId, act: &Act) -> Result<Resolved, ActError> {
+/// Checks that a node's disk can be declared lost.
+pub(super) fn replace(
+    facts: &Facts<'_>,
+    state: &State,
+    node: NodeId,
+    act: &OperationKind,
+) -> Result<Approval, OperationError> {
     let slot = state.slot_of(node);
     if let Some(why) = features::closed(state, act, Some(node)) {
         return refused(why);

@@ -1,43 +1,45 @@
-//! What operators' acts ask of the planner.
+//! Advances running operations.
 
 use hotspare_types::{NodeId, PartitionId, Slot};
 
-use super::{Facts, Need, Plan, Wish, Withheld};
+use super::{Facts, OperatorIntent, Plan, Trigger, Withheld};
 use crate::drill::Verdict;
 use crate::history::Reason;
-use crate::operation::{Act, ActRequest};
+use crate::operation::{OperationKind, OperationRequest};
 use crate::state::{Command, State};
 
-/// A step that cannot be ordered for so long is given up, in milliseconds.
+/// A step fails if its promotion cannot be ordered within this time.
 const STEP_WAIT_MS: i64 = 60_000;
 
-/// The failover that an operator wants of a partition.
-pub(super) fn failover(state: &State, partition: PartitionId) -> Option<Wish> {
-    wish(state, partition, |act| match act {
-        Act::Failover { to, allow_cold, allow_nofailover, .. } => Some((to.as_ref(), *allow_cold, *allow_nofailover)),
+/// The pending failover request for a partition, if any.
+pub(super) fn failover(state: &State, partition: PartitionId) -> Option<OperatorIntent> {
+    intent(state, partition, |act| match act {
+        OperationKind::Failover { to, allow_cold, allow_nofailover, .. } => {
+            Some((to.as_ref(), *allow_cold, *allow_nofailover))
+        }
         _ => None,
     })
 }
 
-/// The switchover that an operator wants of a partition.
-pub(super) fn switchover(state: &State, partition: PartitionId) -> Option<Wish> {
-    wish(state, partition, |act| match act {
-        Act::Switchover { to, allow_cold, .. } => Some((to.as_ref(), *allow_cold, false)),
+/// The pending switchover request for a partition, if any.
+pub(super) fn switchover(state: &State, partition: PartitionId) -> Option<OperatorIntent> {
+    intent(state, partition, |act| match act {
+        OperationKind::Switchover { to, allow_cold, .. } => Some((to.as_ref(), *allow_cold, false)),
         _ => None,
     })
 }
 
-fn wish(
+fn intent(
     state: &State,
     partition: PartitionId,
-    wanted: impl Fn(&Act) -> Option<(Option<&Slot>, bool, bool)>,
-) -> Option<Wish> {
+    wanted: impl Fn(&OperationKind) -> Option<(Option<&Slot>, bool, bool)>,
+) -> Option<OperatorIntent> {
     state.operations.running().find_map(|operation| {
         let (to, allow_cold, allow_nofailover) = wanted(&operation.act).filter(|_| operation.awaits(partition))?;
-        Some(Wish {
+        Some(OperatorIntent {
             operation: Some(operation.id),
             by: Some(operation.by.clone()),
-            // A slot that is gone is the name of nobody, and not of anybody.
+            // A removed slot maps to node id 0, which matches no node. `None` would allow every node.
             to: to.map(|slot| node_of(state, slot).unwrap_or_default()),
             allow_cold,
             allow_nofailover,
@@ -50,9 +52,9 @@ pub(super) fn node_of(state: &State, slot: &Slot) -> Option<NodeId> {
     state.holder(slot)
 }
 
-/// Gives a step up that has waited for long.
-pub(super) fn give_up(facts: &Facts<'_>, state: &State, need: &Need, withheld: &Withheld, plan: &mut Plan) {
-    let Some(operation) = need.wish.operation.and_then(|id| state.operations.get(id)) else { return };
+/// Fails a step that has been withheld for too long.
+pub(super) fn expire_step(facts: &Facts<'_>, state: &State, need: &Trigger, withheld: &Withheld, plan: &mut Plan) {
+    let Some(operation) = need.intent.operation.and_then(|id| state.operations.get(id)) else { return };
     if facts.wall.0.saturating_sub(operation.at.0) < STEP_WAIT_MS || need.reason != Reason::Operator {
         return;
     }
@@ -63,26 +65,29 @@ pub(super) fn give_up(facts: &Facts<'_>, state: &State, need: &Need, withheld: &
     plan.commands.push(Command::GiveUp { operation: operation.id, partition, detail, at: facts.wall });
 }
 
-/// Ends a drill of which nobody has said a word for as long as it was to be kept.
-pub(super) fn forsaken(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
-    let Some(drill) = state.drill().filter(|drill| drill.until.is_some_and(|until| until < facts.wall)) else { return };
-    let Act::Drill { scenarios, .. } = &drill.act else { return };
-    let act = Act::FinishDrill {
+/// Ends a drill whose lease has expired.
+pub(super) fn expire_drill(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
+    let Some(drill) = state.running_drill().filter(|drill| drill.until.is_some_and(|until| until < facts.wall)) else {
+        return;
+    };
+    let OperationKind::Drill { scenarios, .. } = &drill.act else { return };
+    let act = OperationKind::FinishDrill {
         drill: drill.id,
         verdicts: scenarios.iter().map(|scenario| (scenario.clone(), Verdict::Unknown)).collect(),
         detail: "unknown: whoever ran the drill is gone".to_owned(),
     };
-    let request = ActRequest { act, by: drill.by.clone(), reason: String::new(), request_id: None, dry_run: false };
+    let request =
+        OperationRequest { act, by: drill.by.clone(), reason: String::new(), request_id: None, dry_run: false };
     plan.commands.push(Command::Begin { request: Box::new(request), steps: Vec::new(), at: facts.wall });
 }
 
-/// Ends the drain of nodes that have nothing left to give away.
-pub(super) fn drained(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
+/// Completes the drain of each node that has no replicas left to move.
+pub(super) fn finish_drains(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
     for (id, node) in &state.nodes {
         let Some(drain) = &node.drain else { continue };
         let runs = state.operations.get(drain.operation).is_some_and(crate::operation::Operation::is_running);
         let active = |p: &crate::state::Partition| {
-            // Until its successor has committed, the old active works.
+            // The old active keeps working until its successor has committed.
             let gives = p.order.as_ref().is_some_and(|order| order.from == Some(*id));
             p.active == Some(*id) || (gives && p.stage == crate::state::Stage::Ordered)
         };

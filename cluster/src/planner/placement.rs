@@ -1,4 +1,4 @@
-//! Where replicas live: first placement, missing and surplus standbys, spreading of actives.
+//! Replica placement: first assignments, standby counts and rebalancing.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +28,14 @@ fn zone(facts: &Facts<'_>, node: NodeId) -> String {
     facts.nodes.get(&node).map(|n| n.zone.clone()).unwrap_or_default()
 }
 
-/// The host with the fewest replicas that holds none of this partition, in another zone than `beside` if possible.
-fn spare(facts: &Facts<'_>, hosts: &[NodeId], holders: &[NodeId], loads: &Loads) -> Option<NodeId> {
+/// Picks the least loaded host that is not in `holders`, preferring a zone that none of them is in.
+fn pick_standby(facts: &Facts<'_>, hosts: &[NodeId], holders: &[NodeId], loads: &Loads) -> Option<NodeId> {
     let zones: Vec<String> = holders.iter().map(|h| zone(facts, *h)).collect();
     hosts
         .iter()
         .copied()
         .filter(|h| !holders.contains(h))
-        .min_by_key(|h| (zones.contains(&zone(facts, *h)), loads.all(*h), *h))
+        .min_by_key(|h| (zones.contains(&zone(facts, *h)), loads.replicas(*h), *h))
 }
 
 /// Gives new partitions an active and standbys.
@@ -55,13 +55,13 @@ pub(crate) fn initial(
             .filter(able)
             .min_by_key(|h| (!facts.is_preferred(**h), loads.actives(**h), **h == facts.me, **h));
         let Some(target) = best.copied() else { return };
-        loads.moved(None, target);
+        loads.move_active(None, target);
         let mut holders = vec![target];
         for _ in 0..facts.standbys {
-            let Some(standby) = spare(facts, &hosts, &holders, &loads) else {
+            let Some(standby) = pick_standby(facts, &hosts, &holders, &loads) else {
                 break;
             };
-            loads.added(standby);
+            loads.add_standby(standby);
             holders.push(standby);
         }
         let standbys = holders.split_off(1);
@@ -106,17 +106,19 @@ fn push_order(
     })));
 }
 
-/// Adds standbys where too few live ones are, and drops those that are gone for long.
+/// Adds standbys where too few are live, and drops standbys that have been dead for `replace_after`.
 pub(crate) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &mut Loads, plan: &mut Plan) {
     let hosts = hosts(facts, state);
     let wanted = facts.standbys as usize;
     for (partition, entry) in &state.partitions {
-        if entry.active.is_none() && entry.epoch == Epoch(0) || state.holds_back(Some(*partition), facts.wall).is_some()
+        if entry.active.is_none() && entry.epoch == Epoch(0)
+            || state.blocking_pause(Some(*partition), facts.wall).is_some()
         {
             continue;
         }
         let mut new = entry.standbys.clone();
-        // An order that was planned with one who is tombstoned just before it names him still, and the state takes no unknown id again.
+        // An order can still list a node that was removed just before it. The state would reject a new list with that
+        // id.
         new.retain(|s| state.nodes.contains_key(s));
         let leaves = |s: &NodeId| state.nodes.get(s).and_then(|n| n.drain.as_ref()).is_some_and(|d| d.evacuate);
         let gone = |s: &NodeId| leaves(s) || facts.nodes.get(s).is_none_or(|n| n.liveness == Liveness::Dead);
@@ -124,17 +126,17 @@ pub(crate) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
         while present(&new) < wanted && new.len() < wanted + 2 {
             let mut holders = new.clone();
             holders.extend(entry.active);
-            let Some(standby) = spare(facts, &hosts, &holders, loads) else {
+            let Some(standby) = pick_standby(facts, &hosts, &holders, loads) else {
                 break;
             };
-            loads.added(standby);
+            loads.add_standby(standby);
             new.push(standby);
         }
-        // A copy leaves when as many as are wanted are warm without it, or when there is no room for another.
-        let warm_ones = new.iter().filter(|s| !leaves(s) && warm(facts, *partition, **s)).count();
+        // Drop an evacuating standby once enough others are warm, or as many as the remaining hosts allow.
+        let warm_ones = new.iter().filter(|s| !leaves(s) && is_warm(facts, *partition, **s)).count();
         let enough = warm_ones >= wanted.min(hosts.len().saturating_sub(1)).max(1);
         new.retain(|s| !(leaves(s) && enough));
-        new.retain(|s| !(gone_for_long(facts, *s, settings) && new_has_enough(entry, facts, *s, wanted)));
+        new.retain(|s| !(gone_for_long(facts, *s, settings) && has_enough_standbys(entry, facts, *s, wanted)));
         new.retain(|s| facts.nodes.get(s).is_none_or(|n| n.liveness != Liveness::Live || n.replicas_here));
         if new != entry.standbys {
             plan.commands.push(Command::SetStandbys { partition: *partition, revision: entry.revision, standbys: new });
@@ -151,23 +153,23 @@ fn gone_for_long(facts: &Facts<'_>, node: NodeId, settings: &Settings) -> bool {
         && verdict.is_some_and(|at| facts.now.saturating_sub(at) >= settings.replace_after)
 }
 
-/// Whether enough standbys live without this one.
-fn new_has_enough(entry: &Partition, facts: &Facts<'_>, without: NodeId, wanted: usize) -> bool {
+/// Whether a partition has enough live standbys apart from `without`.
+fn has_enough_standbys(entry: &Partition, facts: &Facts<'_>, without: NodeId, wanted: usize) -> bool {
     let live = |s: &&NodeId| **s != without && facts.nodes.get(s).is_some_and(|n| n.liveness == Liveness::Live);
     entry.standbys.iter().filter(live).count() >= wanted
 }
 
-pub(super) fn warm(facts: &Facts<'_>, partition: PartitionId, node: NodeId) -> bool {
+pub(super) fn is_warm(facts: &Facts<'_>, partition: PartitionId, node: NodeId) -> bool {
     let replica = facts.nodes.get(&node).and_then(|n| n.report).and_then(|r| r.replica(partition));
     replica.is_some_and(judge::is_warm)
 }
 
-/// A partition with fewer readings a second has no load that is worth a move.
+/// Reading rates below this are too small to justify moving a partition.
 const BUSY_READINGS_PER_S: u64 = 100;
-/// What one partition more means for a node; an average one that is busy counts twice as much.
+/// The weight of an idle partition. An average busy partition weighs twice as much.
 const WEIGHT: u64 = 1_000;
 
-/// How much of all work each partition is: by their number, and by what each has to read.
+/// The weight of each partition: a constant plus a share proportional to its reading rate.
 fn weights(facts: &Facts<'_>, state: &State) -> BTreeMap<PartitionId, u64> {
     let rate = |partition: PartitionId, entry: &Partition| {
         let replica = facts.nodes.get(&entry.active?)?.report?.replica(partition)?;
@@ -180,15 +182,15 @@ fn weights(facts: &Facts<'_>, state: &State) -> BTreeMap<PartitionId, u64> {
     rates.into_iter().map(|(partition, rate)| (partition, weight(rate))).collect()
 }
 
-/// The partitions that should leave a node, best first, and the node that should have one of them.
-struct Uneven {
+/// Candidate partitions to move, best first, and the node that should receive one.
+struct Imbalance {
     to: NodeId,
     partitions: Vec<PartitionId>,
 }
 
-/// Where actives are that others should have: on nodes that are not preferred, if there are preferred ones; else on the node with
-/// most work, as long as a move makes the larger part of the two smaller by at least [`WEIGHT`].
-fn uneven(facts: &Facts<'_>, state: &State) -> Option<Uneven> {
+/// Finds actives to move. Actives leave non-preferred nodes first. Otherwise they leave the busiest node, if a move
+/// lowers the higher of the two loads by at least [`WEIGHT`].
+fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
     let able = |id: &NodeId| facts.nodes.get(id).is_some_and(|n| !n.nofailover);
     let hosts: Vec<NodeId> = hosts(facts, state).into_iter().filter(able).collect();
     let (homes, others): (Vec<NodeId>, Vec<NodeId>) = hosts.iter().copied().partition(|id| facts.is_preferred(*id));
@@ -202,24 +204,24 @@ fn uneven(facts: &Facts<'_>, state: &State) -> Option<Uneven> {
     let from = astray.or_else(|| homes.iter().copied().max_by_key(|home| (load(home), *home)))?;
     let (most, fewest) = (load(&from), load(&to));
     let larger = |partition: &PartitionId| (most - weights[partition]).max(fewest + weights[partition]);
-    let free = |partition: &PartitionId| state.holds_back(Some(*partition), facts.wall).is_none();
+    let free = |partition: &PartitionId| state.blocking_pause(Some(*partition), facts.wall).is_none();
     let helps = |partition: &PartitionId| astray.is_some() || larger(partition) + WEIGHT <= most;
     let mut partitions: Vec<PartitionId> = of(from).filter(free).filter(helps).collect();
     partitions.sort_by_key(|partition| (larger(partition), *partition));
-    Some(Uneven { to, partitions }).filter(|uneven| !uneven.partitions.is_empty())
+    Some(Imbalance { to, partitions }).filter(|uneven| !uneven.partitions.is_empty())
 }
 
-/// When all is calm: moves one active to where it should be, or drops one surplus standby.
+/// After a quiet period, moves one active or drops one surplus standby.
 pub(crate) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &Loads, plan: &mut Plan) {
     let calm = facts.now.saturating_sub(facts.calm_since) >= settings.rebalance_after;
     let settled = state.partitions.values().all(|p| p.stage == Stage::Confirmed);
     if !settings.rebalance || !calm || !settled {
         return;
     }
-    if let Some(Uneven { to, partitions }) = uneven(facts, state) {
+    if let Some(Imbalance { to, partitions }) = find_imbalance(facts, state) {
         let entries: Vec<_> = partitions.iter().map(|partition| (*partition, &state.partitions[partition])).collect();
         let stands_by = |entry: &Partition| entry.standbys.contains(&to);
-        if let Some((partition, entry)) = entries.iter().find(|(p, e)| stands_by(e) && warm(facts, *p, to)) {
+        if let Some((partition, entry)) = entries.iter().find(|(p, e)| stands_by(e) && is_warm(facts, *p, to)) {
             let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
             let why = (EventKind::Switchover, Reason::Rebalance);
             push_order(facts, *partition, entry, to, epoch, why, settings, plan);
@@ -234,12 +236,11 @@ pub(crate) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, l
         }
         return;
     }
-    let surplus = state
-        .partitions
-        .iter()
-        .find(|(p, e)| e.standbys.len() > facts.standbys as usize && e.standbys.iter().all(|s| warm(facts, **p, *s)));
+    let surplus = state.partitions.iter().find(|(p, e)| {
+        e.standbys.len() > facts.standbys as usize && e.standbys.iter().all(|s| is_warm(facts, **p, *s))
+    });
     if let Some((partition, entry)) = surplus {
-        let drop = entry.standbys.iter().copied().max_by_key(|s| (loads.all(*s), *s));
+        let drop = entry.standbys.iter().copied().max_by_key(|s| (loads.replicas(*s), *s));
         let standbys = entry.standbys.iter().copied().filter(|s| Some(*s) != drop).collect();
         plan.commands.push(Command::SetStandbys { partition: *partition, revision: entry.revision, standbys });
     }

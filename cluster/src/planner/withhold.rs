@@ -1,21 +1,21 @@
-//! What would be done, and is not: no candidate, a pause of an operator, a cluster that only observes, a pause because of failovers just before.
+//! Withholds a needed change because of observe-only mode, a pause, anti-flap backoff or the lack of a candidate.
 
 use std::time::Duration;
 
 use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 
 use super::candidates::Choice;
-use super::{Facts, Need, Plan, Withheld, millis, timing};
+use super::{Facts, Plan, Trigger, Withheld, millis, timing};
 use crate::history::{EventKind, EventResult, HistoryEvent, NodeRef, Reason, is_automatic};
 use crate::options::Settings;
 use crate::state::{Command, Partition, State, WithheldCommand};
 
-/// Why a change is not done now.
-pub(super) fn why(
+/// Returns the reason to withhold a change, or `None` if it can proceed.
+pub(super) fn check(
     facts: &Facts<'_>,
     state: &State,
     partition: PartitionId,
-    need: &Need,
+    need: &Trigger,
     choice: &Choice,
     settings: &Settings,
 ) -> Option<Withheld> {
@@ -25,12 +25,12 @@ pub(super) fn why(
     if automatic && settings.observe_only {
         return Some(withheld("observe_only", None));
     }
-    if let Some(pause) = state.holds_back(Some(partition), facts.wall).filter(|_| automatic) {
+    if let Some(pause) = state.blocking_pause(Some(partition), facts.wall).filter(|_| automatic) {
         let left = u64::try_from(pause.until.0.saturating_sub(facts.wall.0)).unwrap_or(0);
         return Some(withheld("paused", Some(Duration::from_millis(left))));
     }
     if let Some(remaining) = antiflap(facts, state, partition, need, settings) {
-        let stuck = dies_at_once(state, partition);
+        let stuck = is_crash_looping(state, partition);
         let reason = if stuck { "same_offset" } else { "antiflap" };
         let input_offset = stuck.then(|| next_input(facts, partition)).flatten();
         return Some(Withheld { input_offset, ..withheld(reason, Some(remaining)) });
@@ -38,11 +38,11 @@ pub(super) fn why(
     choice.target.is_none().then(|| withheld("no_candidate", None))
 }
 
-/// Puts a failover that is withheld into the history: once for each reason, and not anew while the need for it comes and goes.
+/// Records a withheld failover in the history, once for each reason.
 pub(super) fn record(
     facts: &Facts<'_>,
     state: &State,
-    need: &Need,
+    need: &Trigger,
     choice: &Choice,
     withheld: &Withheld,
     settings: &Settings,
@@ -50,7 +50,7 @@ pub(super) fn record(
 ) {
     let partition = withheld.partition;
     let Some(entry) = state.partitions.get(&partition) else { return };
-    // What failed stands there already.
+    // The history already shows the failed promotion.
     if withheld.reason == "antiflap" && matches!(need.reason, Reason::PromotionFailed | Reason::EpochJump) {
         return;
     }
@@ -58,7 +58,7 @@ pub(super) fn record(
         return;
     }
     let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
-    if entry.withheld.is_none() && is_told(state, epoch, need, withheld, facts.wall, settings) {
+    if entry.withheld.is_none() && recently_recorded(state, epoch, need, withheld, facts.wall, settings) {
         return;
     }
     let named = |node_id| NodeRef { slot: state.slot_of(node_id), node_id };
@@ -71,7 +71,7 @@ pub(super) fn record(
         partition,
         epoch,
         result: EventResult::Withheld,
-        by: need.wish.by.clone(),
+        by: need.intent.by.clone(),
         at: facts.wall,
         from: entry.active.map(named),
         from_incarnation: 0,
@@ -85,7 +85,7 @@ pub(super) fn record(
         passed_over: withheld.candidates.clone(),
         false_positive: false,
         withheld: Some(withheld.reason.to_owned()),
-        operation: need.wish.operation,
+        operation: need.intent.operation,
         paused: false,
         error: None,
         note: None,
@@ -94,9 +94,16 @@ pub(super) fn record(
     plan.commands.push(Command::Withheld(Box::new(command)));
 }
 
-/// Whether the history told within the anti-flap window that this very failover is withheld for this reason: an active that is
-/// stalled every other second, with nobody to take its place, is no news each time.
-fn is_told(state: &State, epoch: Epoch, need: &Need, withheld: &Withheld, wall: WallTime, settings: &Settings) -> bool {
+/// Whether the same withheld failover was recorded within the anti-flap window. This keeps an active that stalls
+/// intermittently from flooding the history.
+fn recently_recorded(
+    state: &State,
+    epoch: Epoch,
+    need: &Trigger,
+    withheld: &Withheld,
+    wall: WallTime,
+    settings: &Settings,
+) -> bool {
     let window_ms = millis(settings.antiflap_window);
     let recent = state.history.events.iter().rev().take_while(|event| wall.0.saturating_sub(event.at.0) < window_ms);
     let same = |event: &HistoryEvent| {
@@ -106,19 +113,19 @@ fn is_told(state: &State, epoch: Epoch, need: &Need, withheld: &Withheld, wall: 
     recent.into_iter().any(same)
 }
 
-/// Nothing is to be done any more, so the next time is another one.
-pub(super) fn forget(partition: PartitionId, entry: &Partition, plan: &mut Plan) {
+/// Clears a partition's withheld marker, so that the next withheld failover is recorded again.
+pub(super) fn clear(partition: PartitionId, entry: &Partition, plan: &mut Plan) {
     if entry.withheld.is_some() {
         let command = WithheldCommand { partition, why: None, event: None };
         plan.commands.push(Command::Withheld(Box::new(command)));
     }
 }
 
-/// Tenures in a row that ended with their process before the first commit: something in the input kills it, and one node
-/// after the other would follow.
+/// If this many successive actives die before their first commit, the input is probably crashing them and would crash
+/// every node.
 const DEATHS_IN_A_ROW: usize = 3;
 
-pub(super) fn dies_at_once(state: &State, partition: PartitionId) -> bool {
+pub(super) fn is_crash_looping(state: &State, partition: PartitionId) -> bool {
     let of = |event: &&HistoryEvent| event.partition == partition && event.result != EventResult::Withheld;
     let tenures = state.history.events.iter().rev().filter(of);
     let died = |event: &&HistoryEvent| {
@@ -127,46 +134,44 @@ pub(super) fn dies_at_once(state: &State, partition: PartitionId) -> bool {
     tenures.take_while(died).count() >= DEATHS_IN_A_ROW
 }
 
-/// Where the next tenure would begin to read.
+/// The input offset at which the next active would start.
 fn next_input(facts: &Facts<'_>, partition: PartitionId) -> Option<Offset> {
     let reports = facts.nodes.values().filter_map(|node| node.report);
     reports.filter_map(|report| report.replica(partition)?.next_input).max()
 }
 
-/// The time for which an automatic failover is still held back.
+/// The remaining backoff before an automatic failover, if any.
 fn antiflap(
     facts: &Facts<'_>,
     state: &State,
     partition: PartitionId,
-    need: &Need,
+    need: &Trigger,
     settings: &Settings,
 ) -> Option<Duration> {
     let entry = state.partitions.get(&partition).filter(|_| need.kind == EventKind::Failover)?;
-    let Flap { pause, remaining, .. } = match need.reason {
+    let Backoff { pause, remaining, .. } = match need.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
-            flap(state, partition, entry, facts.wall, settings, need.proved)
+            failover_backoff(state, partition, entry, facts.wall, settings, need.proved)
         }
-        Reason::PromotionFailed | Reason::EpochJump => fruitless(facts, state, partition, settings),
+        Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(facts, state, partition, settings),
         _ => return None,
     };
-    // The failover before may have got its time from another clock, which was ahead: nobody waits longer than the pause.
+    // The previous failover's timestamp may come from a clock that was ahead, so cap the wait at the backoff.
     let waited = facts.withheld_since.get(&partition).map_or(Duration::ZERO, |since| facts.now.saturating_sub(*since));
     remaining.map(|left| left.min(pause.saturating_sub(waited))).filter(|left| !left.is_zero())
 }
 
-/// Tenures in a row that came to nothing before the next one has to wait.
-const FRUITLESS_FREE: usize = 3;
-/// Where nothing helps, the pause grows beyond the usual longest one by so much.
-const FRUITLESS_FACTOR: u32 = 5;
-/// So many events of the history are looked at.
-const EVENTS_LOOKED_AT: usize = 2_000;
+/// The number of consecutive promotion retries before the backoff starts.
+const RETRIES_WITHOUT_BACKOFF: usize = 3;
+/// The retry backoff can grow to this multiple of `antiflap_max`.
+const RETRY_BACKOFF_FACTOR: u32 = 5;
+const EVENTS_SCANNED_MAX: usize = 2_000;
 
-/// How often in a row a tenure was ordered because the one before had failed or was refused, whichever node had it. Whatever the cause
-/// is, another one would hardly help, and the history is to tell of more than that. Where Kafka was away since the last of them, the next
-/// one comes at once.
-fn fruitless(facts: &Facts<'_>, state: &State, partition: PartitionId, settings: &Settings) -> Flap {
-    let longest = settings.antiflap_max.saturating_mul(FRUITLESS_FACTOR);
-    let events = state.history.events.iter().rev().take(EVENTS_LOOKED_AT);
+/// Computes the backoff after consecutive failed or fenced promotions on any node. Immediate retries rarely help and
+/// would flood the history. There is no backoff if Kafka has been down since the last attempt.
+fn promotion_backoff(facts: &Facts<'_>, state: &State, partition: PartitionId, settings: &Settings) -> Backoff {
+    let longest = settings.antiflap_max.saturating_mul(RETRY_BACKOFF_FACTOR);
+    let events = state.history.events.iter().rev().take(EVENTS_SCANNED_MAX);
     let tenures = events.filter(|event| event.partition == partition && event.result != EventResult::Withheld);
     let (mut recent, mut last, mut next) = (0, None, facts.wall);
     for event in tenures {
@@ -179,15 +184,15 @@ fn fruitless(facts: &Facts<'_>, state: &State, partition: PartitionId, settings:
         last.get_or_insert(event.at);
     }
     let Some(passed) = last.map(|last| u64::try_from(facts.wall.0.saturating_sub(last.0)).unwrap_or(0)) else {
-        return Flap::default();
+        return Backoff::default();
     };
     let heard_ms = facts.nodes.values().filter_map(|node| Some(node.report?.kafka_heard_ms)).max().unwrap_or(0);
-    if recent < FRUITLESS_FREE || heard_ms < passed {
-        return Flap { recent, ..Flap::default() };
+    if recent < RETRIES_WITHOUT_BACKOFF || heard_ms < passed {
+        return Backoff { recent, ..Backoff::default() };
     }
-    let pause = doubled(settings.antiflap_base, recent - FRUITLESS_FREE).min(longest);
+    let pause = doubled(settings.antiflap_base, recent - RETRIES_WITHOUT_BACKOFF).min(longest);
     let remaining = pause.checked_sub(Duration::from_millis(passed)).filter(|left| !left.is_zero());
-    Flap { recent, pause, remaining }
+    Backoff { recent, pause, remaining }
 }
 
 fn doubled(base: Duration, times: usize) -> Duration {
@@ -195,34 +200,34 @@ fn doubled(base: Duration, times: usize) -> Duration {
     base.saturating_mul(factor.unwrap_or(u32::MAX))
 }
 
-/// How often a partition failed over of late, and what that means for the next time.
+/// The anti-flap backoff of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Flap {
+pub(crate) struct Backoff {
     /// Automatic failovers in the window.
     pub(crate) recent: usize,
-    /// From one to the next.
+    /// The minimum delay between two failovers.
     pub(crate) pause: Duration,
-    /// Until the next would be done, from now on; none: at once.
+    /// Time until the next failover is allowed, or `None` if it is allowed now.
     pub(crate) remaining: Option<Duration>,
 }
 
-/// The k-th failover in the window waits 0, 0, base, 2 base, … after the one before; without proof of death one step
-/// earlier.
-pub(crate) fn flap(
+/// Successive failovers in the anti-flap window wait 0, 0, base, 2 × base, and so on. Without proof of death, the
+/// backoff starts one step earlier.
+pub(crate) fn failover_backoff(
     state: &State,
     partition: PartitionId,
     entry: &Partition,
     wall: WallTime,
     settings: &Settings,
     proved: bool,
-) -> Flap {
+) -> Backoff {
     let window_ms = millis(settings.antiflap_window);
     let recent: Vec<_> = entry.failovers.iter().filter(|t| wall.0.saturating_sub(t.0) < window_ms).collect();
     if recent.is_empty() {
-        // Nothing is held back, whatever the history says; most partitions are like this, and it is long.
-        return Flap::default();
+        // The common case: skip the scan of the history.
+        return Backoff::default();
     }
-    let pause = if dies_at_once(state, partition) {
+    let pause = if is_crash_looping(state, partition) {
         settings.antiflap_max
     } else {
         let k = recent.len() + 1 + usize::from(!proved);
@@ -233,5 +238,5 @@ pub(crate) fn flap(
         let passed = Duration::from_millis(u64::try_from(wall.0.saturating_sub(last)).unwrap_or(0));
         pause.checked_sub(passed).filter(|left| !left.is_zero())
     });
-    Flap { recent: recent.len(), pause, remaining }
+    Backoff { recent: recent.len(), pause, remaining }
 }

@@ -1,4 +1,4 @@
-//! The log store of openraft: all entries in memory, each durable in the log file before it counts.
+//! The openraft log store. It keeps all entries in memory and acknowledges each one after it is durable.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -13,29 +13,29 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
-use super::log_file::{self, Fsyncs, LogFile, Record};
-use super::types::{Entry, EntryForm, LogId, LogIdForm, Types, Vote, VoteForm, log_id_form};
+use super::log_file::{self, FsyncStats, LogFile, Record};
+use super::types::{Entry, LogId, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
 
 /// The log of one node; cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     file: Arc<LogFile>,
-    kept: Arc<Mutex<Kept>>,
+    cache: Arc<Mutex<LogCache>>,
 }
 
-/// What the log file says.
+/// The contents of the log file, in memory.
 #[derive(Debug, Default)]
-struct Kept {
+struct LogCache {
     vote: Option<Vote>,
     committed: Option<LogId>,
-    /// Not yet written: goes with the next write, for it may be lost.
+    /// The commit index need not be durable, so it is written with the next append.
     committed_unwritten: bool,
     purged: Option<LogId>,
     entries: BTreeMap<u64, Entry>,
 }
 
-impl Kept {
-    fn take(&mut self, record: Record) {
+impl LogCache {
+    fn replay(&mut self, record: Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(vote.into()),
             Record::Committed(id) => self.committed = id.map(LogId::from),
@@ -64,11 +64,11 @@ impl Kept {
         self.entries.last_key_value().map(|(_, e)| e.log_id).or(self.purged)
     }
 
-    fn all(&self) -> Vec<Record> {
-        let vote = self.vote.as_ref().map(|v| Record::Vote(VoteForm::from(v)));
-        let purged = self.purged.as_ref().map(|id| Record::PurgeUpTo(LogIdForm::from(id)));
-        let committed = Record::Committed(log_id_form(self.committed.as_ref()));
-        let entries = self.entries.values().map(|e| Record::Entry(EntryForm::from(e)));
+    fn to_records(&self) -> Vec<Record> {
+        let vote = self.vote.as_ref().map(|v| Record::Vote(WireVote::from(v)));
+        let purged = self.purged.as_ref().map(|id| Record::PurgeUpTo(WireLogId::from(id)));
+        let committed = Record::Committed(wire_log_id(self.committed.as_ref()));
+        let entries = self.entries.values().map(|e| Record::Entry(WireEntry::from(e)));
         vote.into_iter().chain(purged).chain([committed]).chain(entries).collect()
     }
 }
@@ -77,22 +77,21 @@ impl Log {
     /// Opens the log at `path`, or makes an empty one.
     pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<Self> {
         let (file, records) = log_file::open(path, fsync_warn)?;
-        let mut kept = Kept::default();
+        let mut kept = LogCache::default();
         for record in records {
-            kept.take(record);
+            kept.replay(record);
         }
-        Ok(Self { file: Arc::new(file), kept: Arc::new(Mutex::new(kept)) })
+        Ok(Self { file: Arc::new(file), cache: Arc::new(Mutex::new(kept)) })
     }
 
-    /// The entries and the vote of a log that nobody uses.
+    /// Reads the entries and the vote of a stopped node.
     pub(super) fn read(path: &Path) -> io::Result<(BTreeMap<u64, Entry>, Option<Vote>)> {
         let log = Self::open(path, Duration::MAX)?;
-        let mut kept = log.kept();
+        let mut kept = log.cache();
         Ok((std::mem::take(&mut kept.entries), kept.vote))
     }
 
-    /// How long fsyncs took so far.
-    pub(crate) fn fsyncs(&self) -> Arc<Fsyncs> {
+    pub(crate) fn fsyncs(&self) -> Arc<FsyncStats> {
         self.file.fsyncs()
     }
 
@@ -101,11 +100,11 @@ impl Log {
         self.file.storage_guard.clone()
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock()
+    fn cache(&self) -> MutexGuard<'_, LogCache> {
+        self.cache.lock()
     }
 
-    /// Writes and waits until it is durable.
+    /// Appends a record and waits until it is durable.
     async fn write(&self, record: Record) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         self.file.append(vec![record], Box::new(move |result| drop(tx.send(result))));
@@ -118,11 +117,11 @@ impl RaftLogReader<Types> for Log {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        Ok(self.kept().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.cache().entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.kept().vote)
+        Ok(self.cache().vote)
     }
 }
 
@@ -130,7 +129,7 @@ impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let kept = self.kept();
+        let kept = self.cache();
         Ok(LogState { last_purged_log_id: kept.purged, last_log_id: kept.last() })
     }
 
@@ -139,21 +138,21 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.write(Record::Vote(VoteForm::from(vote))).await?;
-        self.kept().vote = Some(*vote);
+        self.write(Record::Vote(WireVote::from(vote))).await?;
+        self.cache().vote = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        let mut kept = self.kept();
+        let mut kept = self.cache();
         kept.committed = committed;
         kept.committed_unwritten = true;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        // Written with a later entry, it may name one that a crash cut off.
-        let kept = self.kept();
+        // The stored commit index may point at an entry that a crash truncated.
+        let kept = self.cache();
         Ok(kept.committed.min(kept.last()))
     }
 
@@ -164,12 +163,12 @@ impl RaftLogStorage<Types> for Log {
     {
         let mut records = Vec::new();
         {
-            let mut kept = self.kept();
+            let mut kept = self.cache();
             if std::mem::take(&mut kept.committed_unwritten) {
-                records.push(Record::Committed(log_id_form(kept.committed.as_ref())));
+                records.push(Record::Committed(wire_log_id(kept.committed.as_ref())));
             }
             for entry in entries {
-                records.push(Record::Entry(EntryForm::from(&entry)));
+                records.push(Record::Entry(WireEntry::from(&entry)));
                 kept.entries.insert(entry.log_id.index, entry);
             }
         }
@@ -179,15 +178,15 @@ impl RaftLogStorage<Types> for Log {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let last = last_log_id.map(|id| id.index);
-        self.kept().truncate_after(last);
+        self.cache().truncate_after(last);
         self.write(Record::TruncateAfter(last)).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let records = {
-            let mut kept = self.kept();
+            let mut kept = self.cache();
             kept.purge(log_id);
-            kept.all()
+            kept.to_records()
         };
         let (tx, rx) = oneshot::channel();
         self.file.rewrite(records, Box::new(move |result| drop(tx.send(result))));

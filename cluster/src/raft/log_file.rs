@@ -1,9 +1,8 @@
-//! The Raft log on disk: one file, records in the order in which they were made, durable before they count.
+//! The append-only Raft log file.
 //!
-//! Each write is one frame (length, checksum) of one or more records, followed by an fsync. A frame that is cut
-//! off at the end was never acknowledged and is dropped; a damaged frame before other good ones is damage and
-//! refused. After a failed fsync nothing is known about the file any more, so everything fails until the
-//! file is rewritten and opened again (`rewrite_log`).
+//! Each write is one checksummed frame of records, followed by an fsync. A torn final frame was never acknowledged and
+//! is dropped. A damaged frame before a valid one is corruption, and opening fails. After a failed fsync the file's
+//! contents are unknown, so all writes fail until `rewrite_log` replaces the file.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -19,35 +18,35 @@ use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
 use serde::{Deserialize, Serialize};
 
 use super::StorageGuard;
-use super::types::{EntryForm, LogIdForm, VoteForm};
+use super::types::{WireEntry, WireLogId, WireVote};
 use crate::disk::{self, Framed};
 
 /// First byte of each frame.
 const FORMAT: u8 = 1;
 
-/// Writes waiting for the disk.
+/// The maximum number of queued writes.
 const QUEUE_MAX: usize = 1024;
 
 /// One record of the log file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Record {
-    Vote(VoteForm),
-    Entry(EntryForm),
-    Committed(Option<LogIdForm>),
-    /// Entries above this index are void; all are, if none.
+    Vote(WireVote),
+    Entry(WireEntry),
+    Committed(Option<WireLogId>),
+    /// Discards the entries after this index, or all entries for `None`.
     TruncateAfter(Option<u64>),
     /// Entries up to this one are in a snapshot.
-    PurgeUpTo(LogIdForm),
+    PurgeUpTo(WireLogId),
 }
 
-/// Told when a write is durable, or has failed.
-pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+/// Called when a write is durable or has failed.
+pub(crate) type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 enum Job {
-    Append(Vec<Record>, Done),
+    Append(Vec<Record>, WriteCallback),
     /// Replaces the whole content.
-    Rewrite(Vec<Record>, Done),
+    Rewrite(Vec<Record>, WriteCallback),
 }
 
 /// The writing end of the log file; its thread ends when this is dropped.
@@ -55,28 +54,26 @@ enum Job {
 pub(crate) struct LogFile {
     jobs: SyncSender<Job>,
     pub(super) storage_guard: Weak<()>,
-    fsyncs: Arc<Fsyncs>,
+    fsyncs: Arc<FsyncStats>,
 }
 
 /// How long fsyncs of the log took.
 #[derive(Debug, Default)]
-pub(crate) struct Fsyncs {
+pub(crate) struct FsyncStats {
     us_max: AtomicU64,
     times: Mutex<Histogram>,
 }
 
-impl Fsyncs {
-    /// The longest, in microseconds.
+impl FsyncStats {
     pub(crate) fn us_max(&self) -> u64 {
         self.us_max.load(Ordering::Relaxed)
     }
 
-    /// All.
-    pub(crate) fn times(&self) -> Histogram {
+    pub(crate) fn histogram(&self) -> Histogram {
         self.times.lock().clone()
     }
 
-    fn took(&self, time: Duration) -> u64 {
+    fn record(&self, time: Duration) -> u64 {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.us_max.fetch_max(us, Ordering::Relaxed);
         self.times.lock().observe(SHORT_BOUNDS_S, time.as_secs_f64());
@@ -84,7 +81,7 @@ impl Fsyncs {
     }
 }
 
-/// Opens the log file and gives back its records; creates it where it is missing.
+/// Opens or creates the log file and returns its records.
 pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Vec<Record>)> {
     let created = !path.exists();
     let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -102,7 +99,7 @@ pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Ve
     }
     file.seek(SeekFrom::Start(good as u64))?;
     let (jobs, queue) = sync_channel(QUEUE_MAX);
-    let fsyncs = Arc::<Fsyncs>::default();
+    let fsyncs = Arc::<FsyncStats>::default();
     let guard = StorageGuard::default();
     let storage_guard = Arc::downgrade(&guard);
     let writer =
@@ -124,7 +121,7 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
         let rest = bytes.get(at..).unwrap_or_default();
         match disk::unframe(rest) {
             Framed::End => return Ok((records, at)),
-            Framed::Torn if followed_by_good(rest) => {
+            Framed::Torn if followed_by_valid_record(rest) => {
                 return Err(damaged(format!(
                     "the record at byte {at} is damaged though later ones are whole; the disk has lost data. \
                      Repair: give this node an empty folder, it then joins under a new id"
@@ -148,8 +145,8 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
     }
 }
 
-/// Whether a whole record follows a damaged one whose length can be believed.
-fn followed_by_good(torn: &[u8]) -> bool {
+/// Whether a valid record follows a damaged one, assuming that the damaged record's length is intact.
+fn followed_by_valid_record(torn: &[u8]) -> bool {
     let length = torn.get(..4).and_then(|b| b.try_into().ok()).map(u32::from_be_bytes);
     let next = length.and_then(|l| torn.get(disk::RECORD_HEADER_BYTES + l as usize..));
     next.is_some_and(|rest| matches!(disk::unframe(rest), Framed::Record(payload, _) if !payload.is_empty()))
@@ -165,17 +162,16 @@ fn encode(records: &[Record]) -> io::Result<Vec<u8>> {
 
 impl LogFile {
     /// Appends records; `done` is called when they are durable, in the order of the calls.
-    pub(crate) fn append(&self, records: Vec<Record>, done: Done) {
+    pub(crate) fn append(&self, records: Vec<Record>, done: WriteCallback) {
         self.send(Job::Append(records, done));
     }
 
-    /// Replaces the content by records that mean the same.
-    pub(crate) fn rewrite(&self, records: Vec<Record>, done: Done) {
+    /// Atomically replaces the file's contents with `records`.
+    pub(crate) fn rewrite(&self, records: Vec<Record>, done: WriteCallback) {
         self.send(Job::Rewrite(records, done));
     }
 
-    /// How long fsyncs took so far.
-    pub(crate) fn fsyncs(&self) -> Arc<Fsyncs> {
+    pub(crate) fn fsyncs(&self) -> Arc<FsyncStats> {
         self.fsyncs.clone()
     }
 
@@ -192,7 +188,7 @@ struct Writer {
     file: File,
     failed: Option<String>,
     fsync_warn: Duration,
-    fsyncs: Arc<Fsyncs>,
+    fsyncs: Arc<FsyncStats>,
     _guard: StorageGuard,
 }
 
@@ -206,7 +202,7 @@ impl Writer {
                     done(result);
                 }
                 Job::Append(mut records, done) => {
-                    // What has queued up meanwhile shares one fsync.
+                    // Group commit: all queued appends share one fsync.
                     let mut waiting = vec![done];
                     loop {
                         match queue.try_recv() {
@@ -233,7 +229,7 @@ impl Writer {
         }
     }
 
-    /// After one failure nothing is tried any more.
+    /// Runs a write unless an earlier write has failed.
     fn guarded(&mut self, action: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
         if let Some(why) = &self.failed {
             return Err(io::Error::other(format!("the raft log failed before: {why}")));
@@ -251,7 +247,7 @@ impl Writer {
         let started = Instant::now();
         system_disk::sync_data(&self.file)?;
         let took = started.elapsed();
-        let took_us = self.fsyncs.took(took);
+        let took_us = self.fsyncs.record(took);
         if took > self.fsync_warn {
             tracing::warn!(took_us, "raft_fsync_slow");
         }
@@ -288,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_tail_is_dropped_at_every_length_and_writing_goes_on() {
+    fn a_torn_tail_of_any_length_is_dropped() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let (log, _) = open(&path, Duration::from_secs(1)).unwrap();

@@ -14,49 +14,49 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::StorageGuard;
-use super::types::{Applied, LogId, SnapshotMeta, SnapshotMetaForm, StoredMembership, Types};
-use crate::assignment::Board;
+use super::types::{ApplyResult, LogId, SnapshotMeta, StoredMembership, Types, WireSnapshotMeta};
+use crate::assignment::AssignmentPublisher;
 use crate::disk::{self, Framed};
 use crate::features::HAD_STATE_SINCE;
-use crate::state::{Batch, Event, State};
+use crate::state::{Batch, Effect, State};
 
 /// First byte of a snapshot.
 const FORMAT: u8 = 1;
 
 type OurSnapshot = openraft::type_config::alias::SnapshotOf<Types, Vec<u8>>;
 
-/// The replicated state as all rooms of this node share it.
+/// The replicated state, shared by all tasks of this node.
 #[derive(Debug)]
-pub(crate) struct Replicated {
+pub(crate) struct SharedState {
     state: RwLock<State>,
     /// The state includes all commands below this log index. When Raft restarts inside the process, it replays its log, and
     /// the state must neither go back nor apply a command twice.
     next_index: AtomicU64,
-    /// The assignments told to the data plane.
-    pub(crate) board: Board,
+    /// Publishes assignments to the data plane.
+    pub(crate) assignments: AssignmentPublisher,
     /// Notified after each change.
     pub(crate) changed: Notify,
     history_events_max: usize,
 }
 
-impl Replicated {
-    pub(crate) fn new(board: Board, history_events_max: usize) -> Self {
+impl SharedState {
+    pub(crate) fn new(board: AssignmentPublisher, history_events_max: usize) -> Self {
         Self {
             state: RwLock::default(),
             next_index: AtomicU64::new(0),
-            board,
+            assignments: board,
             changed: Notify::new(),
             history_events_max,
         }
     }
 
-    /// The state; to be held shortly.
+    /// Locks the state for reading. Hold the guard only briefly.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
     }
 
-    fn apply(&self, index: u64, batch: Batch) -> Applied {
-        let mut applied = Applied { index, ..Applied::default() };
+    fn apply(&self, index: u64, batch: Batch) -> ApplyResult {
+        let mut applied = ApplyResult { index, ..ApplyResult::default() };
         if self.next_index.fetch_max(index + 1, Ordering::AcqRel) > index {
             return applied;
         }
@@ -66,17 +66,17 @@ impl Replicated {
             for command in batch.commands {
                 for event in state.apply(index, command, self.history_events_max) {
                     match event {
-                        Event::Assigned(partition) => assigned.push(partition),
-                        Event::Allotted(id) => applied.allotted = Some(id),
-                        Event::Begun(id) => applied.begun = Some(id),
-                        Event::Ignored(why) => applied.ignored.push(why.to_owned()),
+                        Effect::Assigned(partition) => assigned.push(partition),
+                        Effect::Allotted(id) => applied.allotted = Some(id),
+                        Effect::Begun(id) => applied.begun = Some(id),
+                        Effect::Ignored(why) => applied.ignored.push(why.to_owned()),
                     }
                 }
             }
             let of = |p| state.partitions.get(p).map(|entry| (*p, entry.assignment()));
             assigned.iter().filter_map(of).collect::<Vec<_>>()
         };
-        self.board.merge(news);
+        self.assignments.merge(news);
         self.changed.notify_one();
         applied
     }
@@ -90,15 +90,14 @@ impl Replicated {
         self.next_index.store(next_index, Ordering::Release);
         let news: Vec<_> = new.partitions.iter().map(|(p, entry)| (*p, entry.assignment())).collect();
         *self.state.write() = new;
-        self.board.merge(news);
+        self.assignments.merge(news);
         self.changed.notify_one();
     }
 }
 
-/// The state machine.
 #[derive(Debug)]
-pub(crate) struct Machine {
-    replicated: Arc<Replicated>,
+pub(crate) struct StateMachine {
+    replicated: Arc<SharedState>,
     path: PathBuf,
     last_applied: Option<LogId>,
     membership: StoredMembership,
@@ -106,15 +105,15 @@ pub(crate) struct Machine {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SnapshotForm {
-    meta: SnapshotMetaForm,
+struct SnapshotFile {
+    meta: WireSnapshotMeta,
     state: State,
     /// The newest format level that the writing program knew; 0 before level 5.
     #[serde(default)]
     writer_level: u32,
 }
 
-impl SnapshotForm {
+impl SnapshotFile {
     fn upgraded(mut self) -> Self {
         if self.writer_level < HAD_STATE_SINCE {
             self.state.infer_had_state();
@@ -123,9 +122,9 @@ impl SnapshotForm {
     }
 }
 
-impl Machine {
-    /// A state machine whose snapshot stands at `path`. Fails on a damaged one.
-    pub(crate) fn open(path: &Path, replicated: Arc<Replicated>) -> io::Result<Self> {
+impl StateMachine {
+    /// Opens a state machine with its snapshot at `path`. Fails if the snapshot is corrupt.
+    pub(crate) fn open(path: &Path, replicated: Arc<SharedState>) -> io::Result<Self> {
         let machine = Self {
             replicated,
             path: path.to_owned(),
@@ -162,22 +161,22 @@ impl Machine {
     }
 }
 
-fn decode(payload: &[u8]) -> io::Result<SnapshotForm> {
+fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
     let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("a snapshot cannot be read: {why}"));
     match payload.split_first() {
         Some((&FORMAT, json)) => {
-            serde_json::from_slice(json).map(SnapshotForm::upgraded).map_err(|e| bad(e.to_string()))
+            serde_json::from_slice(json).map(SnapshotFile::upgraded).map_err(|e| bad(e.to_string()))
         }
         Some((newer, _)) => Err(bad(format!("format {newer}, this program reads {FORMAT}; run the newer one"))),
         None => Err(bad("it is empty".into())),
     }
 }
 
-/// The state and the place of a snapshot file, if there is one.
+/// Reads the state and metadata from a snapshot file, if it exists.
 pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMeta)>> {
-    let board = Board::new(hotspare_types::NodeId(0), 0);
-    let machine = Machine {
-        replicated: Arc::new(Replicated::new(board, 0)),
+    let board = AssignmentPublisher::new(hotspare_types::NodeId(0), 0);
+    let machine = StateMachine {
+        replicated: Arc::new(SharedState::new(board, 0)),
         path: path.to_owned(),
         last_applied: None,
         membership: StoredMembership::default(),
@@ -188,15 +187,14 @@ pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMe
     Ok(Some((form.state, form.meta.into())))
 }
 
-/// Writes a snapshot file.
 pub(super) fn write_snapshot(path: &Path, meta: &SnapshotMeta, state: State) -> io::Result<()> {
     let mut payload = vec![FORMAT];
-    let form = SnapshotForm { meta: meta.into(), state, writer_level: FORMAT_LEVEL };
+    let form = SnapshotFile { meta: meta.into(), state, writer_level: FORMAT_LEVEL };
     serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
     write(path, &payload)
 }
 
-/// Where a snapshot that came from a peer stands.
+/// Decodes the metadata of a snapshot received from a peer.
 pub(crate) fn meta_of(payload: &[u8]) -> io::Result<SnapshotMeta> {
     decode(payload).map(|form| form.meta.into())
 }
@@ -207,21 +205,21 @@ fn write(path: &Path, payload: &[u8]) -> io::Result<()> {
     disk::write_atomically(path, &bytes)
 }
 
-/// Runs what blocks on the disk outside the tasks.
+/// Runs disk IO on the blocking thread pool.
 async fn blocking<T: Send + 'static>(action: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     hotspare_system::spawn_blocking(action).await.map_err(io::Error::other)?
 }
 
-/// Builds one snapshot, of the state at the moment it was made for.
+/// Builds one snapshot from a copy of the state.
 #[derive(Debug)]
-pub(crate) struct Builder {
+pub(crate) struct SnapshotBuilder {
     path: PathBuf,
     meta: SnapshotMeta,
     state: Option<State>,
     _guard: StorageGuard,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> io::Result<OurSnapshot> {
@@ -229,7 +227,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let state = self.state.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
         blocking(move || {
             let mut payload = vec![FORMAT];
-            let form = SnapshotForm { meta: (&meta).into(), state, writer_level: FORMAT_LEVEL };
+            let form = SnapshotFile { meta: (&meta).into(), state, writer_level: FORMAT_LEVEL };
             serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
             write(&path, &payload)?;
             Ok(Snapshot { meta, snapshot: payload })
@@ -238,9 +236,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Vec<u8>;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.last_applied, self.membership.clone()))
@@ -255,12 +253,12 @@ impl RaftStateMachine<Types> for Machine {
             let index = entry.log_id.index;
             self.last_applied = Some(entry.log_id);
             let applied = match entry.payload {
-                EntryPayload::Blank => Applied { index, ..Applied::default() },
+                EntryPayload::Blank => ApplyResult { index, ..ApplyResult::default() },
                 EntryPayload::Normal(batch) => self.replicated.apply(index, batch),
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
                     self.replicated.changed.notify_one();
-                    Applied { index, ..Applied::default() }
+                    ApplyResult { index, ..ApplyResult::default() }
                 }
             };
             if let Some(responder) = responder {
@@ -270,7 +268,7 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         // During a replay, the snapshot would hold commands beyond its log id.
         if !force && self.replicated.is_ahead_of(self.last_applied) {
             return None;
@@ -278,9 +276,9 @@ impl RaftStateMachine<Types> for Machine {
         Some(self.get_snapshot_builder().await)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let meta = SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() };
-        Builder {
+        SnapshotBuilder {
             path: self.path.clone(),
             meta,
             state: Some(self.replicated.read().clone()),

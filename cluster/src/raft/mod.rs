@@ -1,4 +1,4 @@
-//! The Raft group. The only place that names openraft.
+//! The Raft group. No other module uses openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,13 +28,13 @@ mod tests;
 mod types;
 
 use log::Log;
-use log_file::Fsyncs;
-use machine::Machine;
-pub(crate) use machine::Replicated;
-use network::{Answer, Ask, Network, SNAPSHOT_BYTES_MAX};
-pub(crate) use network::{Carrier, CarryError};
-pub(crate) use types::{Applied, Member};
-use types::{LogId, Types, Vote, VoteForm, log_id_form};
+use log_file::FsyncStats;
+pub(crate) use machine::SharedState;
+use machine::StateMachine;
+use network::{Network, RaftRequest, RaftResponse, SNAPSHOT_BYTES_MAX};
+pub(crate) use network::{RaftTransport, RequestError};
+pub(crate) use types::{ApplyResult, Member};
+use types::{LogId, Types, Vote, WireVote, wire_log_id};
 
 /// Free space that Raft needs to resume, beside a second copy of its log.
 const RESUME_FREE_BYTES: usize = 128 * 1024;
@@ -42,10 +42,10 @@ const RESUME_FREE_BYTES: usize = 128 * 1024;
 /// Held by everything that can write the files or the state of one Raft instance. The next instance waits for the last drop.
 type StorageGuard = Arc<()>;
 
-/// Why a proposal did not get through.
+/// Why a proposal failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
-    /// Another node leads, or nobody.
+    /// This node is not the leader. Holds the current leader, if known.
     #[error("this node is not the raft leader")]
     NotLeader(Option<NodeId>),
     /// Raft itself failed, or lost its leadership: the proposal may or may not be committed.
@@ -53,7 +53,7 @@ pub(crate) enum ProposeError {
     Failed(String),
 }
 
-/// How the group looks from here.
+/// The local node's Raft status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RaftStatus {
     pub(crate) leader: Option<NodeId>,
@@ -64,29 +64,29 @@ pub(crate) struct RaftStatus {
     pub(crate) last_log_index: Option<u64>,
     pub(crate) applied_index: Option<u64>,
     pub(crate) committed_index: Option<u64>,
-    /// Of a leader that has committed in its own term, so that it knows of all that ever was: its committed index.
+    /// The commit index, if this node leads and has committed in its own term. It then has all entries of earlier
+    /// terms.
     pub(crate) led_index: Option<u64>,
     pub(crate) voters: BTreeSet<NodeId>,
     pub(crate) members: BTreeSet<NodeId>,
-    /// Of the leader: milliseconds since a quorum answered.
+    /// Leader only: time since a quorum last acknowledged it.
     pub(crate) quorum_age_ms: Option<u64>,
-    /// Why it does not run any more.
+    /// The error that stopped Raft.
     pub(crate) failed: Option<String>,
 }
 
-/// This node's part in the Raft group; cheap to clone.
+/// A handle to the local Raft instance; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Group {
-    raft: Raft<Types, Machine>,
+    raft: Raft<Types, StateMachine>,
     me: NodeId,
-    pieces: Arc<Mutex<Vec<u8>>>,
-    fsyncs: Arc<Fsyncs>,
-    /// Asked to take the leadership over, and not yet stood for it.
+    snapshot_buffer: Arc<Mutex<Vec<u8>>>,
+    fsyncs: Arc<FsyncStats>,
+    /// Set when the leader transfers leadership to this node, and cleared when the election is counted.
     transferred: Arc<AtomicBool>,
     storage_guards: [Weak<()>; 2],
 }
 
-/// Whether the Raft log of a data folder was ever made.
 pub(crate) fn log_exists(data_dir: &Path) -> bool {
     log_file::exists(&data_dir.join("raft").join("log"))
 }
@@ -111,24 +111,24 @@ pub(crate) fn rewrite_log(data_dir: &Path) -> io::Result<()> {
 }
 
 impl Group {
-    /// Opens log and snapshot in `data_dir` and starts to take part.
+    /// Opens the log and snapshot in `data_dir` and starts Raft.
     pub(crate) async fn start(
         me: NodeId,
         cluster_name: &str,
         data_dir: &Path,
         settings: &Settings,
-        carrier: Arc<dyn Carrier>,
-        replicated: Arc<Replicated>,
+        carrier: Arc<dyn RaftTransport>,
+        replicated: Arc<SharedState>,
     ) -> Result<Self, String> {
         let folder = data_dir.join("raft");
         let log = Log::open(&folder.join("log"), settings.fsync_warn).map_err(|e| e.to_string())?;
-        let machine = Machine::open(&folder.join("snapshot"), replicated).map_err(|e| e.to_string())?;
+        let machine = StateMachine::open(&folder.join("snapshot"), replicated).map_err(|e| e.to_string())?;
         let fsyncs = log.fsyncs();
         let storage_guards = [log.storage_guard(), machine.storage_guard()];
         let config = config(cluster_name, settings).validate().map_err(|e| e.to_string())?;
         let network = Network { carrier, rpc_timeout: settings.rpc_timeout };
         let raft = Raft::new(me.0, Arc::new(config), network, log, machine).await.map_err(|e| e.to_string())?;
-        Ok(Self { raft, me, pieces: Arc::default(), fsyncs, transferred: Arc::default(), storage_guards })
+        Ok(Self { raft, me, snapshot_buffer: Arc::default(), fsyncs, transferred: Arc::default(), storage_guards })
     }
 
     /// Whether a task or a thread of this instance can still write the log, a snapshot or the state.
@@ -136,12 +136,11 @@ impl Group {
         self.storage_guards.iter().any(|guard| guard.strong_count() > 0)
     }
 
-    /// How long fsyncs of the log took.
-    pub(crate) fn fsyncs(&self) -> &Fsyncs {
+    pub(crate) fn fsyncs(&self) -> &FsyncStats {
         &self.fsyncs
     }
 
-    /// Whether this node was asked to take the leadership over since this was asked last.
+    /// Whether leadership was transferred to this node since the last call.
     pub(crate) fn take_transferred(&self) -> bool {
         self.transferred.swap(false, Ordering::AcqRel)
     }
@@ -165,7 +164,7 @@ impl Group {
             voters: membership.voter_ids().map(NodeId).collect(),
             members: membership.nodes().map(|(id, _)| NodeId(*id)).collect(),
             quorum_age_ms: if is_leader && membership.voter_ids().eq([self.me.0]) {
-                // It needs no answer but its own, and openraft keeps no age of that.
+                // A single voter is its own quorum, and openraft records no acknowledgement time for it.
                 Some(0)
             } else {
                 m.last_quorum_acked.as_ref().map(|at| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
@@ -174,15 +173,15 @@ impl Group {
         }
     }
 
-    /// Waits until anything of the status may have changed.
-    pub(crate) async fn changed(watched: &mut Watched) {
+    /// Waits until the Raft status may have changed.
+    pub(crate) async fn changed(watched: &mut StatusWatch) {
         if watched.0.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    pub(crate) fn watch(&self) -> Watched {
-        Watched(self.raft.metrics())
+    pub(crate) fn watch(&self) -> StatusWatch {
+        StatusWatch(self.raft.metrics())
     }
 
     /// Writes the first membership into an empty log; this node then votes for itself.
@@ -192,7 +191,7 @@ impl Group {
     }
 
     /// Commits a batch; this node must lead.
-    pub(crate) async fn propose(&self, batch: Batch) -> Result<Applied, ProposeError> {
+    pub(crate) async fn propose(&self, batch: Batch) -> Result<ApplyResult, ProposeError> {
         match self.raft.client_write(batch).await {
             Ok(done) => Ok(done.data),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
@@ -202,8 +201,9 @@ impl Group {
         }
     }
 
-    /// Votes at once, in spite of the dead leader's lease. Only for a leader whose death is proved and confirmed.
-    pub(crate) async fn vote_now(&self) -> Result<(), String> {
+    /// Starts an election immediately, ignoring the leader's lease. Call it only when the leader's death is proven and
+    /// confirmed.
+    pub(crate) async fn campaign_now(&self) -> Result<(), String> {
         let vote = self.raft.metrics().borrow_watched().vote;
         let request = TransferLeaderRequest::new(vote, self.me.0, None);
         match self.raft.handle_transfer_leader(request).await {
@@ -213,8 +213,7 @@ impl Group {
         }
     }
 
-    /// Gives leadership away.
-    pub(crate) async fn give_leadership_to(&self, to: NodeId) -> Result<(), String> {
+    pub(crate) async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         self.raft.trigger().transfer_leader(to.0).await.map_err(|e| e.to_string())
     }
 
@@ -223,7 +222,7 @@ impl Group {
         self.raft.add_learner(id.0, member, false).await.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Puts a learner into the place of a voter, in one joint change.
+    /// Replaces a voter with a learner in one joint change.
     pub(crate) async fn swap_voter(&self, old: NodeId, new: NodeId) -> Result<(), String> {
         let change = ChangeMembers::Batch(vec![
             ChangeMembers::RemoveVoters(BTreeSet::from([old.0])),
@@ -238,19 +237,18 @@ impl Group {
         self.raft.change_membership(change, true).await.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Removes a voter, and nobody takes its place.
+    /// Removes a voter without a replacement.
     pub(crate) async fn retire_voter(&self, id: NodeId) -> Result<(), String> {
         let change = ChangeMembers::RemoveVoters(BTreeSet::from([id.0]));
         self.raft.change_membership(change, false).await.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Removes a learner.
     pub(crate) async fn remove_learner(&self, id: NodeId) -> Result<(), String> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([id.0]));
         self.raft.change_membership(change, false).await.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Of the leader: how many log entries a member lacks.
+    /// Leader only: how many log entries a member is missing.
     pub(crate) fn missing_entries(&self, id: NodeId) -> Option<u64> {
         let watched = self.raft.metrics();
         let m = watched.borrow_watched();
@@ -260,53 +258,59 @@ impl Group {
 
     /// Answers a peer's request.
     pub(crate) async fn serve(&self, body: &[u8]) -> Vec<u8> {
-        let answer = match network::decode::<Ask>(body) {
-            Ok(ask) => self.answer(ask).await.unwrap_or_else(Answer::Failed),
-            Err(why) => Answer::Failed(why),
+        let answer = match network::decode::<RaftRequest>(body) {
+            Ok(ask) => self.handle(ask).await.unwrap_or_else(RaftResponse::Failed),
+            Err(why) => RaftResponse::Failed(why),
         };
         network::encode(&answer).unwrap_or_default()
     }
 
-    async fn answer(&self, ask: Ask) -> Result<Answer, String> {
+    async fn handle(&self, ask: RaftRequest) -> Result<RaftResponse, String> {
         match ask {
-            Ask::Append { vote, prev, entries, commit } => {
+            RaftRequest::Append { vote, prev, entries, commit } => {
                 let request = network::append_request(vote, prev, entries, commit);
                 let response = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
                 Ok(match response {
-                    AppendEntriesResponse::Success => Answer::Appended,
-                    AppendEntriesResponse::PartialSuccess(id) => Answer::AppendedUpTo(log_id_form(id.as_ref())),
-                    AppendEntriesResponse::Conflict => Answer::Conflict,
-                    AppendEntriesResponse::HigherVote(vote) => Answer::HigherVote((&vote).into()),
+                    AppendEntriesResponse::Success => RaftResponse::Appended,
+                    AppendEntriesResponse::PartialSuccess(id) => RaftResponse::AppendedUpTo(wire_log_id(id.as_ref())),
+                    AppendEntriesResponse::Conflict => RaftResponse::Conflict,
+                    AppendEntriesResponse::HigherVote(vote) => RaftResponse::HigherVote((&vote).into()),
                 })
             }
-            Ask::Vote { vote, last, transfer } => {
+            RaftRequest::Vote { vote, last, transfer } => {
                 let request = vote_request(vote, last.map(LogId::from), transfer);
                 let r = self.raft.vote(request).await.map_err(|e| e.to_string())?;
                 Ok(voted(&r.vote, r.vote_granted, r.last_log_id.as_ref()))
             }
-            Ask::PreVote { vote, last, transfer } => {
+            RaftRequest::PreVote { vote, last, transfer } => {
                 let request = vote_request(vote, last.map(LogId::from), transfer);
                 let r = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
                 Ok(voted(&r.vote, r.vote_granted, r.last_log_id.as_ref()))
             }
-            Ask::Piece { vote, total, at, bytes } => self.take_piece(vote, total, at, bytes).await,
-            Ask::Transfer { vote, to, last } => {
+            RaftRequest::Piece { vote, total, at, bytes } => self.receive_snapshot_chunk(vote, total, at, bytes).await,
+            RaftRequest::Transfer { vote, to, last } => {
                 self.transferred.store(to == self.me.0, Ordering::Release);
                 let request = TransferLeaderRequest::new(vote.into(), to, last.map(LogId::from));
                 match self.raft.handle_transfer_leader(request).await.map_err(|e| e.to_string())? {
-                    Ok(()) => Ok(Answer::Transferred),
+                    Ok(()) => Ok(RaftResponse::Transferred),
                     Err(e) => Err(e.to_string()),
                 }
             }
         }
     }
 
-    async fn take_piece(&self, vote: VoteForm, total: u64, at: u64, bytes: Vec<u8>) -> Result<Answer, String> {
+    async fn receive_snapshot_chunk(
+        &self,
+        vote: WireVote,
+        total: u64,
+        at: u64,
+        bytes: Vec<u8>,
+    ) -> Result<RaftResponse, String> {
         if total > SNAPSHOT_BYTES_MAX {
             return Err(format!("a snapshot of {total} bytes is too long"));
         }
         let whole = {
-            let mut pieces = self.pieces.lock();
+            let mut pieces = self.snapshot_buffer.lock();
             if at == 0 {
                 pieces.clear();
             }
@@ -315,17 +319,16 @@ impl Group {
             }
             pieces.extend_from_slice(&bytes);
             if (pieces.len() as u64) < total {
-                return Ok(Answer::PieceTaken);
+                return Ok(RaftResponse::PieceTaken);
             }
             std::mem::take(&mut *pieces)
         };
         let meta = machine::meta_of(&whole).map_err(|e| e.to_string())?;
         let snapshot = Snapshot { meta, snapshot: whole };
         let done = self.raft.install_full_snapshot(vote.into(), snapshot).await.map_err(|e| e.to_string())?;
-        Ok(Answer::SnapshotInstalled((&done.vote).into()))
+        Ok(RaftResponse::SnapshotInstalled((&done.vote).into()))
     }
 
-    /// Stops taking part.
     pub(crate) async fn shutdown(&self) {
         if let Err(e) = self.raft.shutdown().await {
             tracing::warn!(error = %e, "raft_shutdown_failed");
@@ -333,17 +336,17 @@ impl Group {
     }
 }
 
-/// What to wait on for a change of the status.
-pub(crate) struct Watched(openraft::type_config::alias::WatchReceiverOf<Types, openraft::RaftMetrics<Types>>);
+/// A subscription to changes of the Raft status.
+pub(crate) struct StatusWatch(openraft::type_config::alias::WatchReceiverOf<Types, openraft::RaftMetrics<Types>>);
 
-fn vote_request(vote: VoteForm, last: Option<LogId>, transfer: bool) -> VoteRequest<Types> {
+fn vote_request(vote: WireVote, last: Option<LogId>, transfer: bool) -> VoteRequest<Types> {
     let mut request = VoteRequest::new(vote.into(), last);
     request.leadership_transfer = transfer;
     request
 }
 
-fn voted(vote: &Vote, granted: bool, last: Option<&LogId>) -> Answer {
-    Answer::Voted { vote: vote.into(), granted, last: log_id_form(last) }
+fn voted(vote: &Vote, granted: bool, last: Option<&LogId>) -> RaftResponse {
+    RaftResponse::Voted { vote: vote.into(), granted, last: wire_log_id(last) }
 }
 
 fn config(cluster_name: &str, settings: &Settings) -> openraft::Config {
@@ -358,8 +361,8 @@ fn config(cluster_name: &str, settings: &Settings) -> openraft::Config {
         replication_lag_threshold: settings.snapshot_entries.max(1) * 2,
         max_in_snapshot_log_to_keep: settings.snapshot_entries.clamp(1, 1000),
         install_snapshot_timeout: 10_000,
-        // A data folder that was restored from an old copy lacks what its node had: it is sent again. Else the leader, who counts it as there,
-        // would send nothing more, for good.
+        // A node restored from an old backup has lost entries that it acknowledged. Without this option, the leader
+        // would never resend them.
         allow_log_reversion: Some(true),
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),

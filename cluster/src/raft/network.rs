@@ -1,4 +1,4 @@
-//! Raft's requests between peers: from openraft's types to our own forms and back.
+//! Raft RPCs between peers, and their conversion between openraft's types and the wire format.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,84 +15,78 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Deserialize, Serialize};
 
-use super::types::{Entry, EntryForm, LogId, LogIdForm, Member, Types, Vote, VoteForm, log_id_form};
+use super::types::{Entry, LogId, Member, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
 
 /// First byte of each body.
 const FORMAT: u8 = 1;
 
-/// Snapshots are sent in pieces, so that heartbeats on the same connection are not held up.
-const PIECE_BYTES: usize = 256 * 1024;
+/// Snapshots are sent in chunks, so that they do not delay heartbeats on the same connection.
+const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Entries of one append request are cut off beyond this, so that no request outgrows a frame.
+/// The size limit for the entries of one append request, so that the request fits in a frame.
 const APPEND_BYTES: usize = 1024 * 1024;
 
-/// Longest snapshot that is taken in.
+/// The largest snapshot that a node accepts.
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Carries a request to a peer and its answer back.
-pub(crate) trait Carrier: Send + Sync + 'static {
-    /// Sends `body` to the node `to` in `slot`, and waits for the answer for `timeout` at most.
-    fn carry<'a>(
+/// Sends encoded Raft requests to peers.
+pub(crate) trait RaftTransport: Send + Sync + 'static {
+    /// Sends `body` to the node `to` in `slot` and waits up to `timeout` for the response.
+    fn send<'a>(
         &'a self,
         to: NodeId,
         slot: &'a Slot,
         body: Vec<u8>,
         timeout: Duration,
-    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, CarryError>> + Send + 'a>>;
+    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, RequestError>> + Send + 'a>>;
 }
 
 /// Why a request got no answer.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum CarryError {
-    /// There is no connection.
+pub(crate) enum RequestError {
     #[error("no connection to {0}")]
     Unreachable(Slot),
     /// The connection broke, or the answer took too long.
     #[error("no answer from {slot}: {why}")]
-    Failed {
-        /// The peer.
-        slot: Slot,
-        /// What went wrong.
-        why: String,
-    },
+    Failed { slot: Slot, why: String },
 }
 
 /// A request of one Raft node to another.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Ask {
+pub(crate) enum RaftRequest {
     Append {
-        vote: VoteForm,
-        prev: Option<LogIdForm>,
-        entries: Vec<EntryForm>,
-        commit: Option<LogIdForm>,
+        vote: WireVote,
+        prev: Option<WireLogId>,
+        entries: Vec<WireEntry>,
+        commit: Option<WireLogId>,
     },
     Vote {
-        vote: VoteForm,
-        last: Option<LogIdForm>,
+        vote: WireVote,
+        last: Option<WireLogId>,
         transfer: bool,
     },
     PreVote {
-        vote: VoteForm,
-        last: Option<LogIdForm>,
+        vote: WireVote,
+        last: Option<WireLogId>,
         transfer: bool,
     },
-    /// A piece of a snapshot; `vote` and `total` tell to which it belongs.
+    /// A chunk of a snapshot of `total` bytes, starting at byte `at`.
     Piece {
-        vote: VoteForm,
+        vote: WireVote,
         total: u64,
         at: u64,
         #[serde(with = "text")]
         bytes: Vec<u8>,
     },
     Transfer {
-        vote: VoteForm,
+        vote: WireVote,
         to: u64,
-        last: Option<LogIdForm>,
+        last: Option<WireLogId>,
     },
 }
 
-/// Snapshots are JSON, so a piece is text but for cut characters; those go as numbers.
+/// Encodes a snapshot chunk as a string, or as a byte array if the chunk splits a UTF-8 character.
 mod text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -118,22 +112,21 @@ mod text {
     }
 }
 
-/// The answer to it.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Answer {
+pub(crate) enum RaftResponse {
     Appended,
-    AppendedUpTo(Option<LogIdForm>),
+    AppendedUpTo(Option<WireLogId>),
     Conflict,
-    HigherVote(VoteForm),
-    Voted { vote: VoteForm, granted: bool, last: Option<LogIdForm> },
+    HigherVote(WireVote),
+    Voted { vote: WireVote, granted: bool, last: Option<WireLogId> },
     PieceTaken,
-    SnapshotInstalled(VoteForm),
+    SnapshotInstalled(WireVote),
     Transferred,
     Failed(String),
 }
 
-/// Puts a message into a versioned body.
+/// Encodes a message as a format byte followed by JSON.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, String> {
     let mut body = vec![FORMAT];
     serde_json::to_writer(&mut body, message).map_err(|e| e.to_string())?;
@@ -149,15 +142,15 @@ pub(crate) fn decode<T: for<'de> Deserialize<'de>>(body: &[u8]) -> Result<T, Str
     }
 }
 
-/// Makes the clients of openraft.
+/// Creates an openraft network client for each peer.
 pub(crate) struct Network {
-    pub(crate) carrier: Arc<dyn Carrier>,
+    pub(crate) carrier: Arc<dyn RaftTransport>,
     pub(crate) rpc_timeout: Duration,
 }
 
-/// One client of openraft, to one peer.
+/// The openraft network client for one peer.
 pub(crate) struct Client {
-    carrier: Arc<dyn Carrier>,
+    carrier: Arc<dyn RaftTransport>,
     rpc_timeout: Duration,
     target: NodeId,
     slot: Slot,
@@ -177,47 +170,52 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Client {
-    async fn ask(&self, ask: &Ask, option: &RPCOption) -> Result<Answer, RPCError<Types>> {
+    async fn request(&self, ask: &RaftRequest, option: &RPCOption) -> Result<RaftResponse, RPCError<Types>> {
         let network = |why: String| RPCError::Network(NetworkError::from_string(why));
         let timeout = option.hard_ttl().max(self.rpc_timeout);
         let body = encode(ask).map_err(network)?;
-        let answer = self.carrier.carry(self.target, &self.slot, body, timeout).await.map_err(|e| match e {
-            CarryError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&e)),
-            CarryError::Failed { .. } => RPCError::Network(NetworkError::new(&e)),
+        let answer = self.carrier.send(self.target, &self.slot, body, timeout).await.map_err(|e| match e {
+            RequestError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&e)),
+            RequestError::Failed { .. } => RPCError::Network(NetworkError::new(&e)),
         })?;
         match decode(&answer).map_err(network)? {
-            Answer::Failed(why) => Err(network(format!("{}: {why}", self.slot))),
+            RaftResponse::Failed(why) => Err(network(format!("{}: {why}", self.slot))),
             answer => Ok(answer),
         }
     }
 
-    fn odd(&self, answer: &Answer) -> RPCError<Types> {
+    fn unexpected(&self, answer: &RaftResponse) -> RPCError<Types> {
         RPCError::Network(NetworkError::from_string(format!(
             "{} gave an answer that does not fit: {answer:?}",
             self.slot
         )))
     }
 
-    async fn ask_vote(&self, ask: Ask, option: &RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        match self.ask(&ask, option).await? {
-            Answer::Voted { vote, granted, last } => {
+    async fn request_vote(&self, ask: RaftRequest, option: &RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        match self.request(&ask, option).await? {
+            RaftResponse::Voted { vote, granted, last } => {
                 Ok(VoteResponse::new(Vote::from(vote), last.map(LogId::from), granted))
             }
-            other => Err(self.odd(&other)),
+            other => Err(self.unexpected(&other)),
         }
     }
 
-    async fn send_pieces(&self, vote: &Vote, bytes: &[u8], option: &RPCOption) -> Result<Answer, RPCError<Types>> {
-        let mut last = Answer::PieceTaken;
-        for (number, piece) in bytes.chunks(PIECE_BYTES).enumerate() {
-            let ask = Ask::Piece {
+    async fn send_snapshot(
+        &self,
+        vote: &Vote,
+        bytes: &[u8],
+        option: &RPCOption,
+    ) -> Result<RaftResponse, RPCError<Types>> {
+        let mut last = RaftResponse::PieceTaken;
+        for (number, piece) in bytes.chunks(CHUNK_BYTES).enumerate() {
+            let ask = RaftRequest::Piece {
                 vote: vote.into(),
                 total: bytes.len() as u64,
-                at: (number * PIECE_BYTES) as u64,
+                at: (number * CHUNK_BYTES) as u64,
                 bytes: piece.to_vec(),
             };
-            last = self.ask(&ask, option).await?;
-            if matches!(last, Answer::HigherVote(_)) {
+            last = self.request(&ask, option).await?;
+            if matches!(last, RaftResponse::HigherVote(_)) {
                 break;
             }
         }
@@ -233,20 +231,22 @@ impl RaftNetworkV2<Types> for Client {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let fitting = fitting(&rpc.entries);
+        let fitting = entries_that_fit(&rpc.entries);
         let cut = (fitting < rpc.entries.len()).then(|| rpc.entries.get(fitting.saturating_sub(1)).map(|e| e.log_id));
-        let ask = Ask::Append {
+        let ask = RaftRequest::Append {
             vote: (&rpc.vote).into(),
-            prev: log_id_form(rpc.prev_log_id.as_ref()),
-            entries: rpc.entries.iter().take(fitting).map(EntryForm::from).collect(),
-            commit: log_id_form(rpc.leader_commit.as_ref()),
+            prev: wire_log_id(rpc.prev_log_id.as_ref()),
+            entries: rpc.entries.iter().take(fitting).map(WireEntry::from).collect(),
+            commit: wire_log_id(rpc.leader_commit.as_ref()),
         };
-        match self.ask(&ask, &option).await? {
-            Answer::Appended => Ok(cut.map_or(AppendEntriesResponse::Success, AppendEntriesResponse::PartialSuccess)),
-            Answer::AppendedUpTo(id) => Ok(AppendEntriesResponse::PartialSuccess(id.map(LogId::from))),
-            Answer::Conflict => Ok(AppendEntriesResponse::Conflict),
-            Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            other => Err(self.odd(&other)),
+        match self.request(&ask, &option).await? {
+            RaftResponse::Appended => {
+                Ok(cut.map_or(AppendEntriesResponse::Success, AppendEntriesResponse::PartialSuccess))
+            }
+            RaftResponse::AppendedUpTo(id) => Ok(AppendEntriesResponse::PartialSuccess(id.map(LogId::from))),
+            RaftResponse::Conflict => Ok(AppendEntriesResponse::Conflict),
+            RaftResponse::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            other => Err(self.unexpected(&other)),
         }
     }
 
@@ -255,9 +255,9 @@ impl RaftNetworkV2<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let last = log_id_form(rpc.last_log_id.as_ref());
-        let ask = Ask::Vote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
-        self.ask_vote(ask, &option).await
+        let last = wire_log_id(rpc.last_log_id.as_ref());
+        let ask = RaftRequest::Vote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
+        self.request_vote(ask, &option).await
     }
 
     async fn pre_vote(
@@ -265,9 +265,9 @@ impl RaftNetworkV2<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let last = log_id_form(rpc.last_log_id.as_ref());
-        let ask = Ask::PreVote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
-        self.ask_vote(ask, &option).await
+        let last = wire_log_id(rpc.last_log_id.as_ref());
+        let ask = RaftRequest::PreVote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
+        self.request_vote(ask, &option).await
     }
 
     async fn full_snapshot(
@@ -279,11 +279,13 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let answer = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = self.send_pieces(&vote, &snapshot.snapshot, &option) => answer,
+            answer = self.send_snapshot(&vote, &snapshot.snapshot, &option) => answer,
         };
         match answer.map_err(|e| StreamingError::Network(NetworkError::new(&e)))? {
-            Answer::SnapshotInstalled(vote) | Answer::HigherVote(vote) => Ok(SnapshotResponse::new(vote.into())),
-            other => Err(StreamingError::Network(NetworkError::new(&self.odd(&other)))),
+            RaftResponse::SnapshotInstalled(vote) | RaftResponse::HigherVote(vote) => {
+                Ok(SnapshotResponse::new(vote.into()))
+            }
+            other => Err(StreamingError::Network(NetworkError::new(&self.unexpected(&other)))),
         }
     }
 
@@ -292,25 +294,25 @@ impl RaftNetworkV2<Types> for Client {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let ask = Ask::Transfer {
+        let ask = RaftRequest::Transfer {
             vote: req.from_leader().into(),
             to: *req.to_node_id(),
-            last: log_id_form(req.last_log_id()),
+            last: wire_log_id(req.last_log_id()),
         };
-        match self.ask(&ask, &option).await? {
-            Answer::Transferred => Ok(Ok(())),
-            other => Err(self.odd(&other)),
+        match self.request(&ask, &option).await? {
+            RaftResponse::Transferred => Ok(Ok(())),
+            other => Err(self.unexpected(&other)),
         }
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        // A peer that restarts is to be served again soon; asking costs next to nothing while it has no connection.
+        // Retry often, so that a restarted peer catches up quickly. An attempt without a connection is almost free.
         Some(Backoff::new(std::iter::repeat(Duration::from_millis(20))))
     }
 }
 
-/// How many of the entries fit into one request; one does always.
-fn fitting(entries: &[Entry]) -> usize {
+/// The number of entries that fit in one request. The first entry is always included.
+fn entries_that_fit(entries: &[Entry]) -> usize {
     let mut bytes = 0;
     for (number, entry) in entries.iter().enumerate() {
         if let openraft::EntryPayload::Normal(batch) = &entry.payload {
@@ -323,12 +325,11 @@ fn fitting(entries: &[Entry]) -> usize {
     entries.len()
 }
 
-/// The openraft form of an append request.
 pub(crate) fn append_request(
-    vote: VoteForm,
-    prev: Option<LogIdForm>,
-    entries: Vec<EntryForm>,
-    commit: Option<LogIdForm>,
+    vote: WireVote,
+    prev: Option<WireLogId>,
+    entries: Vec<WireEntry>,
+    commit: Option<WireLogId>,
 ) -> AppendEntriesRequest<Types> {
     AppendEntriesRequest {
         vote: vote.into(),

@@ -1,4 +1,4 @@
-//! Reading and making the Raft files of a node that does not run.
+//! Reads and writes the Raft files of a stopped node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,18 +12,17 @@ use openraft::{EntryPayload, Membership};
 use super::log::Log;
 use super::log_file::{self, Record};
 use super::machine;
-use super::types::{LogId, LogIdForm, Member, SnapshotMeta, StoredMembership, Types, Vote, VoteForm, log_id_form};
+use super::types::{LogId, Member, SnapshotMeta, StoredMembership, Types, Vote, WireLogId, WireVote, wire_log_id};
 use crate::state::State;
 
-/// Entries are numbered on so far behind the last known one, for others may have stood on the disks that are lost; ids of
-/// nodes are such numbers, and none is ever given twice.
+/// A recovery skips this many log indexes, because the lost disks may have held later entries. Node ids are log indexes
+/// and must never be reused.
 const INDEX_GAP: u64 = 1_000_000;
 
-/// What the Raft files of a node say.
+/// The contents of a node's Raft files.
 #[derive(Debug)]
-pub(crate) struct Offline {
-    /// With all entries applied that are here, also those of which it is not known whether they were committed: what was
-    /// ordered in them may have been done.
+pub(crate) struct OfflineState {
+    /// Includes entries that are not known to be committed, because their orders may have been carried out.
     pub(crate) state: State,
     /// Members that vote.
     pub(crate) voters: BTreeSet<NodeId>,
@@ -32,7 +31,7 @@ pub(crate) struct Offline {
 }
 
 /// Reads the files in `folder`.
-pub(crate) fn read(folder: &Path, events_max: usize) -> io::Result<Offline> {
+pub(crate) fn read(folder: &Path, events_max: usize) -> io::Result<OfflineState> {
     let (mut state, meta) = machine::read_snapshot(&folder.join("snapshot"))?.unwrap_or_default();
     let (entries, vote) = Log::read(&folder.join("log"))?;
     let mut last = meta.last_log_id;
@@ -51,11 +50,18 @@ pub(crate) fn read(folder: &Path, events_max: usize) -> io::Result<Offline> {
     }
     let voters = membership.voter_ids().map(NodeId).collect();
     let term = vote.map_or(0, |vote: Vote| vote.leader_id.term).max(last.map_or(0, |id| id.leader_id.term));
-    Ok(Offline { state, voters, last, term })
+    Ok(OfflineState { state, voters, last, term })
 }
 
-/// Makes the files of a group whose only voter is `me`, in `folder`, which must not exist. It goes on from what was read.
-pub(crate) fn write_sole(folder: &Path, me: NodeId, member: Member, state: State, before: &Offline) -> io::Result<()> {
+/// Writes the files of a Raft group whose only voter is `me` into the new `folder`. Term and index continue after
+/// `before`.
+pub(crate) fn write_single_voter(
+    folder: &Path,
+    me: NodeId,
+    member: Member,
+    state: State,
+    before: &OfflineState,
+) -> io::Result<()> {
     let index = before.last.map_or(0, |last| last.index) + INDEX_GAP;
     let id = LogId { leader_id: LeaderIdOf::<Types> { term: before.term + 1, node_id: me.0 }, index };
     let membership = Membership::new(vec![BTreeSet::from([me.0])], BTreeMap::from([(me.0, member)]))
@@ -65,9 +71,9 @@ pub(crate) fn write_sole(folder: &Path, me: NodeId, member: Member, state: State
     machine::write_snapshot(&folder.join("snapshot"), &meta, state)?;
     let vote = Vote::new(before.term + 1, me.0);
     let records = vec![
-        Record::Vote(VoteForm::from(&vote)),
-        Record::PurgeUpTo(LogIdForm::from(&id)),
-        Record::Committed(log_id_form(Some(&id))),
+        Record::Vote(WireVote::from(&vote)),
+        Record::PurgeUpTo(WireLogId::from(&id)),
+        Record::Committed(wire_log_id(Some(&id))),
     ];
     let (file, _) = log_file::open(&folder.join("log"), Duration::MAX)?;
     let (done, result) = std::sync::mpsc::channel();

@@ -3,22 +3,22 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::log::Log;
-use super::machine::{Machine, Replicated};
+use super::machine::{SharedState, StateMachine};
 use super::types::Types;
 use super::*;
-use crate::assignment::Board;
+use crate::assignment::AssignmentPublisher;
 
 struct OnDisk;
 
-fn replicated() -> Arc<Replicated> {
-    Arc::new(Replicated::new(Board::new(NodeId(0), 1), 100))
+fn replicated() -> Arc<SharedState> {
+    Arc::new(SharedState::new(AssignmentPublisher::new(NodeId(0), 1), 100))
 }
 
-impl StoreBuilder<Types, Log, Machine, TempDir> for OnDisk {
-    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<Types>> {
+impl StoreBuilder<Types, Log, StateMachine, TempDir> for OnDisk {
+    async fn build(&self) -> Result<(TempDir, Log, StateMachine), StorageError<Types>> {
         let folder = tempfile::tempdir().unwrap();
         let log = Log::open(&folder.path().join("log"), Duration::from_secs(1)).unwrap();
-        let machine = Machine::open(&folder.path().join("snapshot"), replicated()).unwrap();
+        let machine = StateMachine::open(&folder.path().join("snapshot"), replicated()).unwrap();
         Ok((folder, log, machine))
     }
 }

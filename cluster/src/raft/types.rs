@@ -1,6 +1,7 @@
-//! The types openraft works with, and our own forms of them for disk and wire.
+//! The openraft type configuration, and the `Wire*` types that represent openraft's types on disk and on the network.
 //!
-//! No openraft type reaches disk or wire: its encoding may change with the library. These forms only ever grow.
+//! Openraft's own encoding may change between versions, so it is never used. The wire types may only gain fields and
+//! variants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,14 +27,14 @@ impl fmt::Display for Member {
     }
 }
 
-/// What applying a log entry gave.
+/// The result of applying a log entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Applied {
+pub(crate) struct ApplyResult {
     /// Index of the entry.
     pub(crate) index: u64,
     /// The id of the node that was admitted, if one was.
     pub(crate) allotted: Option<NodeId>,
-    /// The operation that a request is.
+    /// The operation that the entry started or matched.
     pub(crate) begun: Option<OperationId>,
     /// Why commands were ignored.
     pub(crate) ignored: Vec<String>,
@@ -43,7 +44,7 @@ openraft::declare_raft_types!(
     /// The types of our Raft group.
     pub(crate) Types:
         D = Batch,
-        R = Applied,
+        R = ApplyResult,
         NodeId = u64,
         Node = Member,
 );
@@ -54,59 +55,55 @@ pub(crate) type Vote = VoteOf<Types>;
 pub(crate) type SnapshotMeta = SnapshotMetaOf<Types>;
 pub(crate) type StoredMembership = StoredMembershipOf<Types>;
 
-/// A vote, on disk and wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct VoteForm {
+pub(crate) struct WireVote {
     term: u64,
     node: u64,
     committed: bool,
 }
 
-impl From<&Vote> for VoteForm {
+impl From<&Vote> for WireVote {
     fn from(vote: &Vote) -> Self {
         Self { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
     }
 }
 
-impl From<VoteForm> for Vote {
-    fn from(form: VoteForm) -> Self {
+impl From<WireVote> for Vote {
+    fn from(form: WireVote) -> Self {
         if form.committed { Vote::new_committed(form.term, form.node) } else { Vote::new(form.term, form.node) }
     }
 }
 
-/// The id of a log entry, on disk and wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LogIdForm {
+pub(crate) struct WireLogId {
     term: u64,
     node: u64,
     index: u64,
 }
 
-impl From<&LogId> for LogIdForm {
+impl From<&LogId> for WireLogId {
     fn from(id: &LogId) -> Self {
         Self { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
     }
 }
 
-impl From<LogIdForm> for LogId {
-    fn from(form: LogIdForm) -> Self {
+impl From<WireLogId> for LogId {
+    fn from(form: WireLogId) -> Self {
         LogId { leader_id: LeaderIdOf::<Types> { term: form.term, node_id: form.node }, index: form.index }
     }
 }
 
-/// An optional log id for disk and wire.
-pub(crate) fn log_id_form(id: Option<&LogId>) -> Option<LogIdForm> {
-    id.map(LogIdForm::from)
+pub(crate) fn wire_log_id(id: Option<&LogId>) -> Option<WireLogId> {
+    id.map(WireLogId::from)
 }
 
-/// Members and voters, on disk and wire.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MembershipForm {
+pub(crate) struct WireMembership {
     configs: Vec<BTreeSet<u64>>,
     nodes: BTreeMap<u64, Member>,
 }
 
-impl From<&Membership<u64, Member>> for MembershipForm {
+impl From<&Membership<u64, Member>> for WireMembership {
     fn from(membership: &Membership<u64, Member>) -> Self {
         Self {
             configs: membership.get_joint_config().clone(),
@@ -115,13 +112,13 @@ impl From<&Membership<u64, Member>> for MembershipForm {
     }
 }
 
-impl From<MembershipForm> for Membership<u64, Member> {
-    fn from(form: MembershipForm) -> Self {
+impl From<WireMembership> for Membership<u64, Member> {
+    fn from(form: WireMembership) -> Self {
         Membership::new_with_defaults_from(form.configs, form.nodes)
     }
 }
 
-/// Builds a membership without refusing odd ones: what was stored was valid when it was stored.
+/// Builds a membership without validation, because a stored membership was valid when it was written.
 trait Lenient {
     fn new_with_defaults_from(configs: Vec<BTreeSet<u64>>, nodes: BTreeMap<u64, Member>) -> Self;
 }
@@ -136,77 +133,74 @@ impl Lenient for Membership<u64, Member> {
     }
 }
 
-/// A membership and where in the log it stands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredMembershipForm {
-    log_id: Option<LogIdForm>,
-    membership: MembershipForm,
+pub(crate) struct WireStoredMembership {
+    log_id: Option<WireLogId>,
+    membership: WireMembership,
 }
 
-impl From<&StoredMembership> for StoredMembershipForm {
+impl From<&StoredMembership> for WireStoredMembership {
     fn from(stored: &StoredMembership) -> Self {
-        Self { log_id: log_id_form(stored.log_id().as_ref()), membership: stored.membership().into() }
+        Self { log_id: wire_log_id(stored.log_id().as_ref()), membership: stored.membership().into() }
     }
 }
 
-impl From<StoredMembershipForm> for StoredMembership {
-    fn from(form: StoredMembershipForm) -> Self {
+impl From<WireStoredMembership> for StoredMembership {
+    fn from(form: WireStoredMembership) -> Self {
         StoredMembership::new(form.log_id.map(LogId::from), form.membership.into())
     }
 }
 
-/// A log entry, on disk and wire.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct EntryForm {
-    id: LogIdForm,
-    what: PayloadForm,
+pub(crate) struct WireEntry {
+    id: WireLogId,
+    what: WirePayload,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum PayloadForm {
+enum WirePayload {
     Blank,
     Commands(Batch),
-    Membership(MembershipForm),
+    Membership(WireMembership),
 }
 
-impl From<&Entry> for EntryForm {
+impl From<&Entry> for WireEntry {
     fn from(entry: &Entry) -> Self {
         let what = match &entry.payload {
-            EntryPayload::Blank => PayloadForm::Blank,
-            EntryPayload::Normal(batch) => PayloadForm::Commands(batch.clone()),
-            EntryPayload::Membership(membership) => PayloadForm::Membership(membership.into()),
+            EntryPayload::Blank => WirePayload::Blank,
+            EntryPayload::Normal(batch) => WirePayload::Commands(batch.clone()),
+            EntryPayload::Membership(membership) => WirePayload::Membership(membership.into()),
         };
-        Self { id: LogIdForm::from(&entry.log_id), what }
+        Self { id: WireLogId::from(&entry.log_id), what }
     }
 }
 
-impl From<EntryForm> for Entry {
-    fn from(form: EntryForm) -> Self {
+impl From<WireEntry> for Entry {
+    fn from(form: WireEntry) -> Self {
         let payload = match form.what {
-            PayloadForm::Blank => EntryPayload::Blank,
-            PayloadForm::Commands(batch) => EntryPayload::Normal(batch),
-            PayloadForm::Membership(membership) => EntryPayload::Membership(membership.into()),
+            WirePayload::Blank => EntryPayload::Blank,
+            WirePayload::Commands(batch) => EntryPayload::Normal(batch),
+            WirePayload::Membership(membership) => EntryPayload::Membership(membership.into()),
         };
         Entry::new(form.id.into(), payload)
     }
 }
 
-/// Where a snapshot stands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SnapshotMetaForm {
-    last: Option<LogIdForm>,
-    membership: StoredMembershipForm,
+pub(crate) struct WireSnapshotMeta {
+    last: Option<WireLogId>,
+    membership: WireStoredMembership,
 }
 
-impl From<&SnapshotMeta> for SnapshotMetaForm {
+impl From<&SnapshotMeta> for WireSnapshotMeta {
     fn from(meta: &SnapshotMeta) -> Self {
-        Self { last: log_id_form(meta.last_log_id.as_ref()), membership: (&meta.last_membership).into() }
+        Self { last: wire_log_id(meta.last_log_id.as_ref()), membership: (&meta.last_membership).into() }
     }
 }
 
-impl From<SnapshotMetaForm> for SnapshotMeta {
-    fn from(form: SnapshotMetaForm) -> Self {
+impl From<WireSnapshotMeta> for SnapshotMeta {
+    fn from(form: WireSnapshotMeta) -> Self {
         SnapshotMeta { last_log_id: form.last.map(LogId::from), last_membership: form.membership.into() }
     }
 }

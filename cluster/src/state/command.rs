@@ -6,9 +6,9 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use crate::history::{EventKind, Evidence, HistoryEvent, PassedOver, Phases, Reason};
+use crate::history::{EventKind, Evidence, HistoryEvent, Phases, Reason, RejectedCandidate};
 use crate::incident::Incident;
-use crate::operation::ActRequest;
+use crate::operation::OperationRequest;
 use crate::report::PromotionOutcome;
 
 /// Commands that are committed together, in one log entry.
@@ -17,13 +17,13 @@ pub(crate) struct Batch {
     pub(crate) commands: Vec<Command>,
 }
 
-/// About the encoded length of a command without lists.
+/// The approximate encoded size of a command, excluding its lists.
 const COMMAND_BYTES: usize = 600;
-/// About the encoded length of one item of a list in a command.
+/// The approximate encoded size of one list item in a command.
 const ITEM_BYTES: usize = 120;
 
 impl Batch {
-    /// About how long the batch is when encoded; rather too much than too little.
+    /// A generous estimate of the batch's encoded size.
     pub(crate) fn bytes_estimated(&self) -> usize {
         let of = |command: &Command| {
             let items = match command {
@@ -55,13 +55,13 @@ pub(crate) enum Command {
     Form {
         cluster_id: String,
         nodes: Vec<NewNode>,
-        /// That of the oldest node.
+        /// The lowest format level among the founding nodes.
         #[serde(default)]
         format_level: u32,
     },
-    /// A disk that was empty joins; its id is the index of this entry.
+    /// Admits a node with an empty disk. Its id is the log index of this entry.
     Allot { node: NewNode, replaces: Option<NodeId> },
-    /// A process of a node was heard of.
+    /// Registers a node's current process.
     NodeUp {
         node: NodeId,
         incarnation: u64,
@@ -70,39 +70,39 @@ pub(crate) enum Command {
         #[serde(default)]
         format_level: u32,
     },
-    /// That process is shutting down.
+    /// Marks a process as shutting down.
     Stopping { node: NodeId, incarnation: u64 },
-    /// An operator asks for something; `steps` are the partitions whose active is to change, and their epochs.
-    Begin { request: Box<ActRequest>, steps: Vec<(PartitionId, Epoch)>, at: WallTime },
-    /// A step of an operation cannot be done.
+    /// Starts an operation. `steps` lists the affected partitions with their current epochs.
+    Begin { request: Box<OperationRequest>, steps: Vec<(PartitionId, Epoch)>, at: WallTime },
+    /// Fails a waiting step of an operation.
     GiveUp { operation: OperationId, partition: PartitionId, detail: String, at: WallTime },
-    /// The active of a partition has done what an operation asked of it, or cannot.
+    /// Records that a partition's active has completed or failed its task.
     TaskEnded { operation: OperationId, partition: PartitionId, is_done: bool, detail: String, at: WallTime },
-    /// A node that is being drained has nothing left to give away.
+    /// Completes the drain of a node.
     Drained { node: NodeId, at: WallTime },
-    /// A decision is withheld, or is not any more.
+    /// Sets or clears the reason why a failover is withheld.
     Withheld(Box<WithheldCommand>),
-    /// The node is gone for good.
+    /// Removes a node permanently.
     Tombstone {
         node: NodeId,
         #[serde(default)]
         at: WallTime,
     },
-    /// The number of partitions is known.
+    /// Creates the partitions of a new cluster.
     CreatePartitions { count: u32 },
-    /// A node becomes active of a partition.
+    /// Promotes a node to be the active of a partition.
     Order(Box<OrderCommand>),
-    /// Other standbys, unless the partition has changed since `revision`.
+    /// Replaces the standbys, unless the partition has changed since `revision`.
     SetStandbys { partition: PartitionId, revision: u64, standbys: Vec<NodeId> },
     /// How a promotion ended.
     Outcome { outcome: PromotionOutcome, timing: Option<Timing>, at: WallTime },
     /// An epoch was seen in the changelog.
     EpochSeen { partition: PartitionId, seen: Epoch },
-    /// The broker refused the writer of this tenure, and nothing says that a successor was ordered.
+    /// Kafka fenced this active, although it knows of no successor.
     Fenced { partition: PartitionId, node: NodeId, epoch: Epoch },
-    /// A deposed process was heard again.
+    /// A process that was declared dead turned out to be alive.
     FalsePositive { node: NodeId, incarnation: u64 },
-    /// An operator's note at an event, or an incident.
+    /// Attaches a note to a history event, or records an incident.
     Note {
         seq: u64,
         text: String,
@@ -113,8 +113,8 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Whether nodes ask the leader for it, of themselves. All else the leader decides, or an operator.
-    pub(crate) fn is_of_a_node(&self) -> bool {
+    /// Whether any node may propose this command. Only the leader creates the other commands.
+    pub(crate) fn is_node_report(&self) -> bool {
         matches!(
             self,
             Self::Stopping { .. }
@@ -127,10 +127,10 @@ impl Command {
     }
 }
 
-/// A node that was not known before.
+/// A node that is joining the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NewNode {
-    /// 0 where the log index decides.
+    /// 0 if the id will be assigned from the log index.
     pub(crate) node_id: NodeId,
     pub(crate) slot: Slot,
     pub(crate) address: String,
@@ -156,21 +156,20 @@ impl NewNode {
     }
 }
 
-/// A decision that is withheld.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct WithheldCommand {
     pub(crate) partition: PartitionId,
-    /// Why; none: it is not any more.
+    /// The reason for withholding the failover, or `None` to clear it.
     pub(crate) why: Option<String>,
-    /// What goes into the history.
+    /// The event to add to the history.
     pub(crate) event: Option<HistoryEvent>,
 }
 
-/// The order that a node become active.
+/// The order to promote a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OrderCommand {
     pub(crate) partition: PartitionId,
-    /// The epoch on which the decision rests; another one there makes the order void.
+    /// The partition's epoch when the order was planned. The order is ignored if the epoch has changed.
     pub(crate) expected: Epoch,
     pub(crate) epoch: Epoch,
     pub(crate) target: NodeId,
@@ -181,17 +180,17 @@ pub(crate) struct OrderCommand {
     pub(crate) by: Option<String>,
     pub(crate) at: WallTime,
     pub(crate) evidence: Vec<Evidence>,
-    /// As far as known at the decision.
+    /// The phase durations known when the order was planned.
     pub(crate) phases_ms: Phases,
-    pub(crate) passed_over: Vec<PassedOver>,
+    pub(crate) passed_over: Vec<RejectedCandidate>,
     /// How long a failover counts for the anti-flap pause.
     pub(crate) antiflap_window_ms: i64,
-    /// The operation of which it is a part.
+    /// The operation that requested the promotion.
     #[serde(default)]
     pub(crate) operation: Option<OperationId>,
 }
 
-/// Times by the leader's clock.
+/// Failover durations measured by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Timing {
     /// The phases up to the order.

@@ -1,40 +1,40 @@
-//! Who belongs to the cluster: nodes come, leave, lose their disks.
+//! Adds and removes nodes in the replicated state.
 
 use std::collections::BTreeMap;
 
 use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 
-use super::{Event, NewNode, State};
+use super::{Effect, NewNode, State};
 use crate::history::NodeRef;
-use crate::operation::{Act, OperationState};
+use crate::operation::{OperationKind, OperationState};
 
 impl State {
-    /// The node that holds a slot: the newest, where one takes over from another.
+    /// The node that holds a slot. During a replacement, this is the newer node.
     pub(crate) fn holder(&self, slot: &Slot) -> Option<NodeId> {
         self.nodes.iter().rev().find(|(_, node)| node.slot == *slot).map(|(id, _)| *id)
     }
 
-    /// A disk that was empty joins.
-    pub(super) fn allot(&mut self, id: NodeId, new: NewNode, replaces: Option<NodeId>) -> Vec<Event> {
-        // The request is repeated when its answer was lost: the same disk gets the same id.
+    /// Admits a node with an empty disk.
+    pub(super) fn admit(&mut self, id: NodeId, new: NewNode, replaces: Option<NodeId>) -> Vec<Effect> {
+        // Join requests are retried, so the same disk must get the same id.
         if let Some((known, _)) = self.nodes.iter().find(|(_, n)| n.store_uuid == new.store_uuid) {
-            return vec![Event::Allotted(*known)];
+            return vec![Effect::Allotted(*known)];
         }
         let holder = self.holder(&new.slot);
         if holder != replaces {
-            return vec![Event::Ignored("the slot has another holder")];
+            return vec![Effect::Ignored("the slot has another holder")];
         }
         if self.nodes.contains_key(&id) || self.tombstones.contains_key(&id) {
-            return vec![Event::Ignored("the id was used before")];
+            return vec![Effect::Ignored("the id was used before")];
         }
         self.nodes.insert(id, new.into_node(replaces));
-        vec![Event::Allotted(id)]
+        vec![Effect::Allotted(id)]
     }
 
-    /// The node is gone for good; who took its slot over takes its replicas too.
-    pub(super) fn tombstone(&mut self, index: u64, node: NodeId, at: WallTime) -> Vec<Event> {
+    /// Removes a node permanently. Its replacement, if any, becomes a standby of its partitions.
+    pub(super) fn tombstone(&mut self, index: u64, node: NodeId, at: WallTime) -> Vec<Effect> {
         let Some(gone) = self.nodes.remove(&node) else {
-            return vec![Event::Ignored("no such node")];
+            return vec![Effect::Ignored("no such node")];
         };
         self.drained_node_gone(&gone.slot, gone.drain.as_ref(), at);
         if let Some(operation) = gone.leaving {
@@ -43,7 +43,7 @@ impl State {
         }
         self.tombstones.insert(node, gone.slot.clone());
         let successor = self.nodes.iter_mut().find(|(_, n)| n.replaces == Some(node)).map(|(id, n)| {
-            // One that was on its way to take another's place, and never did.
+            // If the removed node was itself still replacing another node, its successor inherits that replacement.
             n.replaces = gone.replaces;
             *id
         });
@@ -61,12 +61,12 @@ impl State {
                 entry.standbys.push(new);
             }
             entry.revision = index;
-            events.push(Event::Assigned(*partition));
+            events.push(Effect::Assigned(*partition));
         }
         events
     }
 
-    /// An operator takes a node out; the leader changes the members step by step, and ends the operation.
+    /// Marks a node as leaving. The leader then changes the Raft membership and completes the operation.
     pub(super) fn remove(&mut self, id: OperationId, slot: &Slot, at: WallTime) {
         match self.nodes.values_mut().rev().find(|node| node.slot == *slot) {
             Some(node) if node.leaving.is_none() => node.leaving = Some(id),
@@ -75,7 +75,7 @@ impl State {
         }
     }
 
-    /// An operator says that the disk of a node is lost.
+    /// Marks a node's disk as lost.
     pub(super) fn replace(&mut self, id: OperationId, slot: &Slot, at: WallTime) {
         match self.nodes.values_mut().rev().find(|node| node.slot == *slot) {
             Some(node) => {
@@ -87,8 +87,8 @@ impl State {
         }
     }
 
-    /// What one survivor goes on with when a majority is lost: it alone under a new cluster id, all other ids tombstoned,
-    /// and every next epoch above all that stand in the changelogs.
+    /// Returns the state after an unsafe recovery: a new cluster id, all other nodes tombstoned, and epoch floors that
+    /// cover the changelogs.
     pub(crate) fn recovered(mut self, recovery: Recovery) -> Self {
         let Recovery { me, cluster_id, lost, highest, by, reason, at } = recovery;
         let before = std::mem::replace(&mut self.cluster_id, cluster_id);
@@ -109,19 +109,25 @@ impl State {
             entry.had_state |= seen > Epoch(0);
         }
         let detail = format!("{} ids are never used again; epochs go on above those of the changelogs", others.len());
-        self.operations.record(Act::UnsafeRecover { lost, cluster_id_before: before }, by, reason, detail, at);
+        self.operations.record(
+            OperationKind::UnsafeRecover { lost, cluster_id_before: before },
+            by,
+            reason,
+            detail,
+            at,
+        );
         self
     }
 }
 
-/// What a recovery rests on.
+/// The parameters of an unsafe recovery.
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
     /// The survivor.
     pub(crate) me: NodeId,
     /// The new cluster id.
     pub(crate) cluster_id: String,
-    /// The nodes that were said to be lost.
+    /// The nodes that the operator declared lost.
     pub(crate) lost: Vec<NodeRef>,
     /// The highest epoch in the changelog of each partition.
     pub(crate) highest: BTreeMap<PartitionId, Epoch>,

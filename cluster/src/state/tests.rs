@@ -41,7 +41,7 @@ fn order(partition: u32, expected: u64, epoch: u64, target: u64) -> OrderCommand
     }
 }
 
-fn give(state: &mut State, index: u64, order: OrderCommand) -> Vec<Event> {
+fn give(state: &mut State, index: u64, order: OrderCommand) -> Vec<Effect> {
     state.apply(index, Command::Order(Box::new(order)), 10)
 }
 
@@ -68,15 +68,15 @@ fn counted(state: &State, key: &str) -> u64 {
 #[test]
 fn epochs_only_grow_and_an_outdated_order_changes_nothing() {
     let mut state = formed();
-    assert_eq!(give(&mut state, 3, order(0, 0, 1, 1)), vec![Event::Assigned(PartitionId(0))]);
+    assert_eq!(give(&mut state, 3, order(0, 0, 1, 1)), vec![Effect::Assigned(PartitionId(0))]);
     let before = state.clone();
     for outdated in [order(0, 0, 1, 2), order(0, 0, 2, 2), order(0, 1, 1, 2), order(9, 0, 1, 2), order(0, 1, 2, 9)] {
-        assert!(matches!(give(&mut state, 4, outdated)[..], [Event::Ignored(_)]));
+        assert!(matches!(give(&mut state, 4, outdated)[..], [Effect::Ignored(_)]));
         assert_eq!(state, before);
     }
     state.apply(5, Command::EpochSeen { partition: PartitionId(0), seen: Epoch(7) }, 10);
-    assert!(matches!(give(&mut state, 6, order(0, 1, 7, 2))[..], [Event::Ignored(_)]));
-    assert_eq!(give(&mut state, 7, order(0, 1, 8, 2)), vec![Event::Assigned(PartitionId(0))]);
+    assert!(matches!(give(&mut state, 6, order(0, 1, 7, 2))[..], [Effect::Ignored(_)]));
+    assert_eq!(give(&mut state, 7, order(0, 1, 8, 2)), vec![Effect::Assigned(PartitionId(0))]);
     assert_eq!(state.partitions[&PartitionId(0)].epoch, Epoch(8));
 }
 
@@ -138,7 +138,7 @@ fn the_same_incarnation_heard_again_marks_its_failovers_as_false() {
     assert!(!state.history.events[1].false_positive);
     state.apply(6, Command::FalsePositive { node: NodeId(1), incarnation: 71 }, 10);
     assert!(state.history.events[1].false_positive);
-    // Each node that hears it says so.
+    // Several nodes report the same false positive.
     state.apply(7, Command::FalsePositive { node: NodeId(1), incarnation: 71 }, 10);
     assert_eq!(state.history.false_positives, 1);
     assert_eq!(state.history.totals.false_failovers["process_dead"], 1);
@@ -151,8 +151,8 @@ fn a_new_disk_gets_the_log_index_as_id_and_the_old_id_never_returns() {
     give(&mut state, 3, order(0, 0, 1, 2));
     let node = NewNode { store_uuid: "new".into(), ..new_node(0, "b") };
     let allot = Command::Allot { node: node.clone(), replaces: Some(NodeId(2)) };
-    assert_eq!(state.apply(57, allot.clone(), 10), vec![Event::Allotted(NodeId(57))]);
-    assert_eq!(state.apply(58, allot, 10), vec![Event::Allotted(NodeId(57))]);
+    assert_eq!(state.apply(57, allot.clone(), 10), vec![Effect::Allotted(NodeId(57))]);
+    assert_eq!(state.apply(58, allot, 10), vec![Effect::Allotted(NodeId(57))]);
     state.apply(59, Command::Tombstone { node: NodeId(2), at: WallTime(7) }, 10);
     assert!(state.tombstones.contains_key(&NodeId(2)) && !state.nodes.contains_key(&NodeId(2)));
     let entry = &state.partitions[&PartitionId(0)];
@@ -160,7 +160,7 @@ fn a_new_disk_gets_the_log_index_as_id_and_the_old_id_never_returns() {
     assert!(entry.standbys.contains(&NodeId(57)) && !entry.standbys.contains(&NodeId(2)));
     let other = NewNode { store_uuid: "third".into(), ..node };
     let late = Command::Allot { node: other, replaces: Some(NodeId(2)) };
-    assert!(matches!(state.apply(60, late, 10)[..], [Event::Ignored(_)]));
+    assert!(matches!(state.apply(60, late, 10)[..], [Effect::Ignored(_)]));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn a_partition_had_state_from_its_first_successful_promotion_also_in_an_older_sn
         give(&mut state, 2 * epoch + 1, order(0, epoch - 1, epoch, 1));
         let result = if epoch == 15 { PromotionResult::Ok } else { PromotionResult::Failed { error: "no".into() } };
         let events = state.apply(2 * epoch + 2, outcome(epoch, result), 10);
-        assert_eq!(events.contains(&Event::Assigned(PartitionId(0))), epoch == 15);
+        assert_eq!(events.contains(&Effect::Assigned(PartitionId(0))), epoch == 15);
         assert_eq!(had_state(&state), [epoch >= 15, false], "epoch {epoch}");
     }
     let recovered = state.recovered(Recovery {

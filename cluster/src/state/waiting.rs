@@ -1,9 +1,9 @@
-//! What an operation that goes on waits for, in words.
+//! Describes what a running operation is waiting for.
 
 use hotspare_types::PartitionId;
 
 use super::{Partition, Stage, State};
-use crate::operation::{Act, Operation, Step, StepState};
+use crate::operation::{Operation, OperationKind, Step, StepState};
 
 fn listed(partitions: &[PartitionId]) -> String {
     let numbers: Vec<String> = partitions.iter().map(ToString::to_string).collect();
@@ -11,8 +11,9 @@ fn listed(partitions: &[PartitionId]) -> String {
 }
 
 impl State {
-    /// The operation as it is shown: one that goes on, and says nothing by itself, says what it waits for.
-    pub(crate) fn shown(&self, operation: &Operation) -> Operation {
+    /// Returns a copy of the operation for display. If it is running and has no detail, the detail says what it is
+    /// waiting for.
+    pub(crate) fn with_progress(&self, operation: &Operation) -> Operation {
         let mut shown = operation.clone();
         if operation.is_running() && operation.detail.is_none() {
             shown.detail = self.waits_for(operation);
@@ -26,12 +27,12 @@ impl State {
             steps.map(|step| step.partition).collect()
         };
         match &operation.act {
-            Act::Drain { slot, evacuate } => {
+            OperationKind::Drain { slot, evacuate } => {
                 let node = self.holder(slot)?;
                 let held = |holds: &dyn Fn(&Partition) -> bool| -> Vec<PartitionId> {
                     self.partitions.iter().filter(|(_, entry)| holds(entry)).map(|(number, _)| *number).collect()
                 };
-                // Until its successor has committed, the old active works.
+                // The old active keeps working until its successor has committed.
                 let gives = |entry: &Partition| {
                     let from = entry.order.as_ref().and_then(|order| order.from);
                     entry.active == Some(node) || (from == Some(node) && entry.stage == Stage::Ordered)
@@ -48,11 +49,11 @@ impl State {
                 }
                 Some("waits for the Raft leader to end it".to_owned())
             }
-            Act::Remove { slot } => {
+            OperationKind::Remove { slot } => {
                 let node = self.holder(slot)?;
                 Some(format!("waits until node id {node} of {slot} is out of the Raft group, step by step"))
             }
-            Act::Switchover { .. } | Act::Failover { .. } => {
+            OperationKind::Switchover { .. } | OperationKind::Failover { .. } => {
                 let (waiting, ordered) = (of(StepState::Waiting), of(StepState::Ordered));
                 match (waiting.is_empty(), ordered.is_empty()) {
                     (_, false) => Some(format!("waits for the successor of {} to commit", listed(&ordered))),
@@ -60,7 +61,7 @@ impl State {
                     (true, true) => None,
                 }
             }
-            Act::Configure { .. } | Act::RestartInput { .. } => {
+            OperationKind::Configure { .. } | OperationKind::RestartInput { .. } => {
                 Some(format!("waits for the active of {}", listed(&of(StepState::Waiting))))
             }
             _ => None,

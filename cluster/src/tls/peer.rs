@@ -1,4 +1,4 @@
-//! Mutual TLS between peers: who shows a certificate of the authority may come in, under the name that it says.
+//! Mutual TLS between peers. A peer needs a certificate that a trusted CA issued for its slot.
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -25,24 +25,23 @@ use crate::transport::Refusal;
 /// The files of mutual TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerFiles {
-    /// Own certificate, after it those between it and the authority.
+    /// This node's certificate, followed by any intermediate certificates.
     pub cert: NamedFile,
-    /// Its key.
     pub key: NamedFile,
-    /// Authorities of the peers' certificates.
+    /// The CAs that issue peer certificates.
     pub ca: NamedFile,
 }
 
-/// TLS towards peers, with what the files had last.
+/// The reloadable TLS configuration for peer connections.
 pub struct PeerTls {
     files: PeerFiles,
     slot: Slot,
     plaintext: bool,
-    current: Mutex<Current>,
+    current: Mutex<LoadedConfig>,
 }
 
 #[derive(Clone)]
-struct Current {
+struct LoadedConfig {
     digest: u64,
     acceptor: TlsAcceptor,
     connector: TlsConnector,
@@ -55,19 +54,16 @@ impl fmt::Debug for PeerTls {
 }
 
 impl PeerTls {
-    /// Reads and checks the files of the node in `slot`.
-    ///
-    /// # Errors
-    /// A file is missing or is none, they do not belong together, or no peer would take the certificate: it names another
-    /// slot, has expired, or is of no authority in the file of authorities.
+    /// Loads and validates the files. Fails if peers would reject the certificate because it names another slot, has
+    /// expired or has an unknown issuer.
     pub fn load(files: PeerFiles, slot: Slot) -> Result<Self, TlsError> {
-        let contents = Contents::read(&files)?;
-        let current = Mutex::new(contents.checked(&files, &slot)?);
+        let contents = PemFiles::read(&files)?;
+        let current = Mutex::new(contents.build(&files, &slot)?);
         Ok(Self { files, slot, plaintext: false, current })
     }
 
-    /// Whether peers that do not come to speak TLS with this node are spoken to in plaintext: so that nodes can change from one to the
-    /// other, and from one authority to another, one by one.
+    /// Allows a fallback to plaintext when the TLS handshake fails, so that TLS can be enabled or the CA replaced one
+    /// node at a time.
     #[must_use]
     pub fn with_plaintext(self, plaintext: bool) -> Self {
         Self { plaintext, ..self }
@@ -77,22 +73,19 @@ impl PeerTls {
         self.plaintext
     }
 
-    /// Reads the files again; tells whether they have changed. Connections from then on are made with what they have; those
-    /// that there are stay.
-    ///
-    /// # Errors
-    /// As [`PeerTls::load`]; then what was read before is used further.
+    /// Reloads the files and returns whether they changed. Existing connections are not affected. On error, the old
+    /// configuration stays in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let contents = Contents::read(&self.files)?;
+        let contents = PemFiles::read(&self.files)?;
         if contents.digest() == self.current().digest {
             return Ok(false);
         }
-        let current = contents.checked(&self.files, &self.slot)?;
+        let current = contents.build(&self.files, &self.slot)?;
         *self.current.lock() = current;
         Ok(true)
     }
 
-    fn current(&self) -> Current {
+    fn current(&self) -> LoadedConfig {
         self.current.lock().clone()
     }
 
@@ -105,14 +98,13 @@ impl PeerTls {
     }
 }
 
-/// What is in the files.
-struct Contents {
+struct PemFiles {
     cert: Vec<u8>,
     key: Vec<u8>,
     ca: Vec<u8>,
 }
 
-impl Contents {
+impl PemFiles {
     fn read(files: &PeerFiles) -> Result<Self, TlsError> {
         Ok(Self { cert: files.cert.read()?, key: files.key.read()?, ca: files.ca.read()? })
     }
@@ -121,13 +113,13 @@ impl Contents {
         digest(&[&self.cert, &self.key, &self.ca])
     }
 
-    fn checked(&self, files: &PeerFiles, slot: &Slot) -> Result<Current, TlsError> {
+    fn build(&self, files: &PeerFiles, slot: &Slot) -> Result<LoadedConfig, TlsError> {
         let own = certified_key((&files.cert, &self.cert), (&files.key, &self.key))?;
         let roots = authorities(&files.ca, &self.ca)?;
-        check_own(files, slot, &own, &roots)?;
+        check_own_certificate(files, slot, &own, &roots)?;
         let server = server_config(&own, &roots).map_err(|error| unusable(files, &error))?;
         let client = client_config(own, roots).map_err(|error| unusable(files, &error))?;
-        Ok(Current {
+        Ok(LoadedConfig {
             digest: self.digest(),
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),
@@ -136,26 +128,31 @@ impl Contents {
 }
 
 fn unusable(files: &PeerFiles, error: &dyn fmt::Display) -> TlsError {
-    files.cert.wrong(format!("it cannot be used: {error}"), "write certificate and key anew")
+    files.cert.error(format!("it cannot be used: {error}"), "write certificate and key anew")
 }
 
-/// Whether peers would take what this node shows.
-fn check_own(files: &PeerFiles, slot: &Slot, own: &CertifiedKey, roots: &RootCertStore) -> Result<(), TlsError> {
+/// Checks that peers would accept this node's certificate.
+fn check_own_certificate(
+    files: &PeerFiles,
+    slot: &Slot,
+    own: &CertifiedKey,
+    roots: &RootCertStore,
+) -> Result<(), TlsError> {
     let names = own.cert.first().map(dns_names).unwrap_or_default();
     if !names_slot(&names, slot) {
         let why = format!("it names {}, and this node is {slot}", listed(&names));
         let repair = format!("write a certificate with the DNS name {slot} or {slot}.…, or correct node.slot");
-        return Err(files.cert.wrong(why, repair));
+        return Err(files.cert.error(why, repair));
     }
     for (usage, name) in [(KeyUsage::server_auth(), "server"), (KeyUsage::client_auth(), "client")] {
         check_chain(&own.cert, roots, usage).map_err(|error| match error {
-            // The second: another authority of the same name.
+            // An invalid signature means that the issuer is a different CA with the same name.
             webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
                 let ca = files.ca.path.display();
                 let why = format!("it is of no authority in {} \"{ca}\", so no peer would take it", files.ca.key);
                 files
                     .cert
-                    .wrong(why, "add the certificate of its authority there, or those between them after its own here")
+                    .error(why, "add the certificate of its authority there, or those between them after its own here")
             }
             error => {
                 let why = match error {
@@ -163,14 +160,14 @@ fn check_own(files: &PeerFiles, slot: &Slot, own: &CertifiedKey, roots: &RootCer
                     webpki::Error::CertNotValidYet { .. } => "it is not valid yet, by this machine's clock".to_owned(),
                     error => format!("no peer would take it as a {name}'s: {error}"),
                 };
-                files.cert.wrong(why, "write one that is valid now, for servers and for clients")
+                files.cert.error(why, "write one that is valid now, for servers and for clients")
             }
         })?;
     }
     Ok(())
 }
 
-/// Connections are kept for days: no session is taken up again, so each is checked in full.
+/// Disables session resumption, so every handshake is fully verified. Connections last for days, so the cost is small.
 fn server_config(
     own: &Arc<CertifiedKey>,
     roots: &Arc<RootCertStore>,
@@ -189,19 +186,19 @@ fn client_config(own: Arc<CertifiedKey>, roots: Arc<RootCertStore>) -> Result<Cl
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(OfAuthority(roots)))
+        .with_custom_certificate_verifier(Arc::new(CaOnlyVerifier(roots)))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
     Ok(config)
 }
 
-/// Checks that a listening peer has a certificate of an authority. Its name is checked when it has said which slot it is
-/// ([`wrong_slot`]): who dials knows an address only.
+/// Verifies the server's certificate chain but not its name. The client knows only an address, so [`wrong_slot`] checks
+/// the name after the peer has announced its slot.
 #[derive(Debug)]
-struct OfAuthority(Arc<RootCertStore>);
+struct CaOnlyVerifier(Arc<RootCertStore>);
 
-impl ServerCertVerifier for OfAuthority {
+impl ServerCertVerifier for CaOnlyVerifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
@@ -239,7 +236,7 @@ impl ServerCertVerifier for OfAuthority {
     }
 }
 
-/// `hotspare-0` and `hotspare-0.…` name the slot hotspare-0; a wildcard names none.
+/// Whether a DNS name equals the slot or starts with the slot and a dot. Wildcards never match.
 fn names_slot(names: &[String], slot: &Slot) -> bool {
     names.iter().any(|name| {
         let (head, rest) = name.split_at_checked(slot.0.len()).unwrap_or_default();
@@ -251,7 +248,7 @@ fn listed(names: &[String]) -> String {
     if names.is_empty() { "no DNS name".to_owned() } else { names.join(", ") }
 }
 
-/// Why a peer that says it is `slot` is refused, if its certificate names another.
+/// Explains the mismatch if a peer's certificate does not name the slot that the peer announced.
 pub(crate) fn wrong_slot(names: &[String], slot: &Slot) -> Option<Refusal> {
     (!names_slot(names, slot)).then(|| {
         Refusal::new(
@@ -265,7 +262,7 @@ pub(crate) fn wrong_slot(names: &[String], slot: &Slot) -> Option<Refusal> {
     })
 }
 
-/// The refusal, if a handshake with the peer at `address` failed for TLS itself and not for the network.
+/// Explains a failed handshake if the cause is TLS rather than the network.
 pub(crate) fn tls_refusal(error: &io::Error, address: &str) -> Option<Refusal> {
     let why = match error.get_ref()?.downcast_ref::<Error>()? {
         Error::InvalidMessage(_) => "does not speak TLS, and this node does; set tls.peer_cert, tls.peer_key and \

@@ -18,7 +18,7 @@ impl Authority {
         self.0.pem()
     }
 
-    /// Certificate and key.
+    /// Returns a new certificate and its key.
     fn issue(&self, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
         let mut params = CertificateParams::new(names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>()).unwrap();
         change(&mut params);
@@ -46,7 +46,7 @@ fn load(folder: &Path) -> Result<PeerTls, TlsError> {
     PeerTls::load(files(folder), Slot("hotspare-0".into()))
 }
 
-/// The node does not start; the text names the key, what is wrong and the repair.
+/// Asserts that loading fails with an error that names the key, the cause and the repair.
 fn refused(folder: &Path, key: &str, why: &str) {
     let error = load(folder).unwrap_err();
     assert_eq!(error.key, key, "{error}");
@@ -116,7 +116,7 @@ fn files_that_cannot_work_are_refused_with_the_repair() {
 }
 
 #[test]
-fn changed_files_are_taken_and_bad_ones_leave_what_was() {
+fn a_reload_applies_valid_files_and_ignores_invalid_ones() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), Authority::new());
     let folder = folder.path();
     let (cert, key) = ca.issue(&["hotspare-0"], |_| {});

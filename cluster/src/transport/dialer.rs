@@ -1,4 +1,4 @@
-//! The dialling side: connects to one address for ever, holds the connection, tells what happens to it.
+//! The client side: maintains a connection to one peer address and reports resets to the failure detector.
 
 use std::io;
 use std::sync::Arc;
@@ -9,52 +9,56 @@ use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::frame::{self, Frame, Kind, SpeaksTls};
+use super::frame::{self, Frame, Kind, UnexpectedTls};
 use super::hello::{Hello, Refusal, Welcome};
-use super::{Handler, Limits, Link, Links, OUT_MAX, net};
-use crate::detector::Seen;
+use super::{Handler, Link, Links, SEND_QUEUE_MAX, TransportOptions, net};
+use crate::detector::Observation;
 use crate::tls::{PeerTls, tls_refusal, wrong_slot};
 
-/// For connecting and handshake together, where no reset came before.
+/// The timeout for connecting, and again for the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Between attempts while a peer is away.
+/// The retry delay while a peer is unreachable.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Between attempts while a peer refuses us.
+/// The retry delay after a rejected handshake.
 const REFUSED_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Between attempts where the peer is connected already, by another address.
+/// The retry delay if the peer is already connected through another address.
 const DUPLICATE_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Between attempts within the probe after a reset.
+/// The retry delay right after a connection reset.
 const PROBE_RETRY_AFTER: Duration = Duration::from_millis(1);
 
 enum Attempt {
-    Connected(Box<Hello>, BufReader<net::Reading>, net::Writing),
-    /// Nobody listens.
-    NobodyThere,
-    /// We are refused, or it is not whom we seek.
+    Connected(Box<Hello>, BufReader<net::ReadHalf>, net::WriteHalf),
+    NotListening,
+    /// One side rejected the handshake.
     Refused,
     Myself,
     Failed,
 }
 
-/// Connects to `address` until the agent stops. Ends if this node itself is there.
-pub(crate) async fn dial_forever<H: Handler>(address: String, handler: Arc<H>, links: Arc<Links>, limits: Limits) {
-    // Whose connection was reset here and is not yet back: only then a refusal says something of it.
+/// Keeps reconnecting to `address` until the agent stops. Returns if the address belongs to this node.
+pub(crate) async fn dial_forever<H: Handler>(
+    address: String,
+    handler: Arc<H>,
+    links: Arc<Links>,
+    limits: TransportOptions,
+) {
+    // The peer whose connection was reset. A refused connection is evidence of death only after a reset.
     let mut lost: Option<Slot> = None;
     let mut probe_until: Option<Instant> = None;
     loop {
         let probing = probe_until.is_some_and(|until| Instant::now() < until);
         let pause = match attempt(&address, handler.as_ref(), &limits).await {
-            Attempt::Connected(theirs, ..) if links.holds(&theirs) => DUPLICATE_RETRY_AFTER,
+            Attempt::Connected(theirs, ..) if links.is_connected_to(&theirs) => DUPLICATE_RETRY_AFTER,
             Attempt::Connected(theirs, reading, writing) => {
-                let reset = hold(&theirs, reading, writing, &handler, &links, &limits).await;
+                let reset = run_connection(&theirs, reading, writing, &handler, &links, &limits).await;
                 lost = reset.then(|| theirs.slot.clone());
                 probe_until = reset.then(|| Instant::now() + limits.probe_timeout);
                 continue;
             }
-            Attempt::NobodyThere => {
+            Attempt::NotListening => {
                 probe_until = None;
                 if let Some(slot) = &lost {
-                    handler.seen(slot, Seen::Refused).await;
+                    handler.observe(slot, Observation::Refused).await;
                 }
                 RETRY_AFTER
             }
@@ -67,16 +71,16 @@ pub(crate) async fn dial_forever<H: Handler>(address: String, handler: Arc<H>, l
     }
 }
 
-/// Whether the host at an address takes a connection in. Nothing is said on it.
+/// Whether the address accepts a TCP connection. Sends no data.
 pub(crate) async fn accepts_connections(address: &str, within: Duration) -> bool {
     net::dial(address, within).await.is_ok()
 }
 
-/// With TLS if this node has it. Where the two do not come to speak it, in plaintext, as long as that is allowed.
-async fn attempt<H: Handler>(address: &str, handler: &H, limits: &Limits) -> Attempt {
+/// Connects with TLS if it is configured, and falls back to plaintext if that is allowed.
+async fn attempt<H: Handler>(address: &str, handler: &H, limits: &TransportOptions) -> Attempt {
     let mut tls = limits.tls.as_deref();
     loop {
-        let refusal = match speak(address, handler, tls, limits).await {
+        let refusal = match connect(address, handler, tls, limits).await {
             Ok(attempt) => return attempt,
             Err(refusal) => refusal,
         };
@@ -89,25 +93,25 @@ async fn attempt<H: Handler>(address: &str, handler: &H, limits: &Limits) -> Att
     }
 }
 
-/// The error: they do not come to speak, for TLS.
-async fn speak<H: Handler>(
+/// Connects and performs the handshake. Only a TLS failure is returned as an error.
+async fn connect<H: Handler>(
     address: &str,
     handler: &H,
     tls: Option<&PeerTls>,
-    limits: &Limits,
+    limits: &TransportOptions,
 ) -> Result<Attempt, Refusal> {
     let stream = match net::dial(address, CONNECT_TIMEOUT).await {
         Ok(stream) => stream,
-        Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => return Ok(Attempt::NobodyThere),
+        Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => return Ok(Attempt::NotListening),
         Err(_) => return Ok(Attempt::Failed),
     };
     let ours = handler.hello();
     let shake = async {
-        let net::Conversation { reading, mut writing, names } = net::speak(stream, tls).await?;
+        let net::Connection { reading, mut writing, names } = net::start_client(stream, tls).await?;
         let mut reading = BufReader::new(reading);
-        let hello = Frame::of(Kind::Hello, 0, &ours)?;
+        let hello = Frame::encode(Kind::Hello, 0, &ours)?;
         frame::write(&mut writing, &hello, limits.frame_bytes_max).await?;
-        let welcome = frame::read(&mut reading, limits.frame_bytes_max).await?.message::<Welcome>()?;
+        let welcome = frame::read(&mut reading, limits.frame_bytes_max).await?.decode::<Welcome>()?;
         Ok::<_, io::Error>((reading, writing, names, welcome))
     };
     let (reading, writing, names, welcome) = match timeout(CONNECT_TIMEOUT, shake).await {
@@ -136,9 +140,9 @@ async fn speak<H: Handler>(
     Ok(Attempt::Refused)
 }
 
-/// Why the two do not come to speak, if one of them does not speak TLS or refuses the other's certificate.
+/// Converts an IO error to a refusal if the cause is a TLS mismatch or a rejected certificate.
 pub(super) fn refusal_of(error: &io::Error, address: &str) -> Option<Refusal> {
-    if SpeaksTls::is_in(error) {
+    if UnexpectedTls::caused(error) {
         let detail = format!(
             "the peer at {address} speaks TLS, and this node does not; set tls.peer_cert, tls.peer_key and tls.peer_ca here too"
         );
@@ -147,28 +151,28 @@ pub(super) fn refusal_of(error: &io::Error, address: &str) -> Option<Refusal> {
     tls_refusal(error, address)
 }
 
-/// Holds the connection until it breaks; tells whether the other side broke it.
-async fn hold<H: Handler>(
+/// Reads responses until the connection ends. Returns whether the peer reset or closed it.
+async fn run_connection<H: Handler>(
     theirs: &Hello,
-    mut reading: BufReader<net::Reading>,
-    writing: net::Writing,
+    mut reading: BufReader<net::ReadHalf>,
+    writing: net::WriteHalf,
     handler: &Arc<H>,
     links: &Arc<Links>,
-    limits: &Limits,
+    limits: &TransportOptions,
 ) -> bool {
-    let (out, outgoing) = mpsc::channel(OUT_MAX);
+    let (out, outgoing) = mpsc::channel(SEND_QUEUE_MAX);
     handler.spawn(write_all(outgoing, writing, limits.frame_bytes_max));
     let link = Arc::new(Link::new(theirs, out));
     links.add(link.clone());
-    handler.seen(&theirs.slot, Seen::Connected { incarnation: link.incarnation }).await;
+    handler.observe(&theirs.slot, Observation::Connected { incarnation: link.incarnation }).await;
     let reset = loop {
         match timeout(limits.idle_max, frame::read(&mut reading, limits.frame_bytes_max)).await {
             Ok(Ok(frame)) => {
                 if matches!(frame.kind, Kind::Response | Kind::RaftResponse) {
-                    link.answered(frame);
+                    link.complete(frame);
                 }
             }
-            // Broken by what it says, not by its death.
+            // A protocol error is not evidence that the peer died.
             Ok(Err(e)) if e.kind() == io::ErrorKind::InvalidData => break false,
             Ok(Err(_)) => break true,
             Err(_) => break false,
@@ -176,13 +180,13 @@ async fn hold<H: Handler>(
     };
     links.remove(&link);
     if reset {
-        handler.seen(&theirs.slot, Seen::Reset { incarnation: link.incarnation }).await;
+        handler.observe(&theirs.slot, Observation::Reset { incarnation: link.incarnation }).await;
     }
     reset
 }
 
 /// Writes frames until the sender is gone or the connection breaks.
-pub(super) async fn write_all(mut frames: mpsc::Receiver<Frame>, mut writing: net::Writing, bytes_max: usize) {
+pub(super) async fn write_all(mut frames: mpsc::Receiver<Frame>, mut writing: net::WriteHalf, bytes_max: usize) {
     while let Some(frame) = frames.recv().await {
         if frame::write(&mut writing, &frame, bytes_max).await.is_err() {
             break;

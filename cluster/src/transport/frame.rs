@@ -1,23 +1,22 @@
-//! Messages as frames: length, kind, number of the request, format, body.
+//! The wire frame: length, kind, request id and body.
 
 use std::io;
 
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// First byte of each body of our own messages.
+/// The format version, which is the first byte of a message body.
 const FORMAT: u8 = 1;
 
-/// Bytes of kind and request number.
+/// The size of the kind and the request id.
 const HEAD_BYTES: usize = 9;
 
-/// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
-    /// Introduces the dialling side.
+    /// The client's handshake.
     Hello = 1,
-    /// The answer to it.
+    /// The server's handshake response.
     Welcome = 2,
     /// One way: heartbeat, goodbye, orders.
     Notice = 3,
@@ -25,12 +24,12 @@ pub(crate) enum Kind {
     Response = 5,
     RaftRequest = 6,
     RaftResponse = 7,
-    /// The answer to each heartbeat, so that the dialling side sees a dead path.
+    /// Acknowledges a heartbeat, so that the client can detect a dead connection.
     Pong = 8,
 }
 
 impl Kind {
-    fn of(byte: u8) -> Option<Self> {
+    fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             1 => Self::Hello,
             2 => Self::Welcome,
@@ -45,25 +44,22 @@ impl Kind {
     }
 }
 
-/// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) kind: Kind,
-    /// Number of the request; 0 where none is answered.
+    /// The request id, or 0 if no response is expected.
     pub(crate) id: u64,
     pub(crate) body: Vec<u8>,
 }
 
 impl Frame {
-    /// A frame with one of our own messages.
-    pub(crate) fn of<T: Serialize>(kind: Kind, id: u64, message: &T) -> io::Result<Self> {
+    pub(crate) fn encode<T: Serialize>(kind: Kind, id: u64, message: &T) -> io::Result<Self> {
         let mut body = vec![FORMAT];
         serde_json::to_writer(&mut body, message).map_err(io::Error::other)?;
         Ok(Self { kind, id, body })
     }
 
-    /// The message in it.
-    pub(crate) fn message<T: for<'de> Deserialize<'de>>(&self) -> io::Result<T> {
+    pub(crate) fn decode<T: for<'de> Deserialize<'de>>(&self) -> io::Result<T> {
         let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         match self.body.split_first() {
             Some((&FORMAT, json)) => serde_json::from_slice(json).map_err(|e| bad(e.to_string())),
@@ -73,19 +69,19 @@ impl Frame {
     }
 }
 
-/// What came is TLS, and was taken for a frame.
+/// TLS data arrived on a plaintext connection.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the other side speaks TLS, and this one does not")]
-pub(crate) struct SpeaksTls;
+pub(crate) struct UnexpectedTls;
 
-impl SpeaksTls {
-    /// Whether an error of reading is this.
-    pub(crate) fn is_in(error: &io::Error) -> bool {
+impl UnexpectedTls {
+    /// Whether an IO error wraps this error.
+    pub(crate) fn caused(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|inner| inner.is::<Self>())
     }
 }
 
-/// A handshake or an alert of TLS begins with such a byte; as the length of a frame it were over 300 MiB.
+/// Whether a byte starts a TLS handshake or alert. A frame that started with it would exceed 300 MiB.
 pub(super) fn begins_tls(first: u8) -> bool {
     matches!(first, 0x15 | 0x16)
 }
@@ -112,19 +108,19 @@ pub(crate) async fn write<W: AsyncWrite + Unpin>(to: &mut W, frame: &Frame, byte
     to.flush().await
 }
 
-/// Reads the next frame; a longer one than `bytes_max`, or an unknown kind, ends the connection.
+/// Reads the next frame. Fails if it exceeds `bytes_max` or has an unknown kind.
 pub(crate) async fn read<R: AsyncRead + Unpin>(from: &mut R, bytes_max: usize) -> io::Result<Frame> {
     let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let length = from.read_u32().await?;
     if is_tls(length) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, SpeaksTls));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, UnexpectedTls));
     }
     let length = length as usize;
     if length < HEAD_BYTES || length > bytes_max {
         return Err(bad(format!("a message of {length} bytes; allowed are {HEAD_BYTES} to {bytes_max}")));
     }
     let kind = from.read_u8().await?;
-    let kind = Kind::of(kind).ok_or_else(|| bad(format!("unknown message kind {kind}")))?;
+    let kind = Kind::from_byte(kind).ok_or_else(|| bad(format!("unknown message kind {kind}")))?;
     let id = from.read_u64().await?;
     let mut body = vec![0; length - HEAD_BYTES];
     from.read_exact(&mut body).await?;
@@ -136,17 +132,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn frames_come_back_whole() {
-        let frame = Frame::of(Kind::Request, 7, &"question").unwrap();
+    async fn frames_round_trip() {
+        let frame = Frame::encode(Kind::Request, 7, &"question").unwrap();
         let mut bytes = Vec::new();
         write(&mut bytes, &frame, 100).await.unwrap();
         let back = read(&mut bytes.as_slice(), 100).await.unwrap();
         assert_eq!(back, frame);
-        assert_eq!(back.message::<String>().unwrap(), "question");
+        assert_eq!(back.decode::<String>().unwrap(), "question");
     }
 
     #[tokio::test]
-    async fn nothing_that_comes_in_makes_it_panic_or_allocate_without_bound() {
+    async fn malformed_and_oversized_frames_are_rejected() {
         for bytes in [
             &[][..],
             &[0, 0, 0, 1, 3],
@@ -157,7 +153,7 @@ mod tests {
             assert!(read(&mut &bytes[..], 1024).await.is_err());
         }
         for bytes in [[0x16, 3, 1, 2, 0, 1], [0x15, 3, 3, 0, 2, 2]] {
-            assert!(SpeaksTls::is_in(&read(&mut &bytes[..], usize::MAX).await.unwrap_err()));
+            assert!(UnexpectedTls::caused(&read(&mut &bytes[..], usize::MAX).await.unwrap_err()));
         }
         let long = Frame { kind: Kind::Notice, id: 0, body: vec![0; 2000] };
         assert!(write(&mut Vec::new(), &long, 1024).await.is_err());

@@ -1,20 +1,20 @@
-//! The handshake: who both sides are, and why one is refused.
+//! The peer handshake and its identity and version checks.
 
 use hotspare_types::{NodeId, Slot};
 use serde::{Deserialize, Serialize};
 
 use crate::features;
 
-/// So that nothing else is taken for a peer.
+/// Distinguishes hotspare peers from other clients.
 pub(crate) const MAGIC: &str = "hotspare-peer";
 
-/// The oldest and the newest peer protocol spoken here.
+/// The lowest and highest supported protocol versions.
 pub(crate) const PROTOCOLS: (u16, u16) = (1, 1);
 
-/// Ends the name of who only asks who is there: a slot that is nobody's, so that no node takes it for its own.
-pub(crate) const ASKS: &str = "-asks";
+/// A probe appends this to its slot name, so that no node mistakes the probe for a member.
+pub(crate) const PROBE_SUFFIX: &str = "-asks";
 
-/// Who somebody is.
+/// The identity that each side sends in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) magic: String,
@@ -27,27 +27,27 @@ pub(crate) struct Hello {
     /// 0 until the node has joined.
     pub(crate) node_id: NodeId,
     pub(crate) store_uuid: String,
-    /// Drawn at the start of the process.
+    /// The random id of the process.
     pub(crate) incarnation: u64,
-    /// Version of the program; empty: not told.
+    /// The program version, or empty if not reported.
     #[serde(default)]
     pub(crate) version: String,
-    /// The newest level of formats that it knows, see [`features::FORMAT_LEVEL`]; 0: not told.
+    /// The highest format level that the sender supports, or 0 if not reported.
     #[serde(default)]
     pub(crate) format_level: u32,
-    /// The level that its cluster has, as far as it knows.
+    /// The cluster's format level according to the sender.
     #[serde(default)]
     pub(crate) cluster_level: u32,
 }
 
 impl Hello {
-    /// The slot of who only asks who is there; it gets the answer and nothing else.
-    pub(crate) fn asker(&self) -> Option<Slot> {
-        self.slot.0.strip_suffix(ASKS).map(|slot| Slot(slot.to_owned()))
+    /// The sender's real slot if this handshake is a probe. A probe gets only the handshake response.
+    pub(crate) fn probing_slot(&self) -> Option<Slot> {
+        self.slot.0.strip_suffix(PROBE_SUFFIX).map(|slot| Slot(slot.to_owned()))
     }
 }
 
-/// The answer of the listening side.
+/// The server's handshake response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Welcome {
@@ -61,7 +61,7 @@ pub(crate) struct Refusal {
     /// `magic`, `tls`, `protocol`, `cluster_name`, `cluster_id`, `slot`, `store_uuid`, `tombstoned`,
     /// `version` or `myself`.
     pub(crate) reason: String,
-    /// With names and numbers.
+    /// An explanation for the operator.
     pub(crate) detail: String,
 }
 
@@ -71,17 +71,17 @@ impl Refusal {
     }
 }
 
-/// What the replicated state knows of the ids a peer names.
+/// What the replicated state records about a peer's node id.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
-    /// The store of its node id.
+pub(crate) struct MemberRecord {
+    /// The id of the data folder registered for the node.
     pub(crate) store_uuid: Option<String>,
-    /// Its node id is never used again.
+    /// Whether the node has been removed.
     pub(crate) tombstoned: bool,
 }
 
-/// Checks a peer; gives the protocol to speak.
-pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &Known) -> Result<u16, Refusal> {
+/// Validates a peer's handshake and returns the negotiated protocol version.
+pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Result<u16, Refusal> {
     if theirs.magic != MAGIC {
         return Err(Refusal::new("magic", "not a hotspare peer".into()));
     }
@@ -140,7 +140,7 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &Known) -> Result<u16, 
     Ok(protocol)
 }
 
-/// Why one side cannot work with what the other one writes, if so.
+/// Explains why the `old` side cannot work with the `new` side, if it cannot.
 fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
     let known = features::level_at_handshake(old.format_level);
     if known < new.cluster_level {
@@ -150,7 +150,7 @@ fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
             old.slot, old.version, new.slot, new.cluster_level
         ));
     }
-    features::too_far_apart(&new.version, &old.version).then(|| {
+    features::versions_incompatible(&new.version, &old.version).then(|| {
         format!(
             "{} has version {}, {} has {}: only neighbouring minor versions work together; upgrade the older one by one \
              minor version after the other",
@@ -180,19 +180,19 @@ mod tests {
         }
     }
 
-    fn refused(theirs: Hello, known: &Known) -> String {
+    fn refused(theirs: Hello, known: &MemberRecord) -> String {
         check(&hello("a", 1), &theirs, known).unwrap_err().reason
     }
 
     #[test]
     fn a_peer_of_the_same_cluster_is_welcome_also_before_it_has_joined() {
-        assert_eq!(check(&hello("a", 1), &hello("b", 2), &Known::default()), Ok(1));
+        assert_eq!(check(&hello("a", 1), &hello("b", 2), &MemberRecord::default()), Ok(1));
         let empty = Hello { cluster_id: String::new(), node_id: NodeId(0), ..hello("b", 2) };
-        assert_eq!(check(&hello("a", 1), &empty, &Known::default()), Ok(1));
+        assert_eq!(check(&hello("a", 1), &empty, &MemberRecord::default()), Ok(1));
     }
 
     #[test]
-    fn versions_that_are_two_apart_or_know_too_little_are_refused_whoever_of_them_listens() {
+    fn incompatible_versions_are_refused_in_both_directions() {
         let with = |version: &str, format_level, cluster_level| Hello {
             version: version.into(),
             format_level,
@@ -201,7 +201,7 @@ mod tests {
         };
         let both = |theirs: Hello| {
             let ours = hello("a", 1);
-            let known = Known::default();
+            let known = MemberRecord::default();
             let reason = |checked: Result<u16, Refusal>| checked.map_err(|refusal| refusal.reason);
             let (one, other) = (reason(check(&ours, &theirs, &known)), reason(check(&theirs, &ours, &known)));
             assert_eq!(one, other);
@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(both(with("", 0, 0)), version, "one that tells nothing knows level 2 at most");
         let before = Hello { cluster_level: 2, ..hello("a", 1) };
         assert_eq!(
-            check(&before, &with("", 0, 0), &Known::default()),
+            check(&before, &with("", 0, 0), &MemberRecord::default()),
             Ok(1),
             "and is welcome until the level is raised"
         );
@@ -224,15 +224,15 @@ mod tests {
 
     #[test]
     fn each_wrong_identity_is_refused_with_its_own_reason() {
-        let none = Known::default();
+        let none = MemberRecord::default();
         assert_eq!(refused(Hello { magic: "x".into(), ..hello("b", 2) }, &none), "magic");
         assert_eq!(refused(Hello { protocol_lowest: 2, protocol_highest: 3, ..hello("b", 2) }, &none), "protocol");
         assert_eq!(refused(Hello { cluster_name: "mill".into(), ..hello("b", 2) }, &none), "cluster_name");
         assert_eq!(refused(Hello { cluster_id: "y".into(), ..hello("b", 2) }, &none), "cluster_id");
         assert_eq!(refused(hello("a", 1), &none), "myself");
         assert_eq!(refused(hello("a", 2), &none), "slot");
-        assert_eq!(refused(hello("b", 2), &Known { tombstoned: true, store_uuid: None }), "tombstoned");
-        let other = Known { tombstoned: false, store_uuid: Some("other".into()) };
+        assert_eq!(refused(hello("b", 2), &MemberRecord { tombstoned: true, store_uuid: None }), "tombstoned");
+        let other = MemberRecord { tombstoned: false, store_uuid: Some("other".into()) };
         assert_eq!(refused(hello("b", 2), &other), "store_uuid");
     }
 }

@@ -1,14 +1,14 @@
-//! What peers say to each other. Variants and fields are only ever added.
+//! Messages between peers. Variants and fields may only be added.
 
-use hotspare_types::{NodeId, OperationId, PartitionId, Piece, PieceAsk, Slot};
+use hotspare_types::{CheckpointChunk, ChunkRequest, NodeId, OperationId, PartitionId, Slot};
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
 use crate::incident::Incident;
-use crate::operation::{ActError, Acted, PassedOn, TokenHash};
-use crate::report::{HandoverWord, NodeReport, PromotionOutcome};
+use crate::operation::{ForwardedRequest, OperationError, OperationResponse, TokenHash};
+use crate::report::{HandoverMessage, NodeReport, PromotionOutcome};
 use crate::state::{Batch, NewNode};
 
 /// One-way messages.
@@ -16,20 +16,20 @@ use crate::state::{Batch, NewNode};
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Notice {
     Heartbeat(Box<Heartbeat>),
-    /// This process stops; its silence is no failure.
+    /// The sender is shutting down, so its silence is not a failure.
     Goodbye,
     /// Assignments just committed, sent by the leader to the nodes they concern.
     Assigned(Vec<(PartitionId, Assignment)>),
-    /// Between the old active and its successor.
-    Handover(HandoverWord),
+    /// Coordinates a switchover between the old active and its successor.
+    Handover(HandoverMessage),
 }
 
-/// The state of a node, as it tells it itself.
+/// A node's periodic report of its own state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub(crate) node_id: NodeId,
     pub(crate) cluster_id: String,
-    /// Its Raft log has something in it.
+    /// Whether the sender's Raft log has any entry.
     pub(crate) initialized: bool,
     pub(crate) store_uuid: String,
     pub(crate) address: String,
@@ -39,7 +39,7 @@ pub(crate) struct Heartbeat {
     pub(crate) nofailover: bool,
     #[serde(default)]
     pub(crate) preferred: bool,
-    /// Its wall clock, in milliseconds since 1970; 0: not told.
+    /// The sender's wall clock in Unix milliseconds, or 0 if not reported.
     #[serde(default)]
     pub(crate) wall_ms: i64,
     pub(crate) leader: Option<NodeId>,
@@ -57,42 +57,40 @@ pub(crate) struct Heartbeat {
     pub(crate) pending_incidents: Vec<Incident>,
 }
 
-/// Requests.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
-    /// To the leader: commit this. It is of the commands that nodes send for themselves, see `Command::is_of_a_node`.
+    /// Asks the leader to commit commands. Each must satisfy `Command::is_node_report`.
     Propose(Batch),
-    /// To the leader: a promotion ended.
+    /// Reports a finished promotion to the leader.
     Outcome(PromotionOutcome),
-    /// How do you see this peer?
+    /// Requests the receiver's view of a suspected peer.
     ViewOf(Slot),
-    /// Have you proof that this process of the Raft leader is dead?
+    /// Asks whether the receiver has proof that the Raft leader's process is dead.
     Proof { slot: Slot, incarnation: u64 },
-    /// Become a member of the cluster that is formed now.
+    /// Assigns the receiver its node id in a new cluster.
     Form { cluster_id: String, members: Vec<(NodeId, Slot)> },
-    /// To the leader: admit this empty node.
+    /// Asks the leader to admit an empty node.
     Join(NewNode),
-    /// To the leader: an operator asks for this.
-    Act(Box<PassedOn>),
-    /// A piece of a checkpoint; only of a node of level 2.
-    Piece(PieceAsk),
-    /// Do this to yourself, for this drill; only of a node of level 4.
+    /// Forwards an operation request to the leader.
+    Act(Box<ForwardedRequest>),
+    /// Requests a checkpoint chunk. The receiver must support format level 2.
+    Piece(ChunkRequest),
+    /// Asks the receiver to inject a drill fault. The receiver must support format level 4.
     Inject {
         drill: OperationId,
         fault: Fault,
-        /// Of the operator.
+        /// The hash of the operator's token.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<TokenHash>,
     },
 }
 
-/// Answers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Response {
     Done,
-    /// Ask this one.
+    /// Redirects to the current leader, if known.
     NotLeader(Option<NodeId>),
     Failed(String),
     View(Option<PeerView>),
@@ -105,10 +103,10 @@ pub(crate) enum Response {
         cluster_id: String,
         node_id: NodeId,
     },
-    /// Not yet, for this reason.
+    /// The request should be retried later, for the given reason.
     Wait(String),
-    Acted(Result<Acted, ActError>),
-    Piece(Option<Piece>),
-    /// The milliseconds until it happens, or why it does not.
+    Acted(Result<OperationResponse, OperationError>),
+    Piece(Option<CheckpointChunk>),
+    /// The delay until the fault in milliseconds, or the reason for refusing it.
     Injected(Result<u64, String>),
 }

@@ -1,7 +1,7 @@
-//! Connections between peers. The only place with sockets.
+//! Connections between peers. No other module opens sockets.
 //!
-//! Each node dials each peer and holds the connection: its heartbeats, notices and requests go out on it, the
-//! answers come back on it. What happens to it is the detector's strongest evidence, so it is told at once.
+//! Each node keeps one outgoing connection to every peer, which carries its heartbeats, notices and requests and their
+//! responses. A reset is the failure detector's strongest evidence, so it is reported immediately.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -15,8 +15,8 @@ use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
 use hotspare_types::{NodeId, Slot};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::detector::Seen;
-use crate::raft::CarryError;
+use crate::detector::Observation;
+use crate::raft::RequestError;
 use crate::tls::PeerTls;
 
 mod dialer;
@@ -29,50 +29,47 @@ mod who;
 
 pub(crate) use dialer::{accepts_connections, dial_forever};
 use frame::{Frame, Kind};
-pub(crate) use hello::{Hello, Known, MAGIC, PROTOCOLS, Refusal, check};
+pub(crate) use hello::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, check};
 pub(crate) use message::{Heartbeat, Notice, Request, Response};
 pub(crate) use server::serve_forever;
-pub(crate) use who::{Found, who_is};
+pub(crate) use who::{ProbeResult, probe};
 
-/// Frames waiting to be written to one peer.
-const OUT_MAX: usize = 4096;
+/// The maximum number of frames queued for one peer.
+const SEND_QUEUE_MAX: usize = 4096;
 
-/// Bounds of the transport, and how it speaks.
 #[derive(Clone, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct TransportOptions {
     pub(crate) probe_timeout: Duration,
     pub(crate) frame_bytes_max: usize,
-    /// A held connection on which nothing arrives for so long is closed.
+    /// An outgoing connection is closed if it receives nothing for this long.
     pub(crate) idle_max: Duration,
-    /// Spoken with all peers; none: plaintext.
+    /// `None` means plaintext.
     pub(crate) tls: Option<Arc<PeerTls>>,
 }
 
-/// What the agent does with what comes in.
+/// The callbacks through which the transport reaches the agent.
 pub(crate) trait Handler: Send + Sync + 'static {
-    /// Who we are, now.
+    /// This node's current handshake.
     fn hello(&self) -> Hello;
-    /// Checks who somebody is; gives the protocol to speak.
+    /// Validates a peer's handshake and returns the negotiated protocol version.
     fn check(&self, theirs: &Hello) -> Result<u16, Refusal>;
-    /// Something happened to a connection that we dialled.
-    fn seen(&self, slot: &Slot, seen: Seen) -> impl Future<Output = ()> + Send;
+    /// Reports an event on an outgoing connection.
+    fn observe(&self, slot: &Slot, seen: Observation) -> impl Future<Output = ()> + Send;
     /// A one-way message arrived.
     fn notice(&self, from: &Hello, notice: Notice) -> impl Future<Output = ()> + Send;
-    /// Answers a request.
     fn serve(&self, from: &Hello, request: Request) -> impl Future<Output = Response> + Send;
-    /// Answers a request of the Raft group.
     fn serve_raft(&self, body: Vec<u8>) -> impl Future<Output = Vec<u8>> + Send;
     /// Runs a task until the agent stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
-    /// Whether the sender of a heartbeat was removed since it was let in.
-    fn gone(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal>;
-    /// The peer refused us, as whom we gave ourselves out.
+    /// Returns a refusal if the heartbeat's sender has been removed since its handshake.
+    fn check_removed(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal>;
+    /// Called when a peer rejects the handshake `ours`.
     fn refused_by(&self, ours: &Hello, refusal: &Refusal);
     /// A connection was refused, by us or by the peer.
     fn refused(&self, refusal: &Refusal);
 }
 
-/// A connection that we dialled.
+/// An outgoing connection to a peer.
 #[derive(Debug)]
 pub(crate) struct Link {
     slot: Slot,
@@ -99,17 +96,21 @@ impl Link {
         self.waiting.lock()
     }
 
-    fn answered(&self, frame: Frame) {
+    fn complete(&self, frame: Frame) {
         if let Some(asker) = self.waiting().remove(&frame.id) {
             let _ = asker.send(frame);
         }
     }
 
-    fn failed(&self, why: impl ToString) -> CarryError {
-        CarryError::Failed { slot: self.slot.clone(), why: why.to_string() }
+    fn failed(&self, why: impl ToString) -> RequestError {
+        RequestError::Failed { slot: self.slot.clone(), why: why.to_string() }
     }
 
-    async fn ask(&self, build: impl FnOnce(u64) -> io::Result<Frame>, within: Duration) -> Result<Frame, CarryError> {
+    async fn request(
+        &self,
+        build: impl FnOnce(u64) -> io::Result<Frame>,
+        within: Duration,
+    ) -> Result<Frame, RequestError> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let frame = build(id).map_err(|e| self.failed(e))?;
         let (tx, rx) = oneshot::channel();
@@ -128,7 +129,7 @@ impl Link {
     }
 }
 
-/// All connections that we dialled, by the peer's slot.
+/// All outgoing connections, by peer slot.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     links: Mutex<BTreeMap<Slot, Arc<Link>>>,
@@ -140,19 +141,19 @@ impl Links {
         self.links.lock()
     }
 
-    /// Times from a request to its answer, by the peer's slot.
+    /// Request round-trip times by peer slot.
     pub(crate) fn round_trips(&self) -> BTreeMap<String, Histogram> {
         self.round_trips.lock().clone()
     }
 
-    async fn ask(
+    async fn timed_request(
         &self,
         link: &Link,
         build: impl FnOnce(u64) -> io::Result<Frame>,
         within: Duration,
-    ) -> Result<Frame, CarryError> {
+    ) -> Result<Frame, RequestError> {
         let begin = Instant::now();
-        let answer = link.ask(build, within).await?;
+        let answer = link.request(build, within).await?;
         let mut round_trips = self.round_trips.lock();
         round_trips.entry(link.slot.0.clone()).or_default().observe(SHORT_BOUNDS_S, begin.elapsed().as_secs_f64());
         Ok(answer)
@@ -175,27 +176,27 @@ impl Links {
         self.links().get(slot).cloned()
     }
 
-    /// Whether a connection to this very process is held.
-    fn holds(&self, theirs: &Hello) -> bool {
+    /// Whether there is already a connection to the same peer process.
+    fn is_connected_to(&self, theirs: &Hello) -> bool {
         let held = self.get(&theirs.slot);
         held.is_some_and(|link| link.incarnation == theirs.incarnation)
     }
 
-    /// Slots with a held connection.
+    /// The slots of all connected peers.
     pub(crate) fn connected(&self) -> Vec<Slot> {
         self.links().keys().cloned().collect()
     }
 
-    /// The node in a slot told its id.
+    /// Updates the node id of a connected peer.
     pub(crate) fn set_node_id(&self, slot: &Slot, node_id: NodeId) {
         if let Some(link) = self.get(slot) {
             link.node_id.store(node_id.0, Ordering::Release);
         }
     }
 
-    /// Sends a one-way message; it is lost if there is no connection or too much waits already.
+    /// Sends a one-way message. Drops it if there is no connection or the send queue is full.
     pub(crate) fn notify(&self, slot: &Slot, notice: &Notice) {
-        let (Some(link), Ok(frame)) = (self.get(slot), Frame::of(Kind::Notice, 0, notice)) else {
+        let (Some(link), Ok(frame)) = (self.get(slot), Frame::encode(Kind::Notice, 0, notice)) else {
             return;
         };
         let _ = link.out.try_send(frame);
@@ -203,7 +204,7 @@ impl Links {
 
     /// Sends a one-way message to all peers.
     pub(crate) fn notify_all(&self, notice: &Notice) {
-        let Ok(frame) = Frame::of(Kind::Notice, 0, notice) else {
+        let Ok(frame) = Frame::encode(Kind::Notice, 0, notice) else {
             return;
         };
         let links: Vec<_> = self.links().values().cloned().collect();
@@ -212,33 +213,33 @@ impl Links {
         }
     }
 
-    /// Asks a peer.
+    /// Sends a request to a peer and waits for the response.
     pub(crate) async fn request(
         &self,
         slot: &Slot,
         request: &Request,
         within: Duration,
-    ) -> Result<Response, CarryError> {
-        let link = self.get(slot).ok_or_else(|| CarryError::Unreachable(slot.clone()))?;
-        let answer = self.ask(&link, |id| Frame::of(Kind::Request, id, request), within).await?;
-        answer.message().map_err(|e| link.failed(e))
+    ) -> Result<Response, RequestError> {
+        let link = self.get(slot).ok_or_else(|| RequestError::Unreachable(slot.clone()))?;
+        let answer = self.timed_request(&link, |id| Frame::encode(Kind::Request, id, request), within).await?;
+        answer.decode().map_err(|e| link.failed(e))
     }
 
-    /// Carries a request of the Raft group, to exactly this node.
+    /// Sends a Raft request, provided that the peer in `slot` has the node id `to`.
     pub(crate) async fn raft(
         &self,
         to: NodeId,
         slot: &Slot,
         body: Vec<u8>,
         within: Duration,
-    ) -> Result<Vec<u8>, CarryError> {
-        let link = self.get(slot).ok_or_else(|| CarryError::Unreachable(slot.clone()))?;
+    ) -> Result<Vec<u8>, RequestError> {
+        let link = self.get(slot).ok_or_else(|| RequestError::Unreachable(slot.clone()))?;
         let there = link.node_id.load(Ordering::Acquire);
         if there != to.0 {
-            // Another disk holds the slot now; what is meant for the old one must not reach it.
-            return Err(CarryError::Unreachable(slot.clone()));
+            // Another disk holds the slot now, and must not receive the old node's Raft messages.
+            return Err(RequestError::Unreachable(slot.clone()));
         }
-        let answer = self.ask(&link, |id| Ok(Frame { kind: Kind::RaftRequest, id, body }), within).await?;
+        let answer = self.timed_request(&link, |id| Ok(Frame { kind: Kind::RaftRequest, id, body }), within).await?;
         Ok(answer.body)
     }
 }

@@ -1,4 +1,4 @@
-//! The only lines that touch sockets; hotspare-system replaces them in a simulation.
+//! Socket and TLS setup. A simulation replaces the sockets through hotspare-system.
 
 use std::io::{self, Cursor};
 use std::time::Duration;
@@ -11,18 +11,14 @@ use tokio::time::timeout;
 use super::frame;
 use crate::tls::{PeerTls, dns_names};
 
-/// Bytes that are read and thrown away so that the last words sent arrive: with unread ones the system would drop both.
-const LAST_WORDS_BYTES: u64 = 64 * 1024;
-/// Longest wait for them.
-const LAST_WORDS_TIME: Duration = Duration::from_millis(200);
+/// How much input to discard before closing. Closing a socket with unread data resets it, which can lose the last
+/// message sent.
+const LINGER_BYTES: u64 = 64 * 1024;
+const LINGER_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A connection, before anything is said.
 pub(crate) type Stream = hotspare_system::net::TcpStream;
-/// The reading half of a connection.
-pub(crate) type Reading = Box<dyn AsyncRead + Send + Unpin>;
-/// Its writing half.
-pub(crate) type Writing = Box<dyn AsyncWrite + Send + Unpin>;
-/// Where connections come in.
+pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
+pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 pub(crate) type Listener = hotspare_system::net::TcpListener;
 
 /// Listens at `host:port`.
@@ -30,7 +26,7 @@ pub(crate) async fn listen(address: &str) -> io::Result<Listener> {
     Listener::bind(address).await
 }
 
-/// Takes the next connection in, ready for small messages; and where it comes from.
+/// Accepts a connection, disables Nagle's algorithm and returns the remote address too.
 pub(crate) async fn accept(listener: &Listener) -> io::Result<(Stream, String)> {
     let (stream, from) = listener.accept().await?;
     stream.set_nodelay(true)?;
@@ -44,16 +40,16 @@ pub(crate) async fn dial(address: &str, within: Duration) -> io::Result<Stream> 
     Ok(stream)
 }
 
-/// A connection over which peers speak.
-pub(crate) struct Conversation {
-    pub(crate) reading: Reading,
-    pub(crate) writing: Writing,
-    /// DNS names of the other side's certificate; none where TLS is not spoken.
+/// An established TLS or plaintext connection.
+pub(crate) struct Connection {
+    pub(crate) reading: ReadHalf,
+    pub(crate) writing: WriteHalf,
+    /// The DNS names in the peer's certificate, or `None` for plaintext.
     pub(crate) names: Option<Vec<String>>,
 }
 
-/// Begins to speak on a connection that was dialled.
-pub(crate) async fn speak(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Conversation> {
+/// Performs the client's TLS handshake, if TLS is configured.
+pub(crate) async fn start_client(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Connection> {
     let Some(tls) = tls else { return Ok(plain(stream)) };
     let nobody = ServerName::try_from("hotspare-peer").map_err(io::Error::other)?;
     let stream = tls.connector().connect(nobody, stream).await?;
@@ -61,14 +57,14 @@ pub(crate) async fn speak(stream: Stream, tls: Option<&PeerTls>) -> io::Result<C
     Ok(secured(stream, names))
 }
 
-/// Begins to listen on a connection that came in.
-pub(crate) async fn listen_to(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Conversation> {
+/// Performs the server's TLS handshake, if TLS is configured.
+pub(crate) async fn start_server(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Connection> {
     let Some(tls) = tls else { return Ok(plain(stream)) };
     let (mut reading, writing) = stream.into_split();
     let first = reading.read_u8().await?;
     let reading = Cursor::new([first]).chain(reading);
     if tls.allows_plaintext() && !frame::begins_tls(first) {
-        return Ok(Conversation { reading: Box::new(reading), writing: Box::new(writing), names: None });
+        return Ok(Connection { reading: Box::new(reading), writing: Box::new(writing), names: None });
     }
     match tls.acceptor().accept(join(reading, writing)).into_fallible().await {
         Ok(stream) => {
@@ -76,31 +72,31 @@ pub(crate) async fn listen_to(stream: Stream, tls: Option<&PeerTls>) -> io::Resu
             Ok(secured(stream, names))
         }
         Err((error, stream)) => {
-            // Why it is refused was sent just now.
+            // Make sure that the client receives the TLS alert.
             let (reading, writing) = stream.into_inner();
-            last_words(reading, writing).await;
+            close_gracefully(reading, writing).await;
             Err(error)
         }
     }
 }
 
-/// Ends a connection so that what was sent last arrives.
-pub(crate) async fn last_words(reading: impl AsyncRead + Unpin, mut writing: impl AsyncWrite + Unpin) {
+/// Closes a connection without losing the last message sent.
+pub(crate) async fn close_gracefully(reading: impl AsyncRead + Unpin, mut writing: impl AsyncWrite + Unpin) {
     let end = async {
         writing.shutdown().await?;
-        tokio::io::copy(&mut reading.take(LAST_WORDS_BYTES), &mut tokio::io::sink()).await
+        tokio::io::copy(&mut reading.take(LINGER_BYTES), &mut tokio::io::sink()).await
     };
-    let _ = timeout(LAST_WORDS_TIME, end).await;
+    let _ = timeout(LINGER_TIMEOUT, end).await;
 }
 
-fn plain(stream: Stream) -> Conversation {
+fn plain(stream: Stream) -> Connection {
     let (reading, writing) = stream.into_split();
-    Conversation { reading: Box::new(reading), writing: Box::new(writing), names: None }
+    Connection { reading: Box::new(reading), writing: Box::new(writing), names: None }
 }
 
-fn secured(stream: impl AsyncRead + AsyncWrite + Send + 'static, names: Vec<String>) -> Conversation {
+fn secured(stream: impl AsyncRead + AsyncWrite + Send + 'static, names: Vec<String>) -> Connection {
     let (reading, writing) = tokio::io::split(stream);
-    Conversation { reading: Box::new(reading), writing: Box::new(writing), names: Some(names) }
+    Connection { reading: Box::new(reading), writing: Box::new(writing), names: Some(names) }
 }
 
 fn names(session: &CommonState) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The listening side: checks who dials, takes in notices, answers requests.
+//! The server side: validates handshakes, receives notices and serves requests.
 
 use std::io;
 use std::sync::Arc;
@@ -9,23 +9,22 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use super::dialer::{refusal_of, write_all};
-use super::frame::{self, Frame, Kind, SpeaksTls};
+use super::frame::{self, Frame, Kind, UnexpectedTls};
 use super::hello::{Hello, Refusal, Welcome};
 use super::message::{Notice, Request};
-use super::{Handler, Limits, OUT_MAX, net};
+use super::{Handler, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::tls::wrong_slot;
 
-/// For the handshake of a connection.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
-/// Connections held at a time; more wait until one is closed.
+/// The maximum number of incoming connections. Further clients wait.
 const CONNECTIONS_MAX: usize = 256;
 /// Longest handshake message.
 const HELLO_BYTES_MAX: usize = 64 * 1024;
 /// Pause after a failed accept (too many open files).
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// Takes connections in until the agent stops.
-pub(crate) async fn serve_forever<H: Handler>(listener: net::Listener, handler: Arc<H>, limits: Limits) {
+/// Accepts connections until the agent stops.
+pub(crate) async fn serve_forever<H: Handler>(listener: net::Listener, handler: Arc<H>, limits: TransportOptions) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Ok(place) = places.clone().acquire_owned().await else {
@@ -50,26 +49,31 @@ pub(crate) async fn serve_forever<H: Handler>(listener: net::Listener, handler: 
     }
 }
 
-async fn connection<H: Handler>(stream: net::Stream, from: &str, handler: Arc<H>, limits: &Limits) -> io::Result<()> {
-    let speaking = timeout(HELLO_TIMEOUT, net::listen_to(stream, limits.tls.as_deref())).await;
+async fn connection<H: Handler>(
+    stream: net::Stream,
+    from: &str,
+    handler: Arc<H>,
+    limits: &TransportOptions,
+) -> io::Result<()> {
+    let speaking = timeout(HELLO_TIMEOUT, net::start_server(stream, limits.tls.as_deref())).await;
     let speaking = speaking.map_err(|_| io::ErrorKind::TimedOut)?;
-    let net::Conversation { reading, mut writing, names } =
-        speaking.inspect_err(|error| tell_refused(error, from, handler.as_ref()))?;
+    let net::Connection { reading, mut writing, names } =
+        speaking.inspect_err(|error| report_refusal(error, from, handler.as_ref()))?;
     let mut reading = BufReader::new(reading);
     let first = timeout(HELLO_TIMEOUT, frame::read(&mut reading, HELLO_BYTES_MAX)).await;
     let first = match first.map_err(|_| io::ErrorKind::TimedOut)? {
-        Err(error) if SpeaksTls::is_in(&error) => {
-            tell_refused(&error, from, handler.as_ref());
-            // No TLS either: from that the other side knows.
+        Err(error) if UnexpectedTls::caused(&error) => {
+            report_refusal(&error, from, handler.as_ref());
+            // Reply in plaintext, so that the client learns that this node does not use TLS.
             let refusal = Refusal::new("tls", error.to_string());
-            let refused = Frame::of(Kind::Welcome, 0, &Welcome::Refused(refusal))?;
+            let refused = Frame::encode(Kind::Welcome, 0, &Welcome::Refused(refusal))?;
             frame::write(&mut writing, &refused, limits.frame_bytes_max).await?;
-            net::last_words(reading, writing).await;
+            net::close_gracefully(reading, writing).await;
             return Ok(());
         }
         first => first?,
     };
-    let theirs: Hello = match (first.kind, first.message()) {
+    let theirs: Hello = match (first.kind, first.decode()) {
         (Kind::Hello, Ok(hello)) => hello,
         _ => {
             let reason = "magic".to_owned();
@@ -77,44 +81,49 @@ async fn connection<H: Handler>(stream: net::Stream, from: &str, handler: Arc<H>
             return Ok(());
         }
     };
-    let named = theirs.asker().unwrap_or_else(|| theirs.slot.clone());
+    let named = theirs.probing_slot().unwrap_or_else(|| theirs.slot.clone());
     let wrong_slot = names.and_then(|names| wrong_slot(&names, &named));
     let welcome = match wrong_slot.map_or_else(|| handler.check(&theirs), Err) {
         Ok(protocol) => Welcome::Welcome { protocol, hello: handler.hello() },
         Err(refusal) => Welcome::Refused(refusal),
     };
-    frame::write(&mut writing, &Frame::of(Kind::Welcome, 0, &welcome)?, limits.frame_bytes_max).await?;
+    frame::write(&mut writing, &Frame::encode(Kind::Welcome, 0, &welcome)?, limits.frame_bytes_max).await?;
     if let Welcome::Refused(refusal) = welcome {
         if refusal.reason != "myself" {
             handler.refused(&refusal);
         }
         return Ok(());
     }
-    if theirs.asker().is_some() {
+    if theirs.probing_slot().is_some() {
         return Ok(());
     }
-    let (out, outgoing) = mpsc::channel(OUT_MAX);
+    let (out, outgoing) = mpsc::channel(SEND_QUEUE_MAX);
     handler.spawn(write_all(outgoing, writing, limits.frame_bytes_max));
     loop {
         let next = timeout(limits.idle_max * 4, frame::read(&mut reading, limits.frame_bytes_max)).await;
         let frame = next.map_err(|_| io::ErrorKind::TimedOut)??;
-        take(frame, &theirs, &handler, &out).await?;
+        handle_frame(frame, &theirs, &handler, &out).await?;
     }
 }
 
-fn tell_refused<H: Handler>(error: &io::Error, from: &str, handler: &H) {
+fn report_refusal<H: Handler>(error: &io::Error, from: &str, handler: &H) {
     if let Some(refusal) = refusal_of(error, from) {
         handler.refused(&refusal);
     }
 }
 
-async fn take<H: Handler>(frame: Frame, theirs: &Hello, handler: &Arc<H>, out: &mpsc::Sender<Frame>) -> io::Result<()> {
+async fn handle_frame<H: Handler>(
+    frame: Frame,
+    theirs: &Hello,
+    handler: &Arc<H>,
+    out: &mpsc::Sender<Frame>,
+) -> io::Result<()> {
     let id = frame.id;
     match frame.kind {
         Kind::Notice => {
-            let notice: Notice = frame.message()?;
+            let notice: Notice = frame.decode()?;
             if let Notice::Heartbeat(heartbeat) = &notice {
-                if let Some(refusal) = handler.gone(theirs, heartbeat) {
+                if let Some(refusal) = handler.check_removed(theirs, heartbeat) {
                     handler.refused(&refusal);
                     return Err(io::Error::new(io::ErrorKind::ConnectionAborted, refusal.detail));
                 }
@@ -123,11 +132,11 @@ async fn take<H: Handler>(frame: Frame, theirs: &Hello, handler: &Arc<H>, out: &
             handler.notice(theirs, notice).await;
         }
         Kind::Request => {
-            let request: Request = frame.message()?;
+            let request: Request = frame.decode()?;
             let (serving, theirs, out) = (handler.clone(), theirs.clone(), out.clone());
             handler.spawn(async move {
                 let response = serving.serve(&theirs, request).await;
-                if let Ok(frame) = Frame::of(Kind::Response, id, &response) {
+                if let Ok(frame) = Frame::encode(Kind::Response, id, &response) {
                     let _ = out.send(frame).await;
                 }
             });

@@ -1,4 +1,4 @@
-//! Asks who listens at an address, and goes again.
+//! Identifies the node at an address with a single handshake.
 
 use std::time::Duration;
 
@@ -7,30 +7,27 @@ use tokio::io::BufReader;
 use tokio::time::timeout;
 
 use super::frame::{self, Frame, Kind};
-use super::hello::{ASKS, Hello, MAGIC, PROTOCOLS, Welcome};
+use super::hello::{Hello, MAGIC, PROBE_SUFFIX, PROTOCOLS, Welcome};
 use super::net;
 use crate::identity::Identity;
 use crate::tls::PeerTls;
 
-/// Longest answer.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// Who was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
-    /// Nobody listens.
-    Nobody,
-    /// A node, with its id and the name of its disk.
+pub(crate) enum ProbeResult {
+    Unreachable,
+    /// A node responded with its node id and store UUID.
     Node(NodeId, String),
-    /// Somebody who does not want to talk, or not like this.
-    Refuses(String),
+    /// A process is listening, but the handshake failed.
+    Refused(String),
 }
 
-/// Who listens at `address`. A slot that is nobody's is given for one's own, so that the node there says who it is.
-pub(crate) async fn who_is(address: &str, identity: &Identity, tls: Option<&PeerTls>, within: Duration) -> Found {
+/// Identifies the node at `address`. The handshake uses a slot name that no member has.
+pub(crate) async fn probe(address: &str, identity: &Identity, tls: Option<&PeerTls>, within: Duration) -> ProbeResult {
     let stream = match net::dial(address, within).await {
         Ok(stream) => stream,
-        Err(_) => return Found::Nobody,
+        Err(_) => return ProbeResult::Unreachable,
     };
     let hello = Hello {
         magic: MAGIC.to_owned(),
@@ -38,26 +35,26 @@ pub(crate) async fn who_is(address: &str, identity: &Identity, tls: Option<&Peer
         protocol_highest: PROTOCOLS.1,
         cluster_name: identity.cluster_name.clone(),
         cluster_id: String::new(),
-        slot: Slot(format!("{}{ASKS}", identity.slot)),
+        slot: Slot(format!("{}{PROBE_SUFFIX}", identity.slot)),
         node_id: NodeId(0),
         store_uuid: identity.store_uuid.clone(),
         incarnation: 1,
-        // It only asks; whoever listens is to say who it is.
+        // An empty version passes the peer's compatibility check.
         version: String::new(),
         format_level: FORMAT_LEVEL,
         cluster_level: 0,
     };
     let ask = async {
-        let net::Conversation { reading, mut writing, .. } = net::speak(stream, tls).await?;
+        let net::Connection { reading, mut writing, .. } = net::start_client(stream, tls).await?;
         let mut reading = BufReader::new(reading);
-        frame::write(&mut writing, &Frame::of(Kind::Hello, 0, &hello)?, ANSWER_BYTES_MAX).await?;
-        frame::read(&mut reading, ANSWER_BYTES_MAX).await?.message::<Welcome>()
+        frame::write(&mut writing, &Frame::encode(Kind::Hello, 0, &hello)?, RESPONSE_BYTES_MAX).await?;
+        frame::read(&mut reading, RESPONSE_BYTES_MAX).await?.decode::<Welcome>()
     };
     match timeout(within, ask).await {
-        Ok(Ok(Welcome::Welcome { hello, .. })) => Found::Node(hello.node_id, hello.store_uuid),
-        Ok(Ok(Welcome::Refused(refusal))) => Found::Refuses(refusal.detail),
-        Ok(Err(error)) => Found::Refuses(format!("it does not talk as a peer: {error}")),
-        // A process that is frozen is not lost.
-        Err(_) => Found::Refuses("it takes connections and says nothing".to_owned()),
+        Ok(Ok(Welcome::Welcome { hello, .. })) => ProbeResult::Node(hello.node_id, hello.store_uuid),
+        Ok(Ok(Welcome::Refused(refusal))) => ProbeResult::Refused(refusal.detail),
+        Ok(Err(error)) => ProbeResult::Refused(format!("it does not talk as a peer: {error}")),
+        // A frozen process does not count as lost.
+        Err(_) => ProbeResult::Refused("it takes connections and says nothing".to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! A data plane that only pretends, and nodes around it: in this process, or in one of their own.
+//! Test nodes with a fake data plane, run in this process or in child processes.
 #![allow(dead_code, unreachable_pub)] // each test uses a part of it
 
 use std::collections::BTreeMap;
@@ -16,24 +16,23 @@ use hotspare_cluster::{
 use hotspare_types::{Epoch, IncidentReport, NodeId, Offset, PartitionId, PromotionPhases, ReplicaReport, Role, Slot};
 use serde::{Deserialize, Serialize};
 
-/// Longest wait for anything.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where a cluster of nodes named `a`, `b`, … lives.
+/// The folder and addresses of a test cluster with nodes `a`, `b`, and so on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Place {
+pub struct ClusterSpec {
     pub cluster: String,
     pub folder: PathBuf,
     pub addresses: BTreeMap<String, String>,
     pub partitions: u32,
     pub standbys: u32,
-    /// First pause between failovers of a partition.
+    /// The initial backoff between failovers of a partition.
     pub antiflap_base_ms: u64,
 }
 
-impl Place {
+impl ClusterSpec {
     pub fn new(folder: &Path, slots: &[&str], partitions: u32) -> Self {
-        // All are held until all are drawn, so that no port is drawn twice.
+        // Keep all listeners open until every port is chosen, so that the ports differ.
         let held: Vec<_> = slots.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let addresses = held.iter().map(|l| l.local_addr().unwrap().to_string());
         Self {
@@ -82,12 +81,12 @@ impl Place {
 }
 
 #[derive(Default)]
-struct Pretended {
+struct FakeReplicas {
     report: Mutex<NodeReport>,
     incidents: Mutex<Vec<IncidentReport>>,
 }
 
-impl Replicas for Pretended {
+impl Replicas for FakeReplicas {
     fn report(&self) -> NodeReport {
         self.report.lock().unwrap().clone()
     }
@@ -96,7 +95,7 @@ impl Replicas for Pretended {
         std::mem::take(&mut self.incidents.lock().unwrap())
     }
 
-    fn operator(&self, token: TokenHash, _: &str) -> Result<String, String> {
+    fn authorize(&self, token: TokenHash, _: &str) -> Result<String, String> {
         if token == ALICE { Ok("alice".to_owned()) } else { Err("the token is not known here".to_owned()) }
     }
 }
@@ -107,7 +106,7 @@ pub const ALICE: TokenHash = TokenHash([1; 32]);
 /// A node in this process.
 pub struct Node {
     pub cluster: Cluster,
-    replicas: Arc<Pretended>,
+    replicas: Arc<FakeReplicas>,
     driver: tokio::task::JoinHandle<()>,
 }
 
@@ -115,7 +114,7 @@ impl Node {
     pub async fn start(options: Options, partitions: u32) -> Result<Self, StartError> {
         let filter = tracing_subscriber::EnvFilter::from_default_env(); // nothing unless RUST_LOG says so
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
-        let replicas = Arc::new(Pretended::default());
+        let replicas = Arc::new(FakeReplicas::default());
         *replicas.report.lock().unwrap() = NodeReport {
             partitions_of_input: Some(partitions),
             kafka_ok: true,
@@ -140,7 +139,7 @@ impl Node {
         self.cluster.view()
     }
 
-    /// Partitions of which this node is told to be active, with their epochs.
+    /// The partitions assigned to this node as active, with their epochs.
     pub fn actives(&self) -> BTreeMap<PartitionId, Epoch> {
         let known = self.cluster.assignments();
         let known = known.borrow();
@@ -155,8 +154,8 @@ impl Node {
     }
 }
 
-/// Does what it is told at once: a standby follows, a promotion succeeds.
-async fn drive(cluster: Cluster, replicas: Arc<Pretended>) {
+/// Applies assignments immediately. Every promotion succeeds.
+async fn drive(cluster: Cluster, replicas: Arc<FakeReplicas>) {
     let mut assignments = cluster.assignments();
     let mut reported: BTreeMap<PartitionId, Epoch> = BTreeMap::new();
     loop {
@@ -223,14 +222,14 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
     }
 }
 
-/// Waits until `check` gives something.
+/// Polls `check` until it returns `Some`.
 pub async fn wait<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(found) = check() {
             return found;
         }
-        assert!(started.elapsed() < PATIENCE, "waited in vain: {what}");
+        assert!(started.elapsed() < TIMEOUT, "waited in vain: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -244,12 +243,12 @@ pub fn settled(view: &View, partitions: u32, standbys: usize) -> bool {
 
 // --- nodes in processes of their own ---
 
-/// Set for the child: its slot and the place.
+/// The environment variable that passes a child process its slot and cluster.
 const CHILD: &str = "HOTSPARE_CLUSTER_TEST_CHILD";
 
-/// What a child tells after each change.
+/// The status that a child process prints after each change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Told {
+pub struct ChildStatus {
     pub at_us: u64,
     pub node_id: NodeId,
     pub leader: Option<NodeId>,
@@ -257,7 +256,7 @@ pub struct Told {
     pub settled: bool,
     pub live: usize,
     pub fsync_us_max: u64,
-    /// Where it is told to be active: partition and epoch.
+    /// The partitions assigned to the child as active, with their epochs.
     pub actives: Vec<(PartitionId, Epoch)>,
     pub epochs: Vec<(PartitionId, Epoch, Option<NodeId>)>,
     pub history: Vec<HistoryEvent>,
@@ -268,11 +267,11 @@ pub fn now_us() -> u64 {
 }
 
 /// In a child process: runs the node until killed. Elsewhere: does nothing.
-pub fn be_child_if_asked() {
+pub fn run_if_child() {
     let Ok(asked) = std::env::var(CHILD) else {
         return;
     };
-    let (slot, place): (String, Place) = serde_json::from_str(&asked).unwrap();
+    let (slot, place): (String, ClusterSpec) = serde_json::from_str(&asked).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async move {
         let node = place.start(&slot).await.unwrap();
@@ -285,7 +284,7 @@ pub fn be_child_if_asked() {
             let view = node.view();
             let history = if changed { Vec::new() } else { node.cluster.history() };
             let skip = history.len().saturating_sub(40);
-            let told = Told {
+            let told = ChildStatus {
                 at_us,
                 node_id: node.id(),
                 leader: view.leader,
@@ -309,12 +308,12 @@ pub fn be_child_if_asked() {
 pub struct Process {
     pub slot: String,
     child: Child,
-    pub told: Arc<Mutex<Vec<Told>>>,
+    pub told: Arc<Mutex<Vec<ChildStatus>>>,
 }
 
 impl Process {
-    /// Starts this very program again as the node `slot`; `args` lead it to [`be_child_if_asked`].
-    pub fn start(place: &Place, slot: &str, args: &[&str]) -> Self {
+    /// Runs the current executable as the node `slot`. `args` must make it call [`run_if_child`].
+    pub fn start(place: &ClusterSpec, slot: &str, args: &[&str]) -> Self {
         let asked = serde_json::to_string(&(slot, place)).unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(args)
@@ -323,7 +322,7 @@ impl Process {
             .stderr(Stdio::inherit())
             .spawn()
             .unwrap();
-        let told: Arc<Mutex<Vec<Told>>> = Arc::default();
+        let told: Arc<Mutex<Vec<ChildStatus>>> = Arc::default();
         let (lines, to) = (BufReader::new(child.stdout.take().unwrap()), told.clone());
         std::thread::spawn(move || {
             for line in lines.lines().map_while(Result::ok) {
@@ -338,11 +337,11 @@ impl Process {
         Self { slot: slot.to_owned(), child, told }
     }
 
-    pub fn last(&self) -> Option<Told> {
+    pub fn last(&self) -> Option<ChildStatus> {
         self.told.lock().unwrap().last().cloned()
     }
 
-    /// The newest history it told.
+    /// The latest history that the child printed.
     pub fn history(&self) -> Vec<HistoryEvent> {
         let told = self.told.lock().unwrap();
         told.iter().rev().find(|t| !t.history.is_empty()).map(|t| t.history.clone()).unwrap_or_default()
@@ -354,7 +353,7 @@ impl Process {
         rustix::process::kill_process(rustix::process::Pid::from_raw(pid).unwrap(), signal).unwrap();
     }
 
-    /// SIGKILL; gives the time at which it was sent.
+    /// Sends SIGKILL and returns the time of the signal.
     pub fn kill(&mut self) -> u64 {
         let at = now_us();
         self.child.kill().unwrap();

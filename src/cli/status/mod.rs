@@ -20,30 +20,24 @@ pub const EXIT_DEGRADED: u8 = 10;
 /// Exit code of `--check`: outage.
 pub const EXIT_OUTAGE: u8 = 11;
 
-/// Cursor home, and everything after it away.
+/// The ANSI sequence that moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-/// `hotspare status`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StatusArgs {
-    /// Which node to ask.
     #[command(flatten)]
     pub client: ClientArgs,
-    /// Refresh every so many seconds until Ctrl-C.
+    /// Refresh at this interval until Ctrl-C.
     #[arg(short, long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
     pub watch: Option<f64>,
     /// Show only this partition.
     #[arg(long, value_name = "P")]
     pub partition: Option<u32>,
-    /// Print one line and the problems. Exit code 10 means degraded, 11 means outage.
+    /// Print only the summary and the problems. Exits with 10 if degraded and with 11 in an outage.
     #[arg(long)]
     pub check: bool,
 }
 
-/// Runs the command: results to `out`, errors to `err`. Returns the exit code. Blocks.
-///
-/// # Errors
-/// Only if nothing can be written to `out` or `err`.
 pub fn run(args: &StatusArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
     let client = Client::new(&args.client);
     let Some(seconds) = args.watch else {
@@ -63,9 +57,9 @@ pub fn run(args: &StatusArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::R
             err.write_all(&errors)?;
             return Ok(code);
         }
-        // What was there before would look as if it were still so.
+        // Clear the screen after an error too, so that a stale status does not look current.
         if clears {
-            // Past `out`, which lets nothing through that controls a terminal.
+            // Bypass `out`, which escapes control characters.
             io::stdout().write_all(CLEAR.as_bytes())?;
         }
         out.write_all(&page)?;

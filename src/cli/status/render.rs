@@ -8,10 +8,9 @@ use hotspare_types::{NodeId, Role, WallTime};
 
 use super::show::{Align, UNKNOWN, age, count, or_unknown, table};
 
-/// Characters of the cluster's id that are shown.
+/// The headline shows this many characters of the cluster id.
 const ID_CHARS: usize = 4;
 
-/// The whole status: one line about it, nodes, partitions, leader, further problems.
 #[must_use]
 pub fn render(status: &StatusDoc) -> String {
     let mut text = headline(status);
@@ -22,14 +21,14 @@ pub fn render(status: &StatusDoc) -> String {
         text.push_str(&partitions(status));
     }
     text.push_str(&footer(status));
-    // The first stands in the headline.
+    // The headline already shows the first problem.
     for problem in status.problems.iter().skip(1) {
         writeln!(text, "! {problem}").ok();
     }
     text
 }
 
-/// `plant-a 7f3c  DEGRADED: no promotable standby for 1; survives 0 failures`.
+/// For example `plant-a 7f3c  DEGRADED: no promotable standby for 1; survives 0 failures`.
 #[must_use]
 pub fn headline(status: &StatusDoc) -> String {
     let id: String = status.cluster_id.chars().take(ID_CHARS).collect();
@@ -126,12 +125,12 @@ fn active(partition: &PartitionDoc, status: &StatusDoc) -> String {
         PartitionState::Active => return active.slot.to_string(),
         PartitionState::Promoting => "promoting",
         PartitionState::Unknown => UNKNOWN,
-        PartitionState::NoActive => why_not(status, active.node_id),
+        PartitionState::NoActive => inactive_reason(status, active.node_id),
     };
     format!("{} ({what})", active.slot)
 }
 
-fn why_not(status: &StatusDoc, id: NodeId) -> &'static str {
+fn inactive_reason(status: &StatusDoc, id: NodeId) -> &'static str {
     let node = status.nodes.iter().find(|node| node.node_id == id);
     match node.map(|node| node.state) {
         Some(Liveness::Dead) => "dead",

@@ -1,6 +1,5 @@
-//! Numbers, ages and tables as people read them.
+//! Short forms of counts and ages for table cells.
 
-/// What is not known.
 pub(crate) const UNKNOWN: &str = "?";
 
 /// A count in at most five characters: `9999`, `912k`, `12M`.
@@ -27,19 +26,17 @@ pub(crate) fn age(ms: u64) -> String {
     }
 }
 
-/// What is known, or `?`.
 pub(crate) fn or_unknown<T>(value: Option<T>, show: impl FnOnce(T) -> String) -> String {
     value.map_or_else(|| UNKNOWN.to_owned(), show)
 }
 
-/// How a column is aligned.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Align {
     Left,
     Right,
 }
 
-/// Lines of a table, columns two spaces apart.
+/// Renders a table with a header row and two spaces between columns.
 pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> String {
     let width = |index: usize, title: &str| {
         let cells = rows.iter().filter_map(|row| row.get(index)).map(|cell| cell.chars().count());

@@ -33,7 +33,7 @@ P  EPOCH  ACTIVE      SINCE  STANDBYS (lag)                PROMOTABLE  COMMIT AG
 }
 
 #[test]
-fn what_is_not_known_is_a_question_mark() {
+fn unknown_values_are_question_marks() {
     let text = render(&document(|snapshot| {
         let view = &mut snapshot.view;
         view.leader = None;
@@ -92,7 +92,7 @@ fn command(document: &StatusDoc, change: impl FnOnce(&mut StatusArgs)) -> (u8, S
 }
 
 #[test]
-fn check_tells_health_by_its_exit_code() {
+fn check_reports_health_in_its_exit_code() {
     let healthy = status(&snapshot(healthy_view()));
     let outage = document(|snapshot| snapshot.view.partitions[0].active = None);
     for (document, code) in [(healthy, EXIT_DONE), (document(|_| {}), EXIT_DEGRADED), (outage, EXIT_OUTAGE)] {
@@ -120,7 +120,7 @@ fn one_partition_can_be_asked_for() {
 }
 
 #[test]
-fn nobody_there_is_exit_code_5() {
+fn an_unreachable_node_is_exit_code_5() {
     let (code, out, err) = command(&document(|_| {}), |args| {
         args.client.servers = vec!["127.0.0.1:1".to_owned()];
     });

@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Log, LogError, Topic, Topics as _};
 use hotspare_replica::amendment::{AmendError, InputRestart, MIRROR_WARNING, amend};
-use hotspare_replica::newest::{Newest, newest};
-use hotspare_types::{InputPlace, PartitionId};
+use hotspare_replica::newest::{LastCommit, last_commit};
+use hotspare_types::{InputPosition, PartitionId};
 use hotspare_windows::changelog::Origin;
 
 use super::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
@@ -56,7 +56,9 @@ pub(super) fn take_over(
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
 ) -> io::Result<u8> {
     let found = |log: &KafkaLog, partition| -> Result<Result<Option<Change>, String>, LogError> {
-        let Some(Newest { origin: Some(origin), at_ms, .. }) = newest(log, partition)? else { return Ok(Ok(None)) };
+        let Some(LastCommit { origin: Some(origin), at_ms, .. }) = last_commit(log, partition)? else {
+            return Ok(Ok(None));
+        };
         if origin.cluster_id.is_empty() || origin.cluster_id == cluster_id {
             return Ok(Ok(None));
         }
@@ -86,11 +88,13 @@ pub(super) fn restart_input(
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
 ) -> io::Result<u8> {
     let found = |log: &KafkaLog, partition| -> Result<Result<Option<Change>, String>, LogError> {
-        let Some(Newest { progress, origin, is_last, .. }) = newest(log, partition)? else { return Ok(Ok(None)) };
+        let Some(LastCommit { progress, origin, is_last, .. }) = last_commit(log, partition)? else {
+            return Ok(Ok(None));
+        };
         let topic_id = log.input_reader(partition)?.topic_id();
         let (first, end) = log.bounds(Topic::Input, partition)?;
         let (next, origin) = (progress.next_input_offset, origin.as_ref());
-        let place = if from == Place::End { InputPlace::End } else { InputPlace::Start };
+        let place = if from == Place::End { InputPosition::End } else { InputPosition::Start };
         let (restart, what) = match (InputRestart::plan(&progress, origin, &topic_id, (first, end), place), from) {
             (None, _) if is_last => return Ok(Ok(None)),
             (None, Place::Last) => (None, format!("the last readable commit ends at offset {next}")),
@@ -147,7 +151,7 @@ fn run(
     question: &str,
     found: impl Fn(&KafkaLog, PartitionId) -> Result<Result<Option<Change>, String>, LogError>,
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
-    change: impl Fn(&KafkaLog, &Change) -> Result<Option<Newest>, AmendError>,
+    change: impl Fn(&KafkaLog, &Change) -> Result<Option<LastCommit>, AmendError>,
 ) -> io::Result<u8> {
     let looked = KafkaLog::new(config.kafka_options()).and_then(|log| {
         let count = log.partitions(Topic::Changelog)?.unwrap_or(0);
@@ -181,7 +185,7 @@ fn run(
     }
     for one in &changes {
         match change(&log, one) {
-            Ok(Some(Newest { progress, .. })) => {
+            Ok(Some(LastCommit { progress, .. })) => {
                 writeln!(out, "partition {}: done with commit {}", one.partition, progress.commit)?;
             }
             Ok(None) => writeln!(out, "partition {}: nothing stands there any more", one.partition)?,

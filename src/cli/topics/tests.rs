@@ -10,7 +10,7 @@ fn config(servers: &str, sets: &[&str]) -> Config {
     hotspare_config::load(None, std::iter::empty(), &sets).unwrap()
 }
 
-/// Exit code, what was printed as a result, what as an error.
+/// Returns the exit code, stdout and stderr.
 fn run_command(command: TopicsCommand, config: &Config, answer: bool) -> (u8, String, String) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let code = run(&command, config, &mut out, &mut err, &mut |_| answer).unwrap();
@@ -35,7 +35,7 @@ mod with_a_broker {
 
     use super::*;
 
-    /// Addresses of a broker for tests; without it these tests do nothing.
+    /// The address of the test broker. These tests are skipped without one.
     fn servers() -> Option<String> {
         std::env::var("HOTSPARE_TEST_KAFKA").ok()
     }
@@ -44,11 +44,11 @@ mod with_a_broker {
         ClientConfig::new().set("bootstrap.servers", servers).create().unwrap()
     }
 
-    async fn make(servers: &str, name: &str, partitions: i32, settings: &[(&str, &str)]) {
+    async fn create_topic(servers: &str, name: &str, partitions: i32, settings: &[(&str, &str)]) {
         let new = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
         let new = settings.iter().fold(new, |new, (key, value)| new.set(key, value));
         admin(servers).create_topics([&new], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
-        // Until every part of the broker knows it.
+        // Give the broker time to propagate the new topic's metadata.
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
 
@@ -57,7 +57,7 @@ mod with_a_broker {
         format!("{prefix}-{}", &id[..12])
     }
 
-    fn of(servers: &str, name: &str, sets: &[&str]) -> Config {
+    fn cluster_config(servers: &str, name: &str, sets: &[&str]) -> Config {
         let own = [format!("cluster.name={name}"), format!("input.topic={name}-in")];
         let sets: Vec<&str> = own.iter().map(String::as_str).chain(sets.iter().copied()).collect();
         config(servers, &sets)
@@ -69,13 +69,13 @@ mod with_a_broker {
     async fn missing_topics_are_created_as_wanted_and_then_nothing_is_wrong() {
         let Some(servers) = servers() else { return };
         let name = unique("create");
-        let config = of(&servers, &name, &ONE_BROKER);
+        let config = cluster_config(&servers, &name, &ONE_BROKER);
 
         let (code, out, _) = run_command(TopicsCommand::Create { dry_run: false }, &config, false);
         assert_eq!(code, EXIT_REFUSED, "{out}");
         assert!(out.contains(&format!("fatal: input topic \"{name}-in\" does not exist")), "{out}");
 
-        make(&servers, &format!("{name}-in"), 4, &[]).await;
+        create_topic(&servers, &format!("{name}-in"), 4, &[]).await;
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: true }, &config, false);
         assert_eq!(code, EXIT_DONE, "{out}{err}");
         assert!(out.contains(&format!("would create changelog topic \"{name}-changelog\" with 4 partitions")), "{out}");
@@ -99,10 +99,10 @@ mod with_a_broker {
     async fn a_changelog_that_exists_with_other_settings_is_refused_and_altered_only_on_request() {
         let Some(servers) = servers() else { return };
         let name = unique("repair");
-        let config = of(&servers, &name, &ONE_BROKER);
+        let config = cluster_config(&servers, &name, &ONE_BROKER);
         let changelog = format!("{name}-changelog");
-        make(&servers, &format!("{name}-in"), 3, &[]).await;
-        make(&servers, &changelog, 2, &[("retention.ms", "123456789"), ("segment.ms", "60000")]).await;
+        create_topic(&servers, &format!("{name}-in"), 3, &[]).await;
+        create_topic(&servers, &changelog, 2, &[("retention.ms", "123456789"), ("segment.ms", "60000")]).await;
 
         for command in [TopicsCommand::Create { dry_run: false }, TopicsCommand::Check] {
             let (code, out, _) = run_command(command, &config, false);
@@ -135,8 +135,8 @@ mod with_a_broker {
     async fn too_many_replicas_for_the_brokers_are_refused_with_the_setting_that_helps() {
         let Some(servers) = servers() else { return };
         let name = unique("replicas");
-        let config = of(&servers, &name, &[]);
-        make(&servers, &format!("{name}-in"), 1, &[]).await;
+        let config = cluster_config(&servers, &name, &[]);
+        create_topic(&servers, &format!("{name}-in"), 1, &[]).await;
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: false }, &config, false);
         assert_eq!(code, EXIT_REFUSED, "{out}");
         assert!(err.starts_with(&format!("the broker refused CreateTopics for \"{name}-changelog\": ")), "{err}");
@@ -152,7 +152,7 @@ mod with_a_broker {
     async fn looking_at_topics_creates_none() {
         let Some(servers) = servers() else { return };
         let name = unique("look");
-        let config = of(&servers, &name, &ONE_BROKER);
+        let config = cluster_config(&servers, &name, &ONE_BROKER);
         for _ in 0..2 {
             assert!(ensure(&config, false).unwrap().found.topics.is_empty());
             tokio::time::sleep(Duration::from_millis(300)).await;

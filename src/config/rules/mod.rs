@@ -1,4 +1,4 @@
-//! Rules between settings. Each broken one tells the numbers and what to set.
+//! Validates ranges and relations between settings. Each error states the values and the fix.
 
 mod network;
 
@@ -6,53 +6,50 @@ use std::collections::BTreeSet;
 
 use hotspare_types::units::Timespan;
 
-use crate::kafka::{Property, REFUSED};
+use crate::kafka::{Property, RESERVED_PROPERTIES};
 use crate::sections::Sections;
 
 /// Longest transaction that brokers permit by default (`transaction.max.timeout.ms`).
 const TRANSACTION_TIMEOUT_MAX: Timespan = Timespan::from_secs(15 * 60);
 
-/// How many voters there may be: an even number survives no more deaths than the odd one below it.
+/// The allowed numbers of voters. An even number tolerates no more failures than the odd number below it.
 pub(super) const VOTERS: [u32; 3] = [1, 3, 5];
-/// Most standbys of a partition.
 pub(super) const STANDBYS_MAX: u32 = 10;
 
-/// A broken rule.
 #[derive(Debug)]
-pub(super) struct BrokenRule {
+pub(super) struct Violation {
     pub(super) key: String,
-    /// The other key that it is about: where the reader looks if `key` itself was not set.
+    /// The related key. The error points to it if `key` itself was not set.
     pub(super) other_key: Option<String>,
     pub(super) message: String,
 }
 
-/// All broken rules.
-pub(super) fn check(sections: &Sections) -> Vec<BrokenRule> {
-    let mut broken = Broken(Vec::new());
+pub(super) fn check(sections: &Sections) -> Vec<Violation> {
+    let mut broken = Violations(Vec::new());
     cluster(sections, &mut broken);
     network::addresses(sections, &mut broken);
     kafka(sections, &mut broken);
     topics(sections, &mut broken);
     timers(sections, &mut broken);
     counts(sections, &mut broken);
-    counts_of_http(sections, &mut broken);
+    http_limits(sections, &mut broken);
     network::access(sections, &mut broken);
     broken.0
 }
 
-struct Broken(Vec<BrokenRule>);
+struct Violations(Vec<Violation>);
 
-impl Broken {
+impl Violations {
     fn add(&mut self, key: &str, message: impl Into<String>) {
-        self.0.push(BrokenRule { key: key.to_owned(), other_key: None, message: message.into() });
+        self.0.push(Violation { key: key.to_owned(), other_key: None, message: message.into() });
     }
 
     fn add_between(&mut self, key: &str, other_key: &str, message: impl Into<String>) {
         let other_key = Some(other_key.to_owned());
-        self.0.push(BrokenRule { key: key.to_owned(), other_key, message: message.into() });
+        self.0.push(Violation { key: key.to_owned(), other_key, message: message.into() });
     }
 
-    /// `value` of `key` must be at least `factor` times that of `other`.
+    /// Requires `value >= factor * other`.
     fn at_least(&mut self, (key, value): (&str, Timespan), factor: u64, (other_key, other): (&str, Timespan)) {
         let least = other.times(factor);
         if value >= least {
@@ -78,7 +75,7 @@ impl Broken {
     }
 }
 
-fn cluster(sections: &Sections, broken: &mut Broken) {
+fn cluster(sections: &Sections, broken: &mut Violations) {
     let cluster = &sections.cluster;
     let is_name_byte = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if cluster.name.is_empty() {
@@ -134,7 +131,7 @@ fn cluster(sections: &Sections, broken: &mut Broken) {
     }
 }
 
-fn kafka(sections: &Sections, broken: &mut Broken) {
+fn kafka(sections: &Sections, broken: &mut Violations) {
     let kafka = &sections.kafka;
     if kafka.properties.get("bootstrap.servers").is_none() {
         broken.add(
@@ -145,7 +142,7 @@ fn kafka(sections: &Sections, broken: &mut Broken) {
     for (table, properties) in kafka.tables() {
         for (name, property) in properties.iter() {
             let key = format!("{table}.{name}");
-            if let Some((_, reason)) = REFUSED.iter().find(|(refused, _)| *refused == name) {
+            if let Some((_, reason)) = RESERVED_PROPERTIES.iter().find(|(refused, _)| *refused == name) {
                 broken.add(&key, format!("this property is not yours to set: {reason}"));
             } else if let Property::Text(text) = property
                 && !["sasl.oauthbearer.", "enable.sasl.oauthbearer.", "https."]
@@ -169,7 +166,7 @@ fn client_error(error: &rdkafka::error::KafkaError) -> String {
     }
 }
 
-fn topics(sections: &Sections, broken: &mut Broken) {
+fn topics(sections: &Sections, broken: &mut Violations) {
     let topics = &sections.topics;
     let ours = [
         ("topics.changelog", &topics.changelog),
@@ -215,8 +212,8 @@ fn topics(sections: &Sections, broken: &mut Broken) {
     );
 }
 
-/// Times of which 0 would mean a loop without rest or a wait that never succeeds.
-fn positive_times(sections: &Sections, broken: &mut Broken) {
+/// Rejects durations of 0 that would cause a busy loop or an immediate timeout.
+fn positive_times(sections: &Sections, broken: &mut Violations) {
     let Sections { active, failover, raft, replication, kafka, peers, cluster, checkpoint, topics, http, .. } =
         sections;
     for (key, value) in [
@@ -246,7 +243,7 @@ fn positive_times(sections: &Sections, broken: &mut Broken) {
     }
 }
 
-fn timers(sections: &Sections, broken: &mut Broken) {
+fn timers(sections: &Sections, broken: &mut Violations) {
     let Sections { active, failover, raft, .. } = sections;
     positive_times(sections, broken);
     let election_min = ("raft.election_timeout_min", raft.election_timeout_min);
@@ -284,7 +281,7 @@ fn timers(sections: &Sections, broken: &mut Broken) {
     );
 }
 
-fn counts(sections: &Sections, broken: &mut Broken) {
+fn counts(sections: &Sections, broken: &mut Violations) {
     let Sections { active, failover, replication, checkpoint, planner, raft, peers, .. } = sections;
     let u32_max = u64::from(u32::MAX);
     for (key, value, most) in [
@@ -305,7 +302,7 @@ fn counts(sections: &Sections, broken: &mut Broken) {
     broken.between("peers.frame_bytes_max", peers.frame_bytes_max.get(), 64 * 1024, i32::MAX as u64);
 }
 
-fn counts_of_http(sections: &Sections, broken: &mut Broken) {
+fn http_limits(sections: &Sections, broken: &mut Violations) {
     let (http, u32_max) = (&sections.http, u64::from(u32::MAX));
     for (key, value, most) in [
         ("http.body_bytes_max", http.body_bytes_max.get(), u64::MAX),

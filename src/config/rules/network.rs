@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::Broken;
+use super::Violations;
 use crate::sections::{Access, Sections};
 
-pub(super) fn addresses(sections: &Sections, broken: &mut Broken) {
+pub(super) fn addresses(sections: &Sections, broken: &mut Violations) {
     for (key, text) in [
         ("peers.listen", &sections.peers.listen),
         ("http.listen", &sections.http.listen),
@@ -48,18 +48,18 @@ pub(super) fn addresses(sections: &Sections, broken: &mut Broken) {
             ),
         );
     }
-    together(&peers_tls, "peers speak mutual TLS", broken);
+    all_or_none(&peers_tls, "peers speak mutual TLS", broken);
 }
 
-/// All of these files or none.
-fn together(files: &[(&str, &PathBuf)], all: &str, broken: &mut Broken) {
+/// Requires that either all of the files are set or none.
+fn all_or_none(files: &[(&str, &PathBuf)], all: &str, broken: &mut Violations) {
     let Some((set, path)) = files.iter().find(|(_, path)| is_set(path)) else { return };
     for (key, _) in files.iter().filter(|(_, path)| !is_set(path)) {
         broken.add(key, format!("it is empty, but {set} is \"{}\"; set all, so that {all}, or none", path.display()));
     }
 }
 
-pub(super) fn access(sections: &Sections, broken: &mut Broken) {
+pub(super) fn access(sections: &Sections, broken: &mut Violations) {
     let (auth, tls) = (&sections.auth, &sections.tls);
     if !is_set(&auth.tokens_file) {
         for (key, access) in [("auth.read", auth.read), ("auth.metrics", auth.metrics)] {
@@ -81,7 +81,7 @@ pub(super) fn access(sections: &Sections, broken: &mut Broken) {
         }
     }
     let https = [("tls.http_cert", &tls.http_cert), ("tls.http_key", &tls.http_key)];
-    together(&https, "HTTP is served over TLS", broken);
+    all_or_none(&https, "HTTP is served over TLS", broken);
     if is_set(&tls.http_client_ca) {
         broken.add(
             "tls.http_client_ca",

@@ -40,7 +40,7 @@ macro_rules! section {
 }
 pub(crate) use section;
 
-/// All sections, as read; empty texts that stand for a derived value are filled in by [`super::load`].
+/// All sections of the configuration. [`super::load`] fills in the empty settings that have derived defaults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -49,17 +49,17 @@ pub struct Sections {
     pub cluster: ClusterSection,
     /// This node.
     pub node: NodeSection,
-    /// Talk between the nodes.
+    /// Connections between nodes.
     pub peers: PeersSection,
     /// The Kafka client.
     pub kafka: KafkaSection,
-    /// Our topics.
+    /// The topics that hotspare writes.
     pub topics: TopicsSection,
     /// The input topic and how its records become readings.
     pub input: InputSection,
     /// Windows of event time.
     pub window: WindowsSection,
-    /// What is written for a window.
+    /// The content and format of window results.
     pub output: OutputSection,
     /// The active replica of a partition.
     pub active: ActiveSection,
@@ -77,7 +77,7 @@ pub struct Sections {
     pub checkpoint: CheckpointSection,
     /// The HTTP server.
     pub http: HttpSection,
-    /// Who may do what over HTTP.
+    /// HTTP authentication and roles.
     pub auth: AuthSection,
     /// Certificates and keys.
     pub tls: TlsSection,

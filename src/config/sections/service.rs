@@ -1,4 +1,4 @@
-//! Sections of what is around the data: http, auth, tls, log, metrics, drill.
+//! Operational sections: http, auth, tls, log, metrics, traces, drill.
 
 use std::path::PathBuf;
 
@@ -10,57 +10,57 @@ use super::section;
 section! {
     /// `[http]`: the HTTP server of a node.
     pub struct HttpSection {
-        /// Address `IP:PORT` of the API.
+        /// The `IP:PORT` of the API.
         pub listen: String = "127.0.0.1:7401".to_owned(),
-        /// Address `IP:PORT` of metrics and health. If empty: `listen`.
+        /// The `IP:PORT` for metrics and health checks. Default: `listen`.
         pub metrics_listen: String = String::new(),
-        /// Largest body of a request.
+        /// The maximum size of a request body.
         pub body_bytes_max: ByteSize = ByteSize::from_kib(64),
-        /// Largest head of a request.
+        /// The maximum size of the request headers.
         pub header_bytes_max: ByteSize = ByteSize::from_kib(16),
-        /// Longest time that a request may take.
+        /// Timeout for a whole request.
         pub request_timeout: Timespan = Timespan::from_secs(10),
-        /// Longest wait for the head of a request.
+        /// Timeout for receiving the request headers.
         pub header_timeout: Timespan = Timespan::from_secs(5),
-        /// Connections at the same time. Beyond that the one that is idle for longest gives way.
+        /// The maximum number of open connections. At the limit, the longest-idle connection is closed.
         pub connections_max: u32 = 512,
-        /// Requests of a kind at the same time. Health checks, scrapes of metrics, changes, waits for operations and all
-        /// others are a kind each.
+        /// The maximum number of concurrent requests per class. The classes are health checks, metric scrapes, changes,
+        /// waits for operations, and all others.
         pub requests_max: u32 = 128,
-        /// Queries for windows at the same time.
+        /// The maximum number of concurrent window queries.
         pub queries_max: u32 = 16,
-        /// Open status pages and other readers of `/v1/events` at the same time.
+        /// The maximum number of concurrent `/v1/events` streams, including open status pages.
         pub events_max: u32 = 128,
-        /// Windows in one answer to a query. The last series of an answer is given whole.
+        /// The maximum number of windows in a query response. The last series of a response is never truncated.
         pub query_windows_max: u32 = 10_000,
-        /// Host names under which requests are answered. If empty: any.
+        /// The accepted values of the `Host` header. Default: any.
         pub allowed_hosts: Vec<String> = Vec::new(),
-        /// `false`: no status page at `/`. `docs/status-page.md` describes the page.
+        /// Whether the status page is served at `/`. `docs/status-page.md` describes the page.
         pub page: bool = true,
     }
 }
 
-/// Who may read.
+/// The authentication that read requests need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
-    /// Everyone.
+    /// No authentication.
     Open,
-    /// Whoever has a token.
+    /// A valid token.
     Token,
 }
 
-/// Who may change something.
+/// Obsolete authentication modes for changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum WriteAccess {
-    /// Whoever has a token of enough rights.
+    /// A token with a sufficient role.
     Token,
-    /// Whoever has a certificate of enough rights.
+    /// A client certificate with a sufficient role.
     Certificate,
-    /// Either of them.
+    /// A token or a client certificate.
     Either,
 }
 
@@ -76,39 +76,39 @@ pub struct Certificate {
 }
 
 section! {
-    /// `[auth]`: who may do what over HTTP. `docs/security.md` has an example.
+    /// `[auth]`: HTTP authentication and roles. `docs/security.md` has an example.
     pub struct AuthSection {
-        /// Who may read the status: `open` is everybody, `token` is whoever has a token.
+        /// Access to the status: `open` allows everyone, and `token` requires a token.
         pub read: Access = Access::Open,
-        /// Who may read the metrics, as in `read`.
+        /// Access to the metrics: `open` or `token`.
         pub metrics: Access = Access::Open,
         /// Accepted without effect: changes always need a token.
         pub write: WriteAccess = WriteAccess::Token,
-        /// File with the tokens, a line `name role token` for each, perhaps with the last day after it. The roles are
-        /// `read`, `operate` and `admin`. Without a file nobody can change anything. A changed file counts at once.
+        /// The token file. Each line is `name role token`, optionally followed by the last valid day. The roles are
+        /// `read`, `operate` and `admin`. Without this file, the API is read-only. Edits take effect immediately.
         pub tokens_file: PathBuf = PathBuf::new(),
         /// Accepted without effect.
         pub certificates: Vec<Certificate> = Vec::new(),
-        /// Wrong tokens a second from one address. Beyond that the address has to wait.
+        /// The maximum number of invalid tokens per second from one address. Further attempts are throttled.
         pub failures_per_s_max: u32 = 10,
     }
 }
 
 section! {
-    /// `[tls]`: certificates and keys, as PEM files. A renewed file counts within 10 seconds.
+    /// `[tls]`: certificates and keys, as PEM files. A renewed file takes effect within 10 seconds.
     pub struct TlsSection {
         /// Certificate of the HTTP server at `http.listen`. Set it together with `http_key`.
         pub http_cert: PathBuf = PathBuf::new(),
-        /// Key of that certificate.
+        /// The private key of `http_cert`.
         pub http_key: PathBuf = PathBuf::new(),
-        /// Refused: certificates of HTTP clients are not read.
+        /// Must not be set: HTTP client certificates are not supported.
         pub http_client_ca: PathBuf = PathBuf::new(),
-        /// Certificate that this node shows to the others. It needs the slot as a DNS name, alone or before a dot.
-        /// Set `peer_cert`, `peer_key` and `peer_ca` together, on all nodes.
+        /// The certificate that this node presents to peers. One of its DNS names must be the slot, or start with the
+        /// slot and a dot. Set `peer_cert`, `peer_key` and `peer_ca` together, on all nodes.
         pub peer_cert: PathBuf = PathBuf::new(),
-        /// Key of that certificate.
+        /// The private key of `peer_cert`.
         pub peer_key: PathBuf = PathBuf::new(),
-        /// Authority that signs the nodes' certificates.
+        /// The CA that signs the certificates of the nodes.
         pub peer_ca: PathBuf = PathBuf::new(),
     }
 }
@@ -118,19 +118,18 @@ section! {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 
 section! {
     /// `[log]`: the log on standard error.
     pub struct LogSection {
-        /// `error`, `warn`, `info`, `debug` or `trace`. It may name parts of the program:
-        /// `info,hotspare::kafka=debug`.
+        /// `error`, `warn`, `info`, `debug` or `trace`. Modules can have their own level: `info,hotspare::kafka=debug`.
         pub level: String = "info".to_owned(),
-        /// `json`: one object a line. `text`: for people.
+        /// `json` for one object per line, or `text` for human-readable lines.
         pub format: LogFormat = LogFormat::Json,
     }
 }
@@ -138,8 +137,7 @@ section! {
 section! {
     /// `[metrics]`: what `/metrics` shows.
     pub struct MetricsSection {
-        /// `false`: one value for all partitions of a node, for clusters with so many partitions that Prometheus
-        /// suffers.
+        /// `false` aggregates the metrics over all partitions of a node, which reduces the number of Prometheus series.
         pub per_partition: bool = true,
     }
 }
@@ -147,27 +145,26 @@ section! {
 section! {
     /// `[traces]`: failovers as OpenTelemetry traces.
     pub struct TracesSection {
-        /// Address of a collector that takes OTLP over HTTP, such as `http://127.0.0.1:4318/v1/traces`. If empty: no
-        /// traces.
+        /// The URL of an OTLP/HTTP collector, such as `http://127.0.0.1:4318/v1/traces`. Default: no traces.
         pub endpoint: String = String::new(),
     }
 }
 
 section! {
-    /// `[drill]`: faults on purpose. Equal on all nodes.
+    /// `[drill]`: deliberate fault injection. Must be the same on all nodes.
     pub struct DrillSection {
-        /// `true`: `hotspare drill` may kill, freeze and cut off this node. `docs/drills.md` describes drills.
+        /// Whether `hotspare drill` may kill, freeze and isolate this node. `docs/drills.md` describes drills.
         pub enabled: bool = false,
-        /// `true`: no drill may touch this node, even if `drill.enabled` is set. For days on which nothing may fail.
+        /// `true` blocks drills on this node even if `drill.enabled` is set. Use this during a change freeze.
         pub protected: bool = false,
-        /// `true`: a drill sends readings of its own devices to the input topic, for inputs that are too quiet to
-        /// measure. The names of the devices begin with `hotspare-drill-`.
+        /// `true` lets a drill produce its own readings to an input topic that is too quiet to measure. Their device
+        /// names start with `hotspare-drill-`.
         pub probe: bool = false,
     }
 }
 
 impl DrillSection {
-    /// Why no drill may touch this node.
+    /// Why drills are not allowed on this node, or `None` if they are.
     #[must_use]
     pub fn refusal(&self) -> Option<&'static str> {
         match (self.protected, self.enabled) {

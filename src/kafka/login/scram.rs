@@ -1,5 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677) as Kafka's brokers speak it: names and passwords are taken as they are, without SASLprep,
-//! and there is no channel binding.
+//! SCRAM (RFC 5802, RFC 7677) as Kafka implements it: without SASLprep and without channel binding.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -11,12 +10,12 @@ use hotspare_system::sync::Mutex;
 
 use super::LoginError;
 
-/// Keys are made by thousands of rounds, which takes milliseconds, and a failover opens many connections at once.
-static KEYS: Mutex<BTreeMap<Origin, Keys>> = Mutex::new(BTreeMap::new());
-/// Above this all are forgotten: passwords and salts change seldom.
-const MOST_KEYS: usize = 100;
-/// Kafka's own limit is 16384. Whoever asks for more than this wants to keep us busy.
-const MOST_ROUNDS: u32 = 1_000_000;
+/// Caches derived keys. Derivation takes milliseconds, and a failover opens many connections at once.
+static KEYS: Mutex<BTreeMap<KeyInput, Keys>> = Mutex::new(BTreeMap::new());
+/// The cache is cleared at this size. Passwords and salts rarely change.
+const CACHED_KEYS_MAX: usize = 100;
+/// Bounds the CPU time that a server can demand. Kafka's own limit is 16,384.
+const ITERATIONS_MAX: u32 = 1_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Hash {
@@ -24,9 +23,8 @@ pub(super) enum Hash {
     Sha512,
 }
 
-/// What keys are made of.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Origin {
+struct KeyInput {
     hash: Hash,
     password: String,
     salt: Vec<u8>,
@@ -43,12 +41,12 @@ pub(super) struct Scram {
     hash: Hash,
     password: String,
     nonce: String,
-    /// The first message without its header, then all that both have signed.
-    said: String,
-    awaits: Awaits,
+    /// Starts as `client-first-message-bare` and grows into the `AuthMessage` of the RFC.
+    auth_message: String,
+    stage: Stage,
 }
 
-enum Awaits {
+enum Stage {
     Start,
     Salt,
     Signature(hmac::Tag),
@@ -74,9 +72,9 @@ impl Hash {
     }
 }
 
-impl Origin {
+impl KeyInput {
     fn keys(self) -> Keys {
-        // Who comes while they are made waits for them, rather than making them as well.
+        // Hold the lock during derivation, so that concurrent connections derive the keys only once.
         let mut known = KEYS.lock();
         if let Some(keys) = known.get(&self) {
             return keys.clone();
@@ -85,7 +83,7 @@ impl Origin {
         pbkdf2::derive(self.hash.pbkdf2(), self.rounds, &self.salt, self.password.as_bytes(), &mut salted);
         let keys =
             Keys { client: self.hash.sign(&salted, b"Client Key"), server: self.hash.sign(&salted, b"Server Key") };
-        if known.len() >= MOST_KEYS {
+        if known.len() >= CACHED_KEYS_MAX {
             known.clear();
         }
         known.insert(self, keys.clone());
@@ -93,7 +91,6 @@ impl Origin {
     }
 }
 
-/// A number that no login had before, as text.
 pub(super) fn nonce() -> String {
     STANDARD.encode(rand::random::<[u8; 24]>())
 }
@@ -102,19 +99,19 @@ impl Scram {
     pub(super) fn new(hash: Hash, user: &str, password: &str, nonce: String) -> Self {
         let user = user.replace('=', "=3D").replace(',', "=2C");
         let said = format!("n={user},r={nonce}");
-        Self { hash, password: password.to_owned(), nonce, said, awaits: Awaits::Start }
+        Self { hash, password: password.to_owned(), nonce, auth_message: said, stage: Stage::Start }
     }
 
     pub(super) fn step(&mut self, challenge: Option<&[u8]>) -> Result<Option<Vec<u8>>, LoginError> {
         let challenge = std::str::from_utf8(challenge.unwrap_or_default());
-        let challenge = challenge.map_err(|_| LoginError::Wrong("it is no text"))?;
-        match &self.awaits {
-            Awaits::Start => {
-                self.awaits = Awaits::Salt;
-                Ok(Some(format!("n,,{}", self.said).into_bytes()))
+        let challenge = challenge.map_err(|_| LoginError::InvalidResponse("it is no text"))?;
+        match &self.stage {
+            Stage::Start => {
+                self.stage = Stage::Salt;
+                Ok(Some(format!("n,,{}", self.auth_message).into_bytes()))
             }
-            Awaits::Salt => self.prove(challenge).map(Some),
-            Awaits::Signature(expected) => {
+            Stage::Salt => self.prove(challenge).map(Some),
+            Stage::Signature(expected) => {
                 let signature = field(challenge, "v=").and_then(|text| STANDARD.decode(text).ok());
                 match signature {
                     Some(signature)
@@ -122,35 +119,37 @@ impl Scram {
                     {
                         Ok(None)
                     }
-                    _ => Err(refused(challenge).unwrap_or(LoginError::Wrong("it does not know the password"))),
+                    _ => {
+                        Err(refused(challenge).unwrap_or(LoginError::InvalidResponse("it does not know the password")))
+                    }
                 }
             }
         }
     }
 
-    /// Answers salt and rounds with the proof that we know the password.
+    /// Builds the client's final message, with the proof that it knows the password.
     fn prove(&mut self, challenge: &str) -> Result<Vec<u8>, LoginError> {
         if let Some(refused) = refused(challenge) {
             return Err(refused);
         }
         let nonce =
             field(challenge, "r=").filter(|nonce| nonce.len() > self.nonce.len() && nonce.starts_with(&self.nonce));
-        let nonce = nonce.ok_or(LoginError::Wrong("it answers another login"))?;
+        let nonce = nonce.ok_or(LoginError::InvalidResponse("it answers another login"))?;
         let salt = field(challenge, "s=").and_then(|salt| STANDARD.decode(salt).ok());
-        let salt = salt.ok_or(LoginError::Wrong("it has no salt"))?;
+        let salt = salt.ok_or(LoginError::InvalidResponse("it has no salt"))?;
         let rounds = field(challenge, "i=").and_then(|rounds| rounds.parse().ok());
-        let rounds = rounds.filter(|rounds: &NonZeroU32| rounds.get() <= MOST_ROUNDS);
-        let rounds = rounds.ok_or(LoginError::Wrong("it has no number of rounds that can be done"))?;
-        let keys = Origin { hash: self.hash, password: self.password.clone(), salt, rounds }.keys();
+        let rounds = rounds.filter(|rounds: &NonZeroU32| rounds.get() <= ITERATIONS_MAX);
+        let rounds = rounds.ok_or(LoginError::InvalidResponse("it has no number of rounds that can be done"))?;
+        let keys = KeyInput { hash: self.hash, password: self.password.clone(), salt, rounds }.keys();
 
-        // "biws" is "n,,".
+        // "biws" is the GS2 header "n,," in base64.
         let last = format!("c=biws,r={nonce}");
-        self.said = format!("{},{challenge},{last}", self.said);
+        self.auth_message = format!("{},{challenge},{last}", self.auth_message);
         let stored = digest::digest(self.hash.hmac().digest_algorithm(), keys.client.as_ref());
-        let signature = self.hash.sign(stored.as_ref(), self.said.as_bytes());
+        let signature = self.hash.sign(stored.as_ref(), self.auth_message.as_bytes());
         let proof: Vec<u8> =
             keys.client.as_ref().iter().zip(signature.as_ref()).map(|(key, sign)| key ^ sign).collect();
-        self.awaits = Awaits::Signature(self.hash.sign(keys.server.as_ref(), self.said.as_bytes()));
+        self.stage = Stage::Signature(self.hash.sign(keys.server.as_ref(), self.auth_message.as_bytes()));
         Ok(format!("{last},p={}", STANDARD.encode(proof)).into_bytes())
     }
 }

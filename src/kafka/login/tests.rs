@@ -37,7 +37,7 @@ fn example() -> Scram {
 const SALT: &str = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
 
 #[test]
-fn scram_answers_like_the_example_of_its_standard() {
+fn scram_matches_the_rfc_example() {
     let mut scram = example();
     assert_eq!(
         text(scram.step(Some(SALT.as_bytes())).unwrap()),
@@ -53,7 +53,7 @@ fn a_server_that_does_not_know_the_password_is_no_broker() {
         scram.step(Some(SALT.as_bytes())).unwrap();
         assert_eq!(
             scram.step(Some(last.as_bytes())),
-            Err(LoginError::Wrong("it does not know the password")),
+            Err(LoginError::InvalidResponse("it does not know the password")),
             "{last}"
         );
     }
@@ -67,7 +67,7 @@ fn a_server_that_does_not_know_the_password_is_no_broker() {
         ("r=rOprNGfwEbeRWgbNEkqOx,s=AAAA,i=0", "it has no number of rounds that can be done"),
         ("r=rOprNGfwEbeRWgbNEkqOx,s=AAAA,i=4000000000", "it has no number of rounds that can be done"),
     ] {
-        assert_eq!(example().step(Some(first.as_bytes())), Err(LoginError::Wrong(why)));
+        assert_eq!(example().step(Some(first.as_bytes())), Err(LoginError::InvalidResponse(why)));
     }
 }
 
@@ -99,7 +99,7 @@ fn scram_by_sha_512_agrees_with_another_implementation() {
 }
 
 #[test]
-fn a_refused_token_is_told_in_the_brokers_words() {
+fn a_rejected_token_reports_the_brokers_reason() {
     let properties = of(&[
         ("sasl.mechanism", "OAUTHBEARER"),
         ("enable.sasl.oauthbearer.unsecure.jwt", "true"),
@@ -118,7 +118,7 @@ fn a_refused_token_is_told_in_the_brokers_words() {
 }
 
 #[test]
-fn what_is_missing_for_a_login_is_named() {
+fn missing_sasl_properties_are_named() {
     for (properties, why) in [
         (
             of(&[]),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::Code;
-use super::coordinator::{Coordinator, Marker, Place};
+use super::coordinator::{Coordinator, Marker, TopicPartition};
 use super::partition::{Entry, Isolation, NewRecord, Partition, Producer, TopicConfig};
 
 #[derive(Debug, Clone)]
@@ -15,10 +15,8 @@ struct Topic {
     partitions: Vec<Partition>,
 }
 
-/// Where a partition begins and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// First offset.
     pub start: i64,
     /// Last stable offset.
     pub stable: i64,
@@ -26,8 +24,8 @@ pub struct Bounds {
     pub end: i64,
 }
 
-/// A Kafka cluster of one broker. It does nothing by itself: markers are written, transactions time out and logs are
-/// compacted when the caller says so.
+/// A Kafka cluster with one broker and no background work. The caller triggers markers, transaction timeouts and
+/// compaction.
 #[derive(Debug, Clone, Default)]
 pub struct Kafka {
     now_ms: i64,
@@ -36,7 +34,7 @@ pub struct Kafka {
     topics_created: u128,
     coordinator: Coordinator,
     /// Partitions that will miss their next commit marker (true) or abort marker (false).
-    markers_to_lose: BTreeSet<(Place, bool)>,
+    markers_to_lose: BTreeSet<(TopicPartition, bool)>,
     markers_lost: u64,
 }
 
@@ -47,7 +45,7 @@ impl Kafka {
         self.now_ms
     }
 
-    /// Lets the broker's clock go on to this time, never back, and ends the transactions whose time is over.
+    /// Advances the broker's clock, never backwards, and aborts transactions that have timed out.
     pub fn advance_to(&mut self, now_ms: i64) {
         self.now_ms = self.now_ms.max(now_ms);
         if !self.unavailable {
@@ -55,21 +53,18 @@ impl Kafka {
         }
     }
 
-    /// Begins or ends a spell in which nobody gets an answer.
+    /// Starts or ends an outage.
     pub fn set_available(&mut self, available: bool) {
         self.unavailable = !available;
     }
 
-    /// False in a spell in which nobody gets an answer; the requests below are then not to be made.
+    /// False during an outage, when callers must not send requests.
     #[must_use]
     pub fn is_available(&self) -> bool {
         !self.unavailable
     }
 
     /// Creates a topic with a new id.
-    ///
-    /// # Errors
-    /// [`Code::TopicAlreadyExists`].
     pub fn create_topic(&mut self, name: &str, partitions: u32, config: TopicConfig) -> Result<(), Code> {
         if self.topics.contains_key(name) {
             return Err(Code::TopicAlreadyExists);
@@ -80,22 +75,18 @@ impl Kafka {
         Ok(())
     }
 
-    /// Removes a topic with all its records.
-    ///
-    /// # Errors
-    /// [`Code::UnknownTopicOrPartition`].
     pub fn delete_topic(&mut self, name: &str) -> Result<(), Code> {
         self.topics.remove(name).map(drop).ok_or(Code::UnknownTopicOrPartition)
     }
 
-    /// Id of a topic and number of its partitions, if it exists.
+    /// The topic id and the partition count.
     #[must_use]
     pub fn describe(&self, name: &str) -> Option<(Uuid, u32)> {
         let topic = self.topics.get(name)?;
         Some((topic.id, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX)))
     }
 
-    /// The partitions of compacted topics, by name of the topic and number.
+    /// The topic name and number of each compacted partition.
     #[must_use]
     pub fn compacted(&self) -> Vec<(String, u32)> {
         let compacted = self.topics.iter().filter(|(_, topic)| topic.config.compact);
@@ -115,10 +106,8 @@ impl Kafka {
         Ok((partition, &topic.config))
     }
 
-    /// `InitProducerId` of a client that has no producer yet.
-    ///
-    /// # Errors
-    /// [`Code::ConcurrentTransactions`] as long as the transaction of whoever had the id is being ended; ask again.
+    /// `InitProducerId` of a new producer. Returns the retriable [`Code::ConcurrentTransactions`] until the previous
+    /// producer's transaction is complete.
     pub fn init_producer_id(&mut self, transactional_id: &str, timeout_ms: i64) -> Result<Producer, Code> {
         self.coordinator.init(transactional_id, timeout_ms)
     }
@@ -129,9 +118,6 @@ impl Kafka {
     }
 
     /// `AddPartitionsToTxn` with one partition.
-    ///
-    /// # Errors
-    /// No such partition, the producer is fenced, or its last transaction is still being ended.
     pub fn add_partition(
         &mut self,
         transactional_id: &str,
@@ -143,11 +129,7 @@ impl Kafka {
         self.coordinator.add(transactional_id, producer, (topic.to_owned(), partition), self.now_ms)
     }
 
-    /// `Produce` with one batch of a transaction, whose first record has this sequence number (0 for the first batch of
-    /// a producer in a partition). Gives the offset of that record.
-    ///
-    /// # Errors
-    /// No such partition, a record that is refused (the batch then is, as a whole), no transaction, or a fenced producer.
+    /// `Produce` with one transactional batch and its base sequence. Returns the base offset.
     pub fn produce(
         &mut self,
         transactional_id: &str,
@@ -165,45 +147,38 @@ impl Kafka {
         log.append(producer, sequence, records, config, now_ms)
     }
 
-    /// `Produce` with one batch of no transaction and no sequence, as a sensor's gateway may do. Gives its first offset.
-    ///
-    /// # Errors
-    /// No such partition, or a record that is refused.
+    /// `Produce` with one batch of a non-idempotent producer. Returns the base offset.
     pub fn append(&mut self, topic: &str, partition: u32, records: &[NewRecord]) -> Result<i64, Code> {
         let now_ms = self.now_ms;
         let (log, config) = self.partition_mut(topic, partition)?;
         log.append_plain(records, config, now_ms)
     }
 
-    /// `EndTxn`. It is decided when this answers; readers see it when the markers are written.
-    ///
-    /// # Errors
-    /// No transaction, or a fenced producer.
+    /// `EndTxn`. The outcome is final on return, but readers see it only after the markers are written.
     pub fn end_transaction(&mut self, transactional_id: &str, producer: Producer, commit: bool) -> Result<(), Code> {
         self.coordinator.end(transactional_id, producer, commit)
     }
 
-    /// Forgets all transactional ids that are in no transaction, as after a week in which nobody used them.
+    /// Expires all idle transactional ids, as `transactional.id.expiration.ms` does.
     pub fn expire_transactional_ids(&mut self) {
         for id in self.coordinator.ids() {
             self.coordinator.expire(&id);
         }
     }
 
-    /// How many markers are decided and not yet written.
+    /// The number of pending markers.
     #[must_use]
     pub fn markers(&self) -> usize {
         self.coordinator.markers().len()
     }
 
-    /// Writes one of the markers that are missing, counted from 0.
+    /// Writes the pending marker with this index.
     pub fn write_marker(&mut self, index: usize) {
         if let Some(marker) = self.coordinator.markers().get(index) {
             self.mark(marker);
         }
     }
 
-    /// Writes all markers that are missing.
     pub fn write_markers(&mut self) {
         for marker in self.coordinator.markers() {
             self.mark(&marker);
@@ -242,11 +217,8 @@ impl Kafka {
         self.unavailable = false;
     }
 
-    /// Loses the tail of a partition from the batch that holds this offset, as a power cut or an unclean election does, and starts
-    /// a new leader epoch. Segments that the cleaner has rewritten stay. Returns the new end.
-    ///
-    /// # Errors
-    /// [`Code::UnknownTopicOrPartition`].
+    /// Loses the tail of a partition from the batch that holds this offset, as a power cut or an unclean election does,
+    /// and starts a new leader epoch. Segments that the cleaner has rewritten stay. Returns the new end.
     pub fn truncate(&mut self, topic: &str, partition: u32, offset: i64) -> Result<i64, Code> {
         let (log, _) = self.partition_mut(topic, partition)?;
         log.truncate(offset);
@@ -255,9 +227,6 @@ impl Kafka {
     }
 
     /// Deletes a topic and creates it again with the same settings, empty and with a new id.
-    ///
-    /// # Errors
-    /// [`Code::UnknownTopicOrPartition`].
     pub fn recreate_topic(&mut self, name: &str) -> Result<(), Code> {
         let topic = self.topics.remove(name).ok_or(Code::UnknownTopicOrPartition)?;
         self.create_topic(name, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX), topic.config)
@@ -265,8 +234,8 @@ impl Kafka {
 
     fn mark(&mut self, marker: &Marker) {
         let now_ms = self.now_ms;
-        let (topic, partition) = &marker.place;
-        if self.markers_to_lose.remove(&(marker.place.clone(), marker.commit)) {
+        let (topic, partition) = &marker.partition;
+        if self.markers_to_lose.remove(&(marker.partition.clone(), marker.commit)) {
             self.markers_lost += 1;
         } else if let Ok((log, config)) = self.partition_mut(topic, *partition) {
             log.mark(marker.producer, marker.commit, config, now_ms);
@@ -274,20 +243,12 @@ impl Kafka {
         self.coordinator.marked(marker);
     }
 
-    /// Where a partition begins and ends.
-    ///
-    /// # Errors
-    /// [`Code::UnknownTopicOrPartition`].
     pub fn bounds(&self, topic: &str, partition: u32) -> Result<Bounds, Code> {
         let log = self.partition(topic, partition)?;
         Ok(Bounds { start: log.start, stable: log.stable(), end: log.end })
     }
 
-    /// The next records from an offset, at most so many, and the position after them, which passes over all that this
-    /// isolation does not see.
-    ///
-    /// # Errors
-    /// No such partition or offset.
+    /// Returns up to `max` records from an offset, and the next fetch offset.
     pub fn fetch(
         &self,
         topic: &str,
@@ -299,18 +260,12 @@ impl Kafka {
         self.partition(topic, partition)?.fetch(from, isolation, most)
     }
 
-    /// Everything that stands in a partition, control records too.
-    ///
-    /// # Errors
-    /// [`Code::UnknownTopicOrPartition`].
+    /// All entries of a partition, including control records.
     pub fn entries(&self, topic: &str, partition: u32) -> Result<Vec<&Entry>, Code> {
         Ok(self.partition(topic, partition)?.entries().collect())
     }
 
-    /// One pass of the log cleaner, if the topic is compacted.
-    ///
-    /// # Errors
-    /// [`Code::UnknownTopicOrPartition`].
+    /// Runs one pass of the log cleaner, if the topic is compacted.
     pub fn compact(&mut self, topic: &str, partition: u32) -> Result<(), Code> {
         let now_ms = self.now_ms;
         let (log, config) = self.partition_mut(topic, partition)?;
@@ -321,9 +276,6 @@ impl Kafka {
     }
 
     /// Removes the records before an offset, as retention or `DeleteRecords` does.
-    ///
-    /// # Errors
-    /// No such partition or offset.
     pub fn delete_before(&mut self, topic: &str, partition: u32, offset: i64) -> Result<(), Code> {
         self.partition_mut(topic, partition)?.0.delete_before(offset)
     }

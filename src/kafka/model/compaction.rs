@@ -1,4 +1,4 @@
-//! What the log cleaner does to a compacted partition in one pass (Kafka's `Cleaner`, KIP-534 for tombstones).
+//! One pass of the log cleaner (Kafka's `Cleaner`; KIP-534 for tombstones).
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,8 @@ use bytes::Bytes;
 use super::partition::{Content, Entry, Partition};
 
 impl Partition {
-    /// Goes over whole segments, up to the active one or the first with something that is not stable. Of each key the last
-    /// committed record stays; a tombstone stays until `delete_retention_ms` after the first pass that met it; aborted
-    /// records go at once.
+    /// Cleans whole segments before the active segment and the last stable offset. Keeps the last committed record of
+    /// each key and drops aborted records. A tombstone expires `delete_retention_ms` after the first pass over it.
     pub(super) fn compact(&mut self, delete_retention_ms: i64, now_ms: i64) {
         let until = self.cleanable_until();
         if until <= self.dirty_from {
@@ -40,7 +39,7 @@ impl Partition {
         self.dirty_from = until;
     }
 
-    /// The last offset of each key between what was cleaned before and `until`.
+    /// The last offset of each key in the dirty range before `until`.
     fn last_offsets(&self, until: i64) -> BTreeMap<Bytes, i64> {
         let dirty = |entry: &&Entry| (self.dirty_from..until).contains(&entry.offset) && !self.is_aborted(entry);
         let key = |entry: &Entry| Some((entry.data()?.key.clone()?, entry.offset));

@@ -1,12 +1,12 @@
-//! The transaction coordinator: which producer owns a transactional id, and what its transaction waits for.
+//! The model of the transaction coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Code;
 use super::partition::Producer;
 
-/// A partition by the name of its topic. Transactions know topics by name, so they outlive the re-creation of one.
-pub(super) type Place = (String, u32);
+/// Transactions refer to topics by name, so they outlive the recreation of a topic.
+pub(super) type TopicPartition = (String, u32);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -28,15 +28,15 @@ struct Transaction {
     producer: Producer,
     timeout_ms: i64,
     state: State,
-    /// What the transaction writes to; once it is decided, where its marker is missing.
-    places: BTreeSet<Place>,
+    /// The partitions of the transaction. After the decision, only those that still lack the marker.
+    partitions: BTreeSet<TopicPartition>,
 }
 
 /// A marker that is decided and not yet written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Marker {
     pub(super) transactional_id: String,
-    pub(super) place: Place,
+    pub(super) partition: TopicPartition,
     pub(super) producer: Producer,
     pub(super) commit: bool,
 }
@@ -50,13 +50,14 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    /// `InitProducerId` without a producer of one's own: fences whoever had the id. While a transaction is being ended, and
-    /// where this call has to end one, the answer is to ask again.
+    /// `InitProducerId` of a new producer, which fences the previous one. The caller must retry until any open
+    /// transaction is complete.
     pub(super) fn init(&mut self, transactional_id: &str, timeout_ms: i64) -> Result<Producer, Code> {
         let fresh = Producer { id: self.next_producer_id, epoch: 0 };
         let Some(transaction) = self.transactions.get_mut(transactional_id) else {
             self.next_producer_id += 1;
-            let transaction = Transaction { producer: fresh, timeout_ms, state: State::Empty, places: BTreeSet::new() };
+            let transaction =
+                Transaction { producer: fresh, timeout_ms, state: State::Empty, partitions: BTreeSet::new() };
             self.transactions.insert(transactional_id.to_owned(), transaction);
             return Ok(fresh);
         };
@@ -108,7 +109,7 @@ impl Coordinator {
         &mut self,
         transactional_id: &str,
         producer: Producer,
-        place: Place,
+        place: TopicPartition,
         now_ms: i64,
     ) -> Result<(), Code> {
         let transaction = self.owned(transactional_id, producer)?;
@@ -117,21 +118,26 @@ impl Coordinator {
             State::Ongoing { .. } => {}
             State::Empty | State::Complete { .. } => transaction.state = State::Ongoing { since_ms: now_ms },
         }
-        transaction.places.insert(place);
+        transaction.partitions.insert(place);
         Ok(())
     }
 
-    /// KIP-890: a partition that has nothing of the transaction yet asks whether there is one.
-    pub(super) fn verify(&mut self, transactional_id: &str, producer: Producer, place: &Place) -> Result<(), Code> {
+    /// KIP-890: before its first append, a leader verifies that its partition was added to the transaction.
+    pub(super) fn verify(
+        &mut self,
+        transactional_id: &str,
+        producer: Producer,
+        place: &TopicPartition,
+    ) -> Result<(), Code> {
         let transaction = self.owned(transactional_id, producer)?;
         match transaction.state {
-            State::Ongoing { .. } if transaction.places.contains(place) => Ok(()),
+            State::Ongoing { .. } if transaction.partitions.contains(place) => Ok(()),
             State::Prepared { .. } => Err(Code::ConcurrentTransactions),
             _ => Err(Code::InvalidTxnState),
         }
     }
 
-    /// `EndTxn`. Asked again after it took effect it answers the same.
+    /// `EndTxn`. A retry after completion succeeds again.
     pub(super) fn end(&mut self, transactional_id: &str, producer: Producer, commit: bool) -> Result<(), Code> {
         let transaction = self.owned(transactional_id, producer)?;
         match transaction.state {
@@ -145,7 +151,7 @@ impl Coordinator {
         }
     }
 
-    /// Aborts, with a new epoch, what has been open for longer than its timeout.
+    /// Aborts the transactions that have timed out, and bumps their epochs.
     pub(super) fn time_out(&mut self, now_ms: i64) {
         for transaction in self.transactions.values_mut() {
             if let State::Ongoing { since_ms } = transaction.state
@@ -164,33 +170,32 @@ impl Coordinator {
         }
     }
 
-    /// The transactional ids that are known.
     pub(super) fn ids(&self) -> Vec<String> {
         self.transactions.keys().cloned().collect()
     }
 
-    /// What is to be written, in the order of transactional ids and places.
+    /// The pending markers, ordered by transactional id and partition.
     pub(super) fn markers(&self) -> Vec<Marker> {
         let mut markers = Vec::new();
         for (id, transaction) in &self.transactions {
             let State::Prepared { commit } = transaction.state else { continue };
-            let marker = |place: &Place| Marker {
+            let marker = |place: &TopicPartition| Marker {
                 transactional_id: id.clone(),
-                place: place.clone(),
+                partition: place.clone(),
                 producer: transaction.producer,
                 commit,
             };
-            markers.extend(transaction.places.iter().map(marker));
+            markers.extend(transaction.partitions.iter().map(marker));
         }
         markers
     }
 
-    /// A marker was written, or its partition is gone. With the last one the transaction is complete.
+    /// Records that a marker was written or skipped. The last marker completes the transaction.
     pub(super) fn marked(&mut self, marker: &Marker) {
         let Some(transaction) = self.transactions.get_mut(&marker.transactional_id) else { return };
         if let State::Prepared { commit } = transaction.state {
-            transaction.places.remove(&marker.place);
-            if transaction.places.is_empty() {
+            transaction.partitions.remove(&marker.partition);
+            if transaction.partitions.is_empty() {
                 transaction.state = State::Complete { commit };
             }
         }

@@ -1,4 +1,4 @@
-//! The way of a request to the modelled broker.
+//! The unreliable network between a client and the modelled broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,18 +8,16 @@ use hotspare_system::sync::Mutex;
 use super::{Choice, Code, Kafka, World};
 use crate::LogError;
 
-/// Between attempts of a request that was not answered or may be asked again.
 const RETRY_GAP: Duration = Duration::from_millis(5);
 
 /// Max events of one poll, as with the real reader.
 const BATCH_EVENTS: usize = 1024;
 
-/// Why a request has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Failure {
-    /// Whether it took effect is not known.
+    /// The request may or may not have taken effect.
     #[error("no answer")]
-    NoAnswer,
+    NoResponse,
     #[error("broker refused with {0}")]
     Refused(#[from] Code),
 }
@@ -41,41 +39,39 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Asks once.
-    pub(super) fn ask<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
+    pub(super) fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
         self.world.travel();
-        let answer = self.answer(request);
+        let answer = self.handle(request);
         self.world.travel();
         answer
     }
 
-    fn answer<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
+    fn handle<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
         let mut kafka = self.kafka.lock();
         kafka.advance_to(self.world.now_ms());
         if !kafka.is_available() {
-            return Err(Failure::NoAnswer);
+            return Err(Failure::NoResponse);
         }
         self.work_in_background(&mut kafka);
         match self.world.choose(Choice::Request, 3) {
             0 => Ok(request(&mut kafka)?),
-            1 => Err(Failure::NoAnswer),
+            1 => Err(Failure::NoResponse),
             _ => {
                 let _lost = request(&mut kafka);
-                Err(Failure::NoAnswer)
+                Err(Failure::NoResponse)
             }
         }
     }
 
-    /// Asks until there is an answer that stands, or for so long.
-    pub(super) fn persist<T>(
+    pub(super) fn retry_until_deadline<T>(
         &self,
         within: Duration,
         mut request: impl FnMut(&mut Kafka) -> Result<T, Code>,
     ) -> Result<T, Failure> {
         let begin_ms = self.world.now_ms();
         loop {
-            match self.ask(&mut request) {
-                Err(failure @ (Failure::NoAnswer | Failure::Refused(Code::ConcurrentTransactions))) => {
+            match self.call(&mut request) {
+                Err(failure @ (Failure::NoResponse | Failure::Refused(Code::ConcurrentTransactions))) => {
                     if u128::try_from(self.world.now_ms() - begin_ms).is_ok_and(|waited| waited > within.as_millis()) {
                         return Err(failure);
                     }
@@ -88,7 +84,7 @@ impl Link {
 
     /// How many records the next response may hold.
     pub(super) fn response_size(&self) -> usize {
-        match self.world.choose(Choice::Answer, 20) {
+        match self.world.choose(Choice::ResponseSize, 20) {
             0 => BATCH_EVENTS,
             few => few,
         }
@@ -105,7 +101,7 @@ impl Link {
         let compacted = kafka.compacted();
         let chosen = self.world.choose(Choice::Compaction, 1 + compacted.len());
         if let Some((topic, partition)) = chosen.checked_sub(1).and_then(|index| compacted.get(index)) {
-            // It was just listed.
+            // The partition was just listed, so it exists.
             let _exists = kafka.compact(topic, *partition);
         }
     }

@@ -11,19 +11,16 @@ use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
 use super::{Bounds, Code, Content, Entry, Kafka, World};
 use crate::{
-    Chunk, Fenced, Log, LogEntry, LogError, LogIdentity, OwnedRecord, Reader, Topic, TopicNames, Topics, Writer as _,
+    Chunk, FenceResult, Log, LogEntry, LogError, LogIdentity, OwnedRecord, Reader, Topic, TopicNames, Topics,
+    Writer as _,
 };
 
-/// What a [`ModelLog`] needs to know; the names mean the same as in [`KafkaOptions`](crate::kafka::KafkaOptions).
+/// The subset of [`KafkaOptions`](crate::KafkaOptions) that the model uses.
 #[derive(Debug, Clone)]
 pub struct ModelOptions {
-    /// Prefix of the transactional ids: `<cluster>-<partition>`.
     pub cluster: String,
-    /// What its topics are called.
     pub topics: TopicNames,
-    /// After so long the broker ends a transaction that nobody ends.
     pub transaction_timeout: Duration,
-    /// Longest time of a request.
     pub operation_timeout: Duration,
 }
 
@@ -40,7 +37,6 @@ pub struct ModelLog {
 }
 
 impl ModelLog {
-    /// A client of this broker in this world.
     #[must_use]
     pub fn new(kafka: Arc<Mutex<Kafka>>, world: Arc<dyn World>, options: ModelOptions) -> Self {
         Self { link: Link { kafka, world }, options: Arc::new(options) }
@@ -57,8 +53,8 @@ impl Topics for ModelLog {
         reader::bounds(&self.link, self.options.topics.of(topic), partition, self.options.operation_timeout)
     }
 
-    fn before(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        Ok(self.link.persist(self.options.operation_timeout, |kafka| {
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        Ok(self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
             let log = kafka.partition(self.options.topics.of(topic), partition.0)?;
             let first = log.entries().find(|entry| entry.data().is_some_and(|data| data.timestamp_ms >= time_ms));
             Ok(Offset(first.map_or(log.end, |entry| entry.offset).min(log.stable())))
@@ -67,7 +63,7 @@ impl Topics for ModelLog {
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(self.options.topics.of(topic)));
-        let found = self.link.persist(self.options.operation_timeout, describe)?;
+        let found = self.link.retry_until_deadline(self.options.operation_timeout, describe)?;
         Ok(found.map(|(_, partitions)| partitions))
     }
 }
@@ -75,7 +71,7 @@ impl Topics for ModelLog {
 impl Log for ModelLog {
     fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
         let (options, name) = (&self.options, self.options.topics.of(Topic::Input).to_owned());
-        let found = self.link.persist(options.operation_timeout, |kafka| Ok(kafka.describe(&name)))?;
+        let found = self.link.retry_until_deadline(options.operation_timeout, |kafka| Ok(kafka.describe(&name)))?;
         let mut reader = ModelReader::new(self.link.clone(), name, options.operation_timeout);
         reader.topic_id = found.map(|(id, _)| id);
         Ok(Box::new(reader))
@@ -83,23 +79,22 @@ impl Log for ModelLog {
 
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         let ask = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.input, partition.0);
-        let bounds = self.link.persist(self.options.operation_timeout, ask)?;
+        let bounds = self.link.retry_until_deadline(self.options.operation_timeout, ask)?;
         Ok((Offset(bounds.stable), Offset(bounds.end)))
     }
 
-    /// There is nothing to connect.
     fn prepare(&self, _partition: PartitionId) -> Result<(), LogError> {
         Ok(())
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<Fenced, LogError> {
+    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
         let writer = ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition)?;
-        Ok(Fenced { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
+        Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
     }
 
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
         let entries_max = self.link.response_size();
-        Ok(self.link.persist(self.options.operation_timeout, |kafka| {
+        Ok(self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
             let read = |(topic, from): &(Topic, Offset)| {
                 chunk(kafka, self.options.topics.of(*topic), partition, from.0, entries_max)
             };
@@ -111,7 +106,7 @@ impl Log for ModelLog {
 
     fn identity(&self) -> Result<LogIdentity, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(&self.options.topics.changelog));
-        let found = self.link.persist(self.options.operation_timeout, describe)?;
+        let found = self.link.retry_until_deadline(self.options.operation_timeout, describe)?;
         Ok(LogIdentity {
             kafka_cluster_id: "model".to_owned(),
             changelog_topic_id: found.map(|(id, _)| id.to_string()).unwrap_or_default(),

@@ -1,10 +1,8 @@
 //! A Kafka in memory, for simulations and tests: deterministic, without threads and without a clock of its own.
 //!
-//! [`Kafka`] is the broker: requests change it, and what a real broker does in the background (writing markers, timing out
-//! transactions, compacting) happens when it is told to. [`ModelLog`] is [`Log`](super::Log) on it, as
-//! [`KafkaLog`](super::kafka::KafkaLog) is on a real one; the [`World`] around it gives the time and takes every
-//! choice that a real cluster leaves to chance. `tests/log.rs` runs the same scenarios on the model and on a real Kafka, and
-//! demands the same trace.
+//! [`Kafka`] is the broker, and [`ModelLog`] implements [`Log`](crate::Log) on it. A [`World`] provides the time and
+//! all random choices. `tests/log/` runs the same scenarios on the model and on a real Kafka and requires the same
+//! trace.
 //!
 //! # What is modelled, as of Kafka 4.3 and as librdkafka asks (no transactions of version 2, KIP-890 part 2)
 //!
@@ -21,9 +19,9 @@
 //! - transactional ids that are forgotten after long silence;
 //! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;
 //! - leader epochs, and tails that are lost together with their producer state (KIP-101, KIP-320);
-//! - requests and answers that get lost, and spells without any answer.
+//! - lost requests, lost responses and outages.
 //!
-//! # What is not
+//! # What is not modelled
 //!
 //! More than one broker (replication, the high watermark), consumer groups, quotas, authorization, idempotent producers
 //! without transactions, compression and sizes of envelopes, removal of markers and of empty batches by the cleaner (no reader can
@@ -44,9 +42,9 @@ mod writer;
 pub use self::broker::{Bounds, Kafka};
 pub use self::log::{ModelLog, ModelOptions};
 pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};
-pub use self::world::{Choice, Seeded, World};
+pub use self::world::{Choice, SeededWorld, World};
 
-/// Kafka's error codes, as far as the model gives them.
+/// The Kafka error codes that the model returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{self:?}")]
 pub enum Code {
@@ -65,7 +63,7 @@ pub enum Code {
 }
 
 impl Code {
-    /// The producer is not the newest of its transactional id.
+    /// Whether a newer producer owns the transactional id.
     fn is_fenced(self) -> bool {
         matches!(self, Self::InvalidProducerEpoch | Self::InvalidProducerIdMapping)
     }

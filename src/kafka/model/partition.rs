@@ -1,4 +1,4 @@
-//! One partition's log: offsets, transactions' traces in it, and what readers of either isolation see.
+//! The log of one partition, with its producer state and transaction index.
 
 use std::collections::BTreeMap;
 
@@ -6,30 +6,24 @@ use bytes::Bytes;
 
 use super::Code;
 
-/// Who writes: an id that the coordinator gave, and how often it was given anew.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Producer {
-    /// Stays with a transactional id.
     pub id: i64,
-    /// Grows with each fence; the broker refuses lower ones.
     pub epoch: i16,
 }
 
 impl Producer {
-    /// Who writes without transactions.
+    /// A non-transactional producer.
     pub(super) const NONE: Self = Self { id: -1, epoch: -1 };
 }
 
-/// A record to write.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NewRecord {
     /// Milliseconds since 1970 by the producer's clock.
     pub timestamp_ms: i64,
-    /// Key, if any.
     pub key: Option<Bytes>,
-    /// Value; none is a tombstone.
+    /// `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// Headers, in order.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
@@ -40,35 +34,29 @@ impl NewRecord {
     }
 }
 
-/// What stands at an offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// A record.
     Data(NewRecord),
-    /// A control record: the end of a transaction. No reader is given it.
+    /// A control record that ends a transaction. Consumers never see it.
     Marker {
-        /// Commit or abort.
         commit: bool,
     },
 }
 
-/// An offset that is taken.
+/// A record or marker in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Where it stands.
     pub offset: i64,
-    /// Whose transaction it belongs to; id -1 for none.
+    /// The id is -1 for a non-transactional record.
     pub producer: Producer,
-    /// Epoch of the leader that appended it.
+    /// The epoch of the leader that appended the entry.
     pub leader_epoch: i32,
-    /// What it is.
     pub content: Content,
-    /// When the cleaner may remove a tombstone; set when it first meets it.
+    /// When the cleaner may remove a tombstone. Set by the first cleaning pass over the tombstone.
     pub(super) delete_horizon_ms: Option<i64>,
 }
 
 impl Entry {
-    /// The record; none for a control record.
     #[must_use]
     pub fn data(&self) -> Option<&NewRecord> {
         match &self.content {
@@ -78,7 +66,6 @@ impl Entry {
     }
 }
 
-/// What a reader wants to see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Isolation {
     /// Committed records up to the last stable offset.
@@ -124,21 +111,20 @@ impl Default for TopicConfig {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Segment {
     base: i64,
-    /// Time of its first batch, by which it is rolled.
+    /// The timestamp of the first batch, from which `segment.ms` counts.
     first_ms: Option<i64>,
     pub(super) entries: Vec<Entry>,
 }
 
-/// What the partition knows of a producer.
 #[derive(Debug, Clone, Copy)]
-struct Latest {
+struct ProducerState {
     epoch: i16,
-    /// Last batch: its first and last sequence number, and the offset of the first.
+    /// The first sequence, last sequence and base offset of the last batch.
     batch: Option<(i32, i32, i64)>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Aborted {
+pub(super) struct AbortedTransaction {
     producer_id: i64,
     first: i64,
     /// Offset of the marker.
@@ -160,19 +146,18 @@ enum BatchKind {
     Marker { commit: bool },
 }
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(super) struct Partition {
-    /// The last one is the active one.
+    /// The last segment is the active segment.
     pub(super) segments: Vec<Segment>,
     pub(super) start: i64,
     pub(super) end: i64,
-    /// First offset that the cleaner has not gone over.
+    /// The first offset that has not been cleaned.
     pub(super) dirty_from: i64,
     /// First offset of each open transaction, by producer id.
     open: BTreeMap<i64, i64>,
-    aborted: Vec<Aborted>,
-    producers: BTreeMap<i64, Latest>,
+    aborted: Vec<AbortedTransaction>,
+    producers: BTreeMap<i64, ProducerState>,
     batches: Vec<BatchHeader>,
     leader_epoch: i32,
     /// The leader epoch cache: the first offset of each epoch.
@@ -204,8 +189,7 @@ impl Partition {
         self.open.contains_key(&producer_id)
     }
 
-    /// Takes a batch of a transaction as a whole, or refuses it as a whole; gives the offset of its first record. A batch that
-    /// it has already is acknowledged again.
+    /// Appends a transactional batch atomically and returns its base offset. A duplicate batch is acknowledged again.
     pub(super) fn append(
         &mut self,
         producer: Producer,
@@ -224,7 +208,7 @@ impl Partition {
         Ok(first)
     }
 
-    /// Takes a batch of no transaction.
+    /// Appends a non-transactional batch.
     pub(super) fn append_plain(
         &mut self,
         records: &[NewRecord],
@@ -263,7 +247,7 @@ impl Partition {
         if sequence == expected { Ok(None) } else { Err(Code::OutOfOrderSequence) }
     }
 
-    /// Ends the transaction of a producer here. Occupies an offset also where it wrote nothing.
+    /// Appends a transaction marker, even if the producer wrote no records to this partition.
     pub(super) fn mark(&mut self, producer: Producer, commit: bool, config: &TopicConfig, now_ms: i64) {
         self.track(BatchHeader { producer, first: self.end, kind: BatchKind::Marker { commit } });
         self.put(producer, vec![Content::Marker { commit }], config, now_ms);
@@ -278,17 +262,18 @@ impl Partition {
             BatchKind::Transactional { sequence, last_sequence } => {
                 self.open.entry(producer.id).or_insert(offset);
                 let batch = Some((sequence, last_sequence, offset));
-                self.producers.insert(producer.id, Latest { epoch: producer.epoch, batch });
+                self.producers.insert(producer.id, ProducerState { epoch: producer.epoch, batch });
             }
             BatchKind::Marker { commit } => {
                 if let Some(first) = self.open.remove(&producer.id)
                     && !commit
                 {
-                    self.aborted.push(Aborted { producer_id: producer.id, first, last: offset });
+                    self.aborted.push(AbortedTransaction { producer_id: producer.id, first, last: offset });
                 }
-                let known = self.producers.entry(producer.id).or_insert(Latest { epoch: producer.epoch, batch: None });
+                let known =
+                    self.producers.entry(producer.id).or_insert(ProducerState { epoch: producer.epoch, batch: None });
                 if producer.epoch > known.epoch {
-                    *known = Latest { epoch: producer.epoch, batch: None };
+                    *known = ProducerState { epoch: producer.epoch, batch: None };
                 }
             }
         }
@@ -347,20 +332,19 @@ impl Partition {
         }
     }
 
-    /// How far the cleaner may go: whole segments, neither the active one nor one with something that is not stable.
+    /// The base offset of the first segment that is active or contains the last stable offset.
     pub(super) fn cleanable_until(&self) -> i64 {
         let stable = self.stable();
         self.segments.iter().rev().find(|segment| segment.base <= stable).map_or(self.start, |segment| segment.base)
     }
 
     pub(super) fn is_aborted(&self, entry: &Entry) -> bool {
-        let covers = |aborted: &Aborted| {
+        let covers = |aborted: &AbortedTransaction| {
             aborted.producer_id == entry.producer.id && (aborted.first..=aborted.last).contains(&entry.offset)
         };
         self.aborted.iter().any(covers)
     }
 
-    /// Where a reader of this isolation comes to an end.
     pub(super) fn end_for(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::Committed => self.stable(),
@@ -368,8 +352,7 @@ impl Partition {
         }
     }
 
-    /// The next records from an offset, at most so many, and the position after them. The position passes over
-    /// control records, aborted ones and offsets that compaction removed.
+    /// Returns up to `max` records and the next fetch offset, which skips markers, aborted records and compacted gaps.
     pub(super) fn fetch(&self, from: i64, isolation: Isolation, most: usize) -> Result<(Vec<&Entry>, i64), Code> {
         if from < self.start || from > self.end {
             return Err(Code::OffsetOutOfRange);
@@ -399,7 +382,6 @@ impl Partition {
         })
     }
 
-    /// Removes what lies before an offset, as retention or an operator's request does.
     pub(super) fn delete_before(&mut self, offset: i64) -> Result<(), Code> {
         if offset < self.start || offset > self.end {
             return Err(Code::OffsetOutOfRange);

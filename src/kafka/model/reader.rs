@@ -11,7 +11,6 @@ use super::{Bounds, Choice, Code, Entry, Isolation, Kafka};
 use crate::leader_epochs::LeaderEpochs;
 use crate::{Event, Headers, LogError, Producer, Reader, Record};
 
-/// Reads one partition.
 #[derive(Debug, Default)]
 struct Position {
     next: i64,
@@ -21,12 +20,12 @@ struct Position {
     /// The epoch of the first fetch, which the real reader sends as soon as it is assigned.
     first_epoch: Option<i32>,
     has_fetched: bool,
-    /// The end that was told last; each is told once.
-    told_end: Option<i64>,
-    /// The end behind which records without a decision were told last.
-    told_undecided: Option<i64>,
-    /// An error was told. After an offset that the log has not, nothing is read any more until it is assigned anew.
-    told_error: Option<Code>,
+    /// The offset of the last [`Event::End`], which is reported only once.
+    reported_end: Option<i64>,
+    /// The offset of the last [`Event::Undecided`].
+    reported_undecided: Option<i64>,
+    /// The last reported error. After an offset out of range, fetching stops until the next assignment.
+    reported_error: Option<Code>,
 }
 
 enum Response {
@@ -86,19 +85,17 @@ pub(super) struct ModelReader {
     pub(super) link: Link,
     pub(super) topic: String,
     pub(super) operation_timeout: Duration,
-    /// Of the topic whose offsets are read; none until it is known.
     pub(super) topic_id: Option<Uuid>,
-    /// It was told that another topic has taken its place.
-    is_told_anew: bool,
+    reported_recreation: bool,
     positions: BTreeMap<PartitionId, Position>,
 }
 
 impl ModelReader {
     pub(super) fn new(link: Link, topic: String, operation_timeout: Duration) -> Self {
-        Self { link, topic, operation_timeout, topic_id: None, is_told_anew: false, positions: BTreeMap::new() }
+        Self { link, topic, operation_timeout, topic_id: None, reported_recreation: false, positions: BTreeMap::new() }
     }
 
-    /// Hands over what is there; false if that is nothing.
+    /// Passes the available events to the sink. Returns false if there were none.
     fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let partitions: Vec<_> = self.positions.keys().copied().collect();
         let first = self.link.world.choose(Choice::Partition, partitions.len());
@@ -106,18 +103,18 @@ impl ModelReader {
         let mut left = most;
         for partition in partitions.iter().cycle().skip(first).take(partitions.len()) {
             if left > 0 {
-                left -= self.deliver_of(*partition, left, sink);
+                left -= self.deliver_partition(*partition, left, sink);
             }
         }
         left < most
     }
 
-    fn deliver_of(&mut self, partition: PartitionId, most: usize, sink: &mut dyn FnMut(Event<'_>)) -> usize {
+    fn deliver_partition(&mut self, partition: PartitionId, most: usize, sink: &mut dyn FnMut(Event<'_>)) -> usize {
         let Some(position) = self.positions.get_mut(&partition) else { return 0 };
-        if matches!(position.told_error, Some(Code::OffsetOutOfRange | Code::UnknownTopicId)) {
+        if matches!(position.reported_error, Some(Code::OffsetOutOfRange | Code::UnknownTopicId)) {
             return 0;
         }
-        let answer = self.link.ask(|kafka| {
+        let answer = self.link.call(|kafka| {
             let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
             if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
                 return Err(Code::UnknownTopicId);
@@ -127,20 +124,20 @@ impl ModelReader {
         let (found, next, Bounds { stable, end, .. }) = match answer {
             Ok(response) => {
                 if let Some(offset) = position.check_epochs(&response) {
-                    position.told_error = Some(Code::OffsetOutOfRange);
+                    position.reported_error = Some(Code::OffsetOutOfRange);
                     sink(Event::Error(partition, LogError::Truncated { offset }));
                     return 1;
                 }
                 let Response::Records { found, next, bounds, .. } = response else { return 0 };
                 (found, next, bounds)
             }
-            Err(Failure::Refused(code)) if position.told_error != Some(code) => {
-                (position.told_error, position.has_fetched) = (Some(code), true);
+            Err(Failure::Refused(code)) if position.reported_error != Some(code) => {
+                (position.reported_error, position.has_fetched) = (Some(code), true);
                 let error = match code {
                     Code::OffsetOutOfRange => LogError::OffsetOutOfRange { offset: position.next },
                     Code::UnknownTopicId => {
-                        self.is_told_anew = true;
-                        LogError::CreatedAnew { topic: self.topic.clone() }
+                        self.reported_recreation = true;
+                        LogError::TopicRecreated { topic: self.topic.clone() }
                     }
                     code => Failure::Refused(code).into(),
                 };
@@ -150,17 +147,20 @@ impl ModelReader {
             Err(_) => return 0,
         };
         position.next = next;
-        position.told_error = None;
+        position.reported_error = None;
         let mut events = found.len();
         found.iter().filter_map(record).for_each(|record| sink(Event::Record(partition, record)));
-        if next == stable && events < most && position.told_end != Some(stable) {
-            position.told_end = Some(stable);
+        if next == stable && events < most && position.reported_end != Some(stable) {
+            position.reported_end = Some(stable);
             events += 1;
             sink(Event::End(partition, Offset(stable)));
         }
-        if end > stable && position.told_end == Some(stable) && events < most && position.told_undecided != Some(stable)
+        if end > stable
+            && position.reported_end == Some(stable)
+            && events < most
+            && position.reported_undecided != Some(stable)
         {
-            position.told_undecided = Some(stable);
+            position.reported_undecided = Some(stable);
             events += 1;
             sink(Event::Undecided(partition, Offset(stable)));
         }
@@ -192,7 +192,7 @@ impl Reader for ModelReader {
             ahead.epochs.resume(next.0, leader_epoch);
             return Ok(());
         }
-        if std::mem::take(&mut self.is_told_anew) {
+        if std::mem::take(&mut self.reported_recreation) {
             self.topic_id = None;
         }
         let mut position =
@@ -236,6 +236,6 @@ pub(super) fn bounds(
     partition: PartitionId,
     within: Duration,
 ) -> Result<(Offset, Offset), LogError> {
-    let bounds = link.persist(within, |kafka| kafka.bounds(topic, partition.0))?;
+    let bounds = link.retry_until_deadline(within, |kafka| kafka.bounds(topic, partition.0))?;
     Ok((Offset(bounds.start), Offset(bounds.stable)))
 }

@@ -1,4 +1,4 @@
-//! What the model does not decide itself: the time, and what a real cluster leaves to chance.
+//! The source of time and randomness for the model.
 
 use std::time::Duration;
 
@@ -6,40 +6,40 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-/// A choice that a real cluster leaves to chance. The first option, 0, is always the plain course.
+/// A nondeterministic decision. Option 0 is always the fault-free one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Choice {
-    /// Of a request: 0 it is answered, 1 it gets lost, 2 it takes effect and its answer gets lost.
+    /// 0: the request succeeds. 1: the request is lost. 2: the request takes effect, but the response is lost.
     Request,
-    /// Of a marker that is decided: 0 it is written now, 1 later.
+    /// 0: a pending marker is written now. 1: it is delayed.
     Marker,
-    /// Of the log cleaner: 0 it rests, n it goes over the nth partition of the compacted topics.
+    /// 0: the cleaner is idle. n: it cleans the nth compacted partition.
     Compaction,
-    /// Of a reader's partitions: which it asks for first.
+    /// The partition that a reader fetches first.
     Partition,
-    /// Of what a reader is given at once: 0 all that there is, n the next n events.
-    Answer,
+    /// 0: a response holds all available events. n: it holds n events.
+    ResponseSize,
 }
 
-/// What is around the clients of the model. A simulation has one for each node, so that their clocks can differ and a
-/// node that is cut off is one whose requests all get lost.
+/// The environment of a client. A simulation has one for each node, so that clocks can differ and single nodes can be
+/// cut off.
 pub trait World: Send + Sync {
-    /// Now, by the clock of who asks; ms since 1970.
+    /// The client's Unix time in milliseconds.
     fn now_ms(&self) -> i64;
 
-    /// Who calls this has nothing to do for so long, at most. Time must go on with it, or clients wait for ever.
+    /// Sleeps for up to `at_most`. The clock must advance, or clients never time out.
     fn wait(&self, at_most: Duration);
 
-    /// A request is on its way to the broker, or its answer back; others may go on meanwhile. Nothing is locked.
+    /// Called with no lock held while a request or response is in transit, so that other threads can run.
     fn travel(&self) {}
 
-    /// One of the options from 0 on.
+    /// Returns a number below `options`.
     fn choose(&self, choice: Choice, options: usize) -> usize;
 }
 
-/// A world that is the same for the same seed, in which time goes on only where somebody waits.
+/// A deterministic world whose clock advances only while a client waits.
 #[derive(Debug)]
-pub struct Seeded {
+pub struct SeededWorld {
     state: Mutex<State>,
     trouble_permille: u32,
 }
@@ -50,8 +50,8 @@ struct State {
     now_us: i64,
 }
 
-impl Seeded {
-    /// Of 1000 choices, `trouble_permille` are not the plain course. The clock begins at `now_ms`.
+impl SeededWorld {
+    /// Injects a fault in `trouble_permille` of 1,000 choices. The clock starts at `now_ms`.
     #[must_use]
     pub fn new(seed: u64, trouble_permille: u32, now_ms: i64) -> Self {
         let state = State { random: ChaCha8Rng::seed_from_u64(seed), now_us: now_ms * 1000 };
@@ -63,7 +63,7 @@ impl Seeded {
     }
 }
 
-impl World for Seeded {
+impl World for SeededWorld {
     fn now_ms(&self) -> i64 {
         self.state().now_us.div_euclid(1000)
     }

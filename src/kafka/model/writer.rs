@@ -7,14 +7,14 @@ use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
 use super::{Bounds, Code, ModelOptions, NewRecord, Producer};
-use crate::transaction::OURS;
-use crate::{CommitError, Committed, LogError, Message, Topic, Writer};
+use crate::transaction::WRITTEN_TOPICS;
+use crate::{CommitError, CommitResult, LogError, Message, Topic, Writer};
 
 /// How often a fence aborts what earlier writers left open.
 const ABORTS_MAX: usize = 5;
 
-/// One value for each topic of [`OURS`].
-type ByTopic<T> = [T; OURS.len()];
+/// One value for each of the [`WRITTEN_TOPICS`].
+type ByTopic<T> = [T; WRITTEN_TOPICS.len()];
 
 pub(super) struct ModelWriter {
     link: Link,
@@ -30,7 +30,7 @@ pub(super) struct ModelWriter {
 }
 
 fn index_of(topic: Topic) -> usize {
-    OURS.iter().position(|ours| *ours == topic).unwrap_or(0)
+    WRITTEN_TOPICS.iter().position(|ours| *ours == topic).unwrap_or(0)
 }
 
 impl ModelWriter {
@@ -41,26 +41,28 @@ impl ModelWriter {
         let mut writer = Self { link, options, partition, transactional_id, producer, sequences, ends, broken };
         writer.producer = writer.init_producer()?;
         for _ in 0..ABORTS_MAX {
-            let open = OURS.into_iter().zip(writer.refresh_ends()?).filter(|(_, bounds)| bounds.stable < bounds.end);
+            let open =
+                WRITTEN_TOPICS.into_iter().zip(writer.refresh_ends()?).filter(|(_, bounds)| bounds.stable < bounds.end);
             let messages: Vec<_> = open.map(|(topic, _)| Message::to_abort(topic)).collect();
             if messages.is_empty() {
                 return Ok(writer);
             }
             let sent = writer.send(&messages);
-            writer.abort().map_err(class).and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
+            writer.abort().map_err(classify).and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
         }
         Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")))
     }
 
     fn init_producer(&self) -> Result<Producer, Failure> {
         let timeout_ms = i64::try_from(self.options.transaction_timeout.as_millis()).unwrap_or(i64::MAX);
-        self.link
-            .persist(self.options.operation_timeout, |kafka| kafka.init_producer_id(&self.transactional_id, timeout_ms))
+        self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
+            kafka.init_producer_id(&self.transactional_id, timeout_ms)
+        })
     }
 
     fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
-        self.link.persist(self.options.operation_timeout, |kafka| {
-            OURS.iter().map(|topic| kafka.bounds(self.options.topics.of(*topic), self.partition.0)).collect()
+        self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
+            WRITTEN_TOPICS.iter().map(|topic| kafka.bounds(self.options.topics.of(*topic), self.partition.0)).collect()
         })
     }
 
@@ -71,7 +73,7 @@ impl ModelWriter {
     }
 
     fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
-        self.link.persist(self.options.transaction_timeout, |kafka| {
+        self.link.retry_until_deadline(self.options.transaction_timeout, |kafka| {
             let mut names = topics.iter().map(|topic| self.options.topics.of(*topic));
             names
                 .try_for_each(|name| kafka.add_partition(&self.transactional_id, self.producer, name, self.partition.0))
@@ -107,7 +109,7 @@ impl ModelWriter {
         };
         let records: Vec<_> = batch.iter().map(record).collect();
         let sequence = self.sequences[index_of(topic)];
-        let answer = self.link.persist(self.options.transaction_timeout / 2, |kafka| {
+        let answer = self.link.retry_until_deadline(self.options.transaction_timeout / 2, |kafka| {
             kafka.produce(&self.transactional_id, self.producer, name, self.partition.0, (sequence, &records))
         });
         match answer {
@@ -128,15 +130,15 @@ impl ModelWriter {
                     self.produce(topic, other, next)
                 }
             },
-            Err(failure) => Err(class(failure)),
+            Err(failure) => Err(classify(failure)),
         }
     }
 
     /// Writes all messages into a transaction that stays open. Returns the offset after the last one in each topic.
     fn send(&mut self, messages: &[Message<'_>]) -> Result<ByTopic<Option<i64>>, CommitError> {
         let is_written = |topic: &Topic| messages.iter().any(|message| message.topic == *topic);
-        let topics: Vec<_> = OURS.into_iter().filter(is_written).collect();
-        self.begin(&topics).map_err(class)?;
+        let topics: Vec<_> = WRITTEN_TOPICS.into_iter().filter(is_written).collect();
+        self.begin(&topics).map_err(classify)?;
         // The real writer sends to all topics before it reads a response.
         let (mut next, mut first_error) = (ByTopic::default(), None);
         for topic in topics {
@@ -151,7 +153,8 @@ impl ModelWriter {
 
     fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
         let within = 2 * self.options.transaction_timeout;
-        self.link.persist(within, |kafka| kafka.end_transaction(&self.transactional_id, self.producer, commit))
+        self.link
+            .retry_until_deadline(within, |kafka| kafka.end_transaction(&self.transactional_id, self.producer, commit))
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
@@ -162,18 +165,19 @@ impl ModelWriter {
             Err(failure) => return Err(failure),
         }
         let within = 2 * self.options.transaction_timeout;
-        self.producer = self.link.persist(within, |kafka| kafka.bump_epoch(&self.transactional_id, self.producer))?;
+        self.producer =
+            self.link.retry_until_deadline(within, |kafka| kafka.bump_epoch(&self.transactional_id, self.producer))?;
         self.sequences = Default::default();
         Ok(())
     }
 
-    fn attempt(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
+    fn attempt(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         match self.send(messages) {
             Ok(next) => {
                 self.end_transaction(true).map_err(fatal)?;
                 // The commit marker follows the last record.
                 self.ends = std::array::from_fn(|index| next[index].map_or(self.ends[index], |next| next + 1));
-                Ok(Committed { changelog_next: Offset(next[index_of(Topic::Changelog)].unwrap_or(0)) })
+                Ok(CommitResult { changelog_next: Offset(next[index_of(Topic::Changelog)].unwrap_or(0)) })
             }
             Err(error @ (CommitError::Fenced(_) | CommitError::Fatal(_))) => Err(error),
             Err(error) => {
@@ -184,7 +188,7 @@ impl ModelWriter {
     }
 }
 
-fn class(failure: Failure) -> CommitError {
+fn classify(failure: Failure) -> CommitError {
     match failure {
         Failure::Refused(code) if code.is_fenced() => CommitError::Fenced(failure.to_string()),
         failure => CommitError::Aborted(failure.to_string()),
@@ -193,14 +197,14 @@ fn class(failure: Failure) -> CommitError {
 
 /// Classifies a failure after which the outcome of the transaction is unknown.
 fn fatal(failure: Failure) -> CommitError {
-    match class(failure) {
+    match classify(failure) {
         CommitError::Aborted(text) => CommitError::Fatal(text),
         error => error,
     }
 }
 
 impl Writer for ModelWriter {
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<Committed, CommitError> {
+    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         if let Some(broken) = &self.broken {
             return Err(broken.clone());
         }

@@ -1,4 +1,4 @@
-//! Tokens from a server of OAuth 2, for the client's own credentials (RFC 6749, section 4.4).
+//! The OAuth 2 client credentials grant (RFC 6749, section 4.4).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,45 +12,45 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::super::setting::{Properties, SettingError, required, text};
 use super::super::tls::authorities::{HTTPS, authorities};
-use super::{Claims, Token, UNKNOWN_LIFE_MS, URL, extensions, is_token, now_ms};
+use super::{Claims, DEFAULT_LIFETIME_MS, Token, URL, extensions, is_token, now_ms};
 
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
-/// How long nobody asks again after a failure: else each connection that waits for a token would wait for a dead server.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a failure is cached, so that not every connection waits for a dead endpoint.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
-/// One for each set of properties, and there are few.
-pub(super) static KNOWN: Mutex<Vec<Known>> = Mutex::new(Vec::new());
+/// One entry for each distinct set of OAuth properties.
+pub(super) static CACHE: Mutex<Vec<CachedToken>> = Mutex::new(Vec::new());
 
-pub(super) struct Known {
+pub(super) struct CachedToken {
     pub(super) properties: Properties,
     outcome: Result<Token, SettingError>,
-    pub(super) good_until: Instant,
+    pub(super) refresh_at: Instant,
 }
 
-/// The token at hand until 80 % of its life are over, then a new one. While one asks, the others wait for the answer.
+/// Returns the cached token, and refreshes it after 80 % of its lifetime. Concurrent callers share one request.
 pub(super) fn token(properties: &Properties) -> Result<Token, SettingError> {
     let mut relevant = properties.clone();
     relevant.retain(|name, _| name.starts_with("sasl.oauthbearer.") || name.starts_with("https."));
-    let mut known = KNOWN.lock();
+    let mut known = CACHE.lock();
     let before = known.iter().position(|known| known.properties == relevant).map(|at| known.swap_remove(at));
     let (outcome, good_until) = match before {
-        Some(before) if Instant::now() < before.good_until => (before.outcome, before.good_until),
-        before => match ask(properties) {
+        Some(before) if Instant::now() < before.refresh_at => (before.outcome, before.refresh_at),
+        before => match request_token(properties) {
             Ok(token) => {
                 let life_ms = u64::try_from(token.expires_ms.saturating_sub(now_ms())).unwrap_or(0);
                 (Ok(token), Instant::now() + Duration::from_millis(life_ms / 5 * 4))
             }
             Err(error) => {
                 let old = before.and_then(|before| before.outcome.ok()).filter(|token| token.expires_ms > now_ms());
-                (old.ok_or(error), Instant::now() + AFTER_FAILURE)
+                (old.ok_or(error), Instant::now() + FAILURE_BACKOFF)
             }
         },
     };
-    known.push(Known { properties: relevant, outcome: outcome.clone(), good_until });
+    known.push(CachedToken { properties: relevant, outcome: outcome.clone(), refresh_at: good_until });
     outcome
 }
 
-fn ask(properties: &Properties) -> Result<Token, SettingError> {
+fn request_token(properties: &Properties) -> Result<Token, SettingError> {
     const NEEDED_BY: &str = "sasl.oauthbearer.method=oidc";
     for (name, spoken) in [
         ("sasl.oauthbearer.grant.type", "client_credentials"),
@@ -59,16 +59,16 @@ fn ask(properties: &Properties) -> Result<Token, SettingError> {
         if let Some(other) = text(properties, name).filter(|value| *value != spoken) {
             let repair =
                 "remove it; or have another program write tokens to a file, and name that in token.endpoint.url";
-            return Err(SettingError::new(name, format!("hotspare speaks only {spoken}"), repair).showing(other));
+            return Err(SettingError::new(name, format!("hotspare speaks only {spoken}"), repair).with_value(other));
         }
     }
     let url = required(properties, URL, NEEDED_BY)?;
     let id = credential(properties, "sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id")?;
     let secret =
         credential(properties, "sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret")?;
-    // What stands before @ and behind ? may be secret.
+    // The user info and the query of the URL may hold secrets.
     let shown = url.split('?').next().filter(|url| !url.contains('@')).unwrap_or("<url>");
-    let wrong = |why: String, repair: &str| SettingError::new(URL, why, repair).showing(shown);
+    let wrong = |why: String, repair: &str| SettingError::new(URL, why, repair).with_value(shown);
 
     let form = [("grant_type", "client_credentials")].into_iter();
     let form = form.chain(text(properties, "sasl.oauthbearer.scope").map(|scope| ("scope", scope)));
@@ -93,7 +93,7 @@ fn ask(properties: &Properties) -> Result<Token, SettingError> {
         return Err(wrong(format!("it gives no token, but status {}{said}", answer.status().as_u16()), repair));
     };
     let claims = Claims::of(value);
-    let life_ms = body["expires_in"].as_i64().map_or(UNKNOWN_LIFE_MS, |seconds| seconds.saturating_mul(1000));
+    let life_ms = body["expires_in"].as_i64().map_or(DEFAULT_LIFETIME_MS, |seconds| seconds.saturating_mul(1000));
     Ok(Token {
         value: value.to_owned(),
         expires_ms: claims.expires_ms.unwrap_or_else(|| now_ms().saturating_add(life_ms)),
@@ -102,7 +102,7 @@ fn ask(properties: &Properties) -> Result<Token, SettingError> {
     })
 }
 
-/// librdkafka has two names for each.
+/// librdkafka accepts two property names for each credential.
 fn credential<'a>(properties: &'a Properties, name: &'static str, other: &str) -> Result<&'a str, SettingError> {
     text(properties, other).map_or_else(|| required(properties, name, "sasl.oauthbearer.method=oidc"), Ok)
 }
@@ -115,7 +115,7 @@ fn agent(properties: &Properties, url: &str) -> Result<ureq::Agent, SettingError
         tls = tls.root_certs(RootCerts::Specific(Arc::new(trusted)));
     }
     let config = ureq::Agent::config_builder()
-        .timeout_global(Some(ANSWERS_WITHIN))
+        .timeout_global(Some(REQUEST_TIMEOUT))
         .http_status_as_error(false)
         .max_redirects(0)
         .tls_config(tls.build())

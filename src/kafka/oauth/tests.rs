@@ -16,7 +16,7 @@ fn jwt(claims: &Value) -> String {
     format!("e30.{}.c2lnbmVk", URL_SAFE_NO_PAD.encode(claims.to_string()))
 }
 
-/// A server that gives one answer after the other: its URL, and what it was asked.
+/// Starts a token endpoint that sends these responses in order. Returns its URL and the requests it receives.
 fn endpoint(answers: Vec<(&'static str, String)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/token?key=hunter2", listener.local_addr().unwrap());
@@ -64,10 +64,10 @@ fn a_server_is_asked_once_for_the_life_of_a_token() {
     assert_eq!(super::token(&oidc(&url)).unwrap(), token);
 }
 
-/// As if most of the life of what is known from a server were over.
+/// Makes the cached token of this endpoint due for a refresh.
 fn age(url: &str) {
-    for known in server::KNOWN.lock().iter_mut().filter(|known| known.properties[URL] == url) {
-        known.good_until = Instant::now();
+    for known in server::CACHE.lock().iter_mut().filter(|known| known.properties[URL] == url) {
+        known.refresh_at = Instant::now();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tokens without a signature, which brokers take only if they are set up for tests. librdkafka makes the same.
+//! Unsigned tokens for test brokers, compatible with those of librdkafka.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

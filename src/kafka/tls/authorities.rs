@@ -1,4 +1,4 @@
-//! Whose signatures are believed.
+//! Loads the trusted CA certificates.
 
 use std::fs;
 use std::path::Path;
@@ -7,41 +7,39 @@ use std::sync::LazyLock;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::super::setting::{Properties, SettingError, contents, text, unreadable};
+use super::super::setting::{Properties, SettingError, read_file, text, unreadable};
 
-/// The system's authorities. Reading them takes milliseconds, so a change of them counts from the next start.
+/// The system trust store. Loading takes milliseconds, so it happens only once in a process.
 static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> =
     LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
 
-/// The two properties that name authorities of one kind of server.
 #[derive(Clone, Copy)]
-pub(in super::super) struct Names {
+pub(in super::super) struct CaProperties {
     location: &'static str,
     pem: &'static str,
 }
 
-/// Of the brokers.
-pub(super) const BROKERS: Names = Names { location: "ssl.ca.location", pem: "ssl.ca.pem" };
-/// Of servers that give tokens.
-pub(in super::super) const HTTPS: Names = Names { location: "https.ca.location", pem: "https.ca.pem" };
+pub(super) const BROKERS: CaProperties = CaProperties { location: "ssl.ca.location", pem: "ssl.ca.pem" };
+/// For OAuth token endpoints.
+pub(in super::super) const HTTPS: CaProperties = CaProperties { location: "https.ca.location", pem: "https.ca.pem" };
 
-/// The certificates that the properties name; without any the system's.
+/// The configured CA certificates, or else those of the system.
 pub(in super::super) fn authorities(
     properties: &Properties,
-    names: Names,
+    names: CaProperties,
 ) -> Result<Vec<CertificateDer<'static>>, SettingError> {
     let location = text(properties, names.location).filter(|location| *location != "probe");
     let mut found = Vec::new();
     if let Some(location) = location {
-        found = at(names.location, Path::new(location))?;
+        found = load_path(names.location, Path::new(location))?;
         if found.is_empty() {
-            return Err(none(names.location).showing(location));
+            return Err(no_certificate_error(names.location).with_value(location));
         }
     }
     if let Some(pem) = text(properties, names.pem) {
         let more = certificates(names.pem, pem.as_bytes())?;
         if more.is_empty() {
-            return Err(none(names.pem));
+            return Err(no_certificate_error(names.pem));
         }
         found.extend(more);
     }
@@ -58,11 +56,11 @@ pub(in super::super) fn authorities(
     Ok(SYSTEM.clone())
 }
 
-/// Of a file, or of all files in a folder; what is no certificate in a folder is passed over, as OpenSSL does.
-fn at(property: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, SettingError> {
+/// Loads a file or a directory. Like OpenSSL, skips files in a directory that are not certificates.
+fn load_path(property: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, SettingError> {
     if !path.is_dir() {
-        return certificates(property, &contents(property, path)?)
-            .map_err(|error| error.showing(&path.to_string_lossy()));
+        return certificates(property, &read_file(property, path)?)
+            .map_err(|error| error.with_value(&path.to_string_lossy()));
     }
     let entries = fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut files: Vec<_> =
@@ -70,7 +68,7 @@ fn at(property: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>
     files.sort();
     let contents = files.iter().filter_map(|file| fs::read(file).ok());
     let mut found: Vec<_> = contents.filter_map(|bytes| certificates(property, &bytes).ok()).flatten().collect();
-    // Such a folder has each certificate twice: a link to it is named by its hash.
+    // A hashed directory lists each certificate twice: as a file and as a symlink.
     found.sort_by(|one, other| one.as_ref().cmp(other.as_ref()));
     found.dedup();
     Ok(found)
@@ -87,8 +85,7 @@ pub(super) fn certificates(property: &'static str, pem: &[u8]) -> Result<Vec<Cer
     })
 }
 
-/// Nothing begins with `-----BEGIN CERTIFICATE-----`.
-pub(super) fn none(property: &'static str) -> SettingError {
+pub(super) fn no_certificate_error(property: &'static str) -> SettingError {
     SettingError::new(
         property,
         "there is no certificate in PEM form in it",

@@ -1,17 +1,17 @@
-//! TLS errors in the words of who runs brokers.
+//! Explains TLS errors to operators.
 
 use jiff::Timestamp;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// What happened with a broker, and the repair; none where rustls' own words must do.
+/// Returns the cause and the repair, or `None` if there is nothing to add to the rustls message.
 pub(in super::super) fn explain(error: &Error, host: &str) -> Option<String> {
     let (why, repair) = match error {
         Error::InvalidCertificate(error) => {
             let (why, repair) = certificate(error, host)?;
             (format!("the certificate of broker {host:?} {why}"), repair)
         }
-        Error::AlertReceived(alert) => alerted(*alert, host)?,
+        Error::AlertReceived(alert) => explain_alert(*alert, host)?,
         Error::InvalidMessage(_) => (
             format!("broker {host:?} does not speak TLS at this port"),
             "name the port of its TLS listener in bootstrap.servers, or set security.protocol to that of this port",
@@ -27,7 +27,7 @@ pub(in super::super) fn explain(error: &Error, host: &str) -> Option<String> {
 
 fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static str)> {
     Some(match error {
-        // An authority of the same name, but with another key, is BadSignature.
+        // A CA with the expected name but another key causes `BadSignature`.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => (
             "is signed by an authority that is not trusted here".to_owned(),
             "put the certificate of that authority into the file of ssl.ca.location",
@@ -63,14 +63,14 @@ fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static
     })
 }
 
-fn alerted(alert: AlertDescription, host: &str) -> Option<(String, &'static str)> {
+fn explain_alert(alert: AlertDescription, host: &str) -> Option<(String, &'static str)> {
     use AlertDescription as Alert;
     Some(match alert {
         Alert::CertificateRequired | Alert::NoCertificate => (
             format!("broker {host:?} wants a certificate of its clients and got none"),
             "set ssl.certificate.location and ssl.key.location, or ssl.keystore.location",
         ),
-        // Java says BadCertificate also if it got none.
+        // Java also sends `BadCertificate` if the client presented no certificate.
         Alert::BadCertificate
         | Alert::UnsupportedCertificate
         | Alert::CertificateRevoked

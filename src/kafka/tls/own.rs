@@ -1,4 +1,5 @@
-//! Our own certificate with its key. OpenSSL reads them, so that each file goes on working that librdkafka could read.
+//! Loads the client certificate and key. OpenSSL parses them, so that every file that librdkafka accepts also works
+//! here.
 
 use std::path::Path;
 
@@ -6,27 +7,27 @@ use openssl::pkcs12::Pkcs12;
 use openssl::pkey::{PKey, Private};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::super::setting::{Properties, SettingError, contents, text};
-use super::authorities::{certificates, none};
+use super::super::setting::{Properties, SettingError, read_file, text};
+use super::authorities::{certificates, no_certificate_error};
 
-/// Certificates, the own one first, and their key.
-pub(super) struct Own {
+/// A certificate chain, leaf first, and its private key.
+pub(super) struct ClientIdentity {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
-    /// The property that gave the key.
+    /// The property that supplied the key, for error messages.
     pub(super) property: &'static str,
 }
 
-/// A text in PEM form, with the property and the file that it is from.
+/// PEM data and its source, for error messages.
 struct Pem<'a> {
     property: &'static str,
     path: Option<&'a str>,
     bytes: Vec<u8>,
 }
 
-impl Own {
-    /// What the properties name, if they do. As in librdkafka a keystore stands above single files, and a text above a file.
-    pub(super) fn read(properties: &Properties) -> Result<Option<Own>, SettingError> {
+impl ClientIdentity {
+    /// As in librdkafka, a keystore takes precedence over PEM data, and inline PEM over a file.
+    pub(super) fn read(properties: &Properties) -> Result<Option<ClientIdentity>, SettingError> {
         if let Some(path) = text(properties, "ssl.keystore.location") {
             return keystore(path, text(properties, "ssl.keystore.password")).map(Some);
         }
@@ -36,18 +37,18 @@ impl Own {
             (Some(certificate), Some(key)) => (certificate, key),
             (None, Some(key)) => {
                 let repair = "name the certificate of this key in ssl.certificate.location";
-                return Err(key.wrong("there is no certificate for this key", repair));
+                return Err(key.error("there is no certificate for this key", repair));
             }
-            // OpenSSL then sends no certificate, which is enough for brokers that do not ask for one.
+            // Without a key, send no certificate, as OpenSSL does.
             (_, None) => return Ok(None),
         };
         let chain = certificates(certificate.property, &certificate.bytes).map_err(|error| certificate.name(error))?;
         if chain.is_empty() {
-            return Err(certificate.name(none(certificate.property)));
+            return Err(certificate.name(no_certificate_error(certificate.property)));
         }
         let property = key.property;
         let key = key.private_key(text(properties, "ssl.key.password"))?;
-        Ok(Some(Own { chain, key: pkcs8(property, &key)?, property }))
+        Ok(Some(ClientIdentity { chain, key: pkcs8(property, &key)?, property }))
     }
 }
 
@@ -61,23 +62,23 @@ impl<'a> Pem<'a> {
             return Ok(Some(Pem { property: pem, path: None, bytes: text.as_bytes().to_vec() }));
         }
         let Some(path) = text(properties, location) else { return Ok(None) };
-        Ok(Some(Pem { property: location, path: Some(path), bytes: contents(location, Path::new(path))? }))
+        Ok(Some(Pem { property: location, path: Some(path), bytes: read_file(location, Path::new(path))? }))
     }
 
     fn name(&self, error: SettingError) -> SettingError {
         match self.path {
-            Some(path) => error.showing(path),
+            Some(path) => error.with_value(path),
             None => error,
         }
     }
 
-    fn wrong(&self, why: &str, repair: &str) -> SettingError {
+    fn error(&self, why: &str, repair: &str) -> SettingError {
         self.name(SettingError::new(self.property, why, repair))
     }
 
     fn private_key(&self, password: Option<&str>) -> Result<PKey<Private>, SettingError> {
         let mut asked = false;
-        // Without a function that answers, OpenSSL would ask at the terminal.
+        // Without a callback, OpenSSL would prompt on the terminal.
         let key = PKey::private_key_from_pem_callback(&self.bytes, |buffer| {
             asked = true;
             let password = password.unwrap_or_default().as_bytes();
@@ -86,9 +87,9 @@ impl<'a> Pem<'a> {
             Ok(length)
         });
         key.map_err(|_| match (asked, password) {
-            (true, None) => self.wrong("the key is encrypted", "set ssl.key.password"),
-            (true, Some(_)) => self.wrong("ssl.key.password does not open the key", "set the password of this key"),
-            (false, _) => self.wrong(
+            (true, None) => self.error("the key is encrypted", "set ssl.key.password"),
+            (true, Some(_)) => self.error("ssl.key.password does not open the key", "set the password of this key"),
+            (false, _) => self.error(
                 "there is no private key in PEM form in it",
                 "put a key there that begins with -----BEGIN PRIVATE KEY----- or -----BEGIN ENCRYPTED PRIVATE KEY-----",
             ),
@@ -96,15 +97,15 @@ impl<'a> Pem<'a> {
     }
 }
 
-fn keystore(path: &str, password: Option<&str>) -> Result<Own, SettingError> {
+fn keystore(path: &str, password: Option<&str>) -> Result<ClientIdentity, SettingError> {
     const PROPERTY: &str = "ssl.keystore.location";
-    let wrong = |why: &str, repair: &str| SettingError::new(PROPERTY, why, repair).showing(path);
-    let bytes = contents(PROPERTY, Path::new(path))?;
+    let wrong = |why: &str, repair: &str| SettingError::new(PROPERTY, why, repair).with_value(path);
+    let bytes = read_file(PROPERTY, Path::new(path))?;
     let store = Pkcs12::from_der(&bytes).map_err(|_| {
         let repair = "make one of a Java keystore by keytool -importkeystore -deststoretype PKCS12";
         wrong("it is no keystore in PKCS#12 form", repair)
     })?;
-    // The binding panics at a zero byte, which no password of a keystore has.
+    // The `openssl` crate panics on a NUL byte, which no valid keystore password contains.
     let password = password.unwrap_or_default().split('\0').next().unwrap_or_default();
     let parsed = store.parse2(password).map_err(|error| {
         if error.errors().iter().any(|error| error.reason().is_some_and(|reason| reason.contains("unsupported"))) {
@@ -119,7 +120,7 @@ fn keystore(path: &str, password: Option<&str>) -> Result<Own, SettingError> {
     let others = parsed.ca.iter().flatten().map(|other| other.to_der());
     let chain: Result<Vec<_>, _> = std::iter::once(certificate.to_der()).chain(others).collect();
     let chain = chain.map_err(|_| wrong("its certificates cannot be read", "write it anew"))?;
-    Ok(Own {
+    Ok(ClientIdentity {
         chain: chain.into_iter().map(CertificateDer::from).collect(),
         key: pkcs8(PROPERTY, &key)?,
         property: PROPERTY,

@@ -23,7 +23,7 @@ use super::*;
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate with its key, both in DER form.
-type Certified = (Vec<u8>, Vec<u8>);
+type CertificateAndKey = (Vec<u8>, Vec<u8>);
 
 fn params(common_name: &str, names: &[&str]) -> CertificateParams {
     let mut params = CertificateParams::new(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).unwrap();
@@ -39,7 +39,7 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    fn issue(&self, params: &CertificateParams) -> Certified {
+    fn issue(&self, params: &CertificateParams) -> CertificateAndKey {
         let key = KeyPair::generate().unwrap();
         (params.signed_by(&key, &self.0).unwrap().der().to_vec(), key.serialize_der())
     }
@@ -58,8 +58,8 @@ fn with(mut properties: Properties, more: &[(&str, &str)]) -> Properties {
     properties
 }
 
-/// As `openssl x509 -req` made them for years: no version, no extensions.
-fn of_version_1(common_name: &str, issuer: &Authority) -> Certified {
+/// An X.509 v1 certificate without extensions, as older versions of `openssl x509 -req` create.
+fn of_version_1(common_name: &str, issuer: &Authority) -> CertificateAndKey {
     let mut names = X509NameBuilder::new().unwrap();
     names.append_entry_by_nid(Nid::COMMONNAME, common_name).unwrap();
     let key = ec_key();
@@ -80,7 +80,11 @@ fn ec_key() -> EcKey<Private> {
     EcKey::generate(&EcGroup::from_curve_name(Nid::X9_62_PRIME256V1).unwrap()).unwrap()
 }
 
-fn server(broker: &Certified, clients: Option<&Authority>, version: &'static SupportedProtocolVersion) -> ServerConfig {
+fn server(
+    broker: &CertificateAndKey,
+    clients: Option<&Authority>,
+    version: &'static SupportedProtocolVersion,
+) -> ServerConfig {
     let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
     let builder = match clients {
         None => builder.with_no_client_auth(),
@@ -97,8 +101,11 @@ fn server(broker: &Certified, clients: Option<&Authority>, version: &'static Sup
     builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))
 }
 
-/// A handshake in memory, as far as it comes.
-fn meet(properties: &Properties, server: ServerConfig, host: &'static str) -> Result<ProtocolVersion, rustls::Error> {
+fn handshake(
+    properties: &Properties,
+    server: ServerConfig,
+    host: &'static str,
+) -> Result<ProtocolVersion, rustls::Error> {
     let config = TlsSettings::default().client(properties).unwrap();
     let mut client = ClientConnection::new(config, host.try_into().unwrap()).unwrap();
     let mut server = ServerConnection::new(server.into()).unwrap();
@@ -109,7 +116,7 @@ fn meet(properties: &Properties, server: ServerConfig, host: &'static str) -> Re
         }
         let mut out = out.as_slice();
         while !out.is_empty() && server.read_tls(&mut out).unwrap() > 0 {
-            // Its errors reach the client as alerts.
+            // The server's errors reach the client as alerts.
             let _ = server.process_new_packets();
         }
         while server.wants_write() {
@@ -127,16 +134,16 @@ fn meet(properties: &Properties, server: ServerConfig, host: &'static str) -> Re
 const BOTH: [&SupportedProtocolVersion; 2] = [&rustls::version::TLS12, &rustls::version::TLS13];
 
 #[track_caller]
-fn taken(properties: &Properties, broker: &Certified, host: &'static str) {
+fn assert_accepted(properties: &Properties, broker: &CertificateAndKey, host: &'static str) {
     for version in BOTH {
-        assert_eq!(meet(properties, server(broker, None, version), host), Ok(version.version));
+        assert_eq!(handshake(properties, server(broker, None, version), host), Ok(version.version));
     }
 }
 
 #[track_caller]
-fn refused(properties: &Properties, broker: &Certified, host: &'static str, why: &str) {
+fn assert_rejected(properties: &Properties, broker: &CertificateAndKey, host: &'static str, why: &str) {
     for version in BOTH {
-        let error = meet(properties, server(broker, None, version), host).unwrap_err();
+        let error = handshake(properties, server(broker, None, version), host).unwrap_err();
         let text = explain(&error, host).unwrap_or_else(|| panic!("{error:?} is not explained"));
         assert!(text.contains(why) && text.contains(". Repair: "), "{text}");
     }
@@ -147,17 +154,22 @@ fn a_broker_is_taken_by_its_name_or_address_under_a_trusted_authority() {
     let ca = Authority::new();
     let broker = ca.issue(&params("other", &["kafka.example", "*.kafka.example", "10.0.0.1"]));
     for host in ["kafka.example", "b1.kafka.example", "10.0.0.1"] {
-        taken(&ca.properties(), &broker, host);
+        assert_accepted(&ca.properties(), &broker, host);
     }
-    refused(
+    assert_rejected(
         &ca.properties(),
         &broker,
         "10.0.0.2",
         "is not for \"10.0.0.2\" but for kafka.example, *.kafka.example, 10.0.0.1",
     );
-    // There are other names, so the common name counts for nothing.
-    refused(&ca.properties(), &ca.issue(&params("a.example", &["b.example"])), "a.example", "but for b.example");
-    refused(
+    // The common name is ignored if there are subject alternative names.
+    assert_rejected(
+        &ca.properties(),
+        &ca.issue(&params("a.example", &["b.example"])),
+        "a.example",
+        "but for b.example",
+    );
+    assert_rejected(
         &Authority::new().properties(),
         &broker,
         "kafka.example",
@@ -170,9 +182,9 @@ fn dates_of_a_certificate_are_checked_and_told() {
     let ca = Authority::new();
     let mut old = params("a", &["a.example"]);
     (old.not_before, old.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
-    refused(&ca.properties(), &ca.issue(&old), "a.example", "has expired on 2021-01-01T00:00:00Z");
+    assert_rejected(&ca.properties(), &ca.issue(&old), "a.example", "has expired on 2021-01-01T00:00:00Z");
     (old.not_before, old.not_after) = (date_time_ymd(2090, 1, 1), date_time_ymd(2091, 1, 1));
-    refused(&ca.properties(), &ca.issue(&old), "a.example", "is not valid yet, only from 2090-01-01T00:00:00Z");
+    assert_rejected(&ca.properties(), &ca.issue(&old), "a.example", "is not valid yet, only from 2090-01-01T00:00:00Z");
 }
 
 #[test]
@@ -186,38 +198,43 @@ fn a_self_signed_certificate_is_taken_where_it_is_trusted_itself() {
         (of(&[("ssl.ca.pem", &certificate.pem())]), (certificate.der().to_vec(), key.serialize_der()))
     };
     let (properties, broker) = made(2090);
-    taken(&properties, &broker, "a.example");
-    refused(&properties, &broker, "b.example", "but for a.example");
+    assert_accepted(&properties, &broker, "a.example");
+    assert_rejected(&properties, &broker, "b.example", "but for a.example");
     // The same names, but another key.
     let (_, stranger) = made(2090);
-    assert!(meet(&properties, server(&stranger, None, BOTH[1]), "a.example").is_err());
+    assert!(handshake(&properties, server(&stranger, None, BOTH[1]), "a.example").is_err());
     let (properties, broker) = made(2021);
-    refused(&properties, &broker, "a.example", "has expired on 2021-01-01");
+    assert_rejected(&properties, &broker, "a.example", "has expired on 2021-01-01");
 }
 
 #[test]
 fn the_common_name_counts_where_there_is_no_other_name() {
     let ca = Authority::new();
     let broker = ca.issue(&params("Kafka.example", &[]));
-    taken(&ca.properties(), &broker, "kafka.example");
-    refused(&ca.properties(), &broker, "b.example", "is not for \"b.example\" but for Kafka.example");
-    taken(&ca.properties(), &ca.issue(&params("*.kafka.example", &[])), "b1.kafka.example");
-    refused(&ca.properties(), &ca.issue(&params("*.kafka.example", &[])), "a.b.kafka.example", "but for *.kafka");
-    // Neither OpenSSL nor Java takes an address there.
-    refused(&ca.properties(), &ca.issue(&params("10.0.0.1", &[])), "10.0.0.1", "but for 10.0.0.1");
+    assert_accepted(&ca.properties(), &broker, "kafka.example");
+    assert_rejected(&ca.properties(), &broker, "b.example", "is not for \"b.example\" but for Kafka.example");
+    assert_accepted(&ca.properties(), &ca.issue(&params("*.kafka.example", &[])), "b1.kafka.example");
+    assert_rejected(
+        &ca.properties(),
+        &ca.issue(&params("*.kafka.example", &[])),
+        "a.b.kafka.example",
+        "but for *.kafka",
+    );
+    // Neither OpenSSL nor Java accepts an IP address as the common name.
+    assert_rejected(&ca.properties(), &ca.issue(&params("10.0.0.1", &[])), "10.0.0.1", "but for 10.0.0.1");
 }
 
 #[test]
 fn a_certificate_of_version_1_is_taken_if_a_trusted_authority_signed_it() {
     let ca = Authority::new();
     let broker = of_version_1("a.example", &ca);
-    taken(&ca.properties(), &broker, "a.example");
-    refused(&ca.properties(), &broker, "b.example", "but for a.example");
+    assert_accepted(&ca.properties(), &broker, "a.example");
+    assert_rejected(&ca.properties(), &broker, "b.example", "but for a.example");
     let ours =
         [("ssl.certificate.pem", &*pem("CERTIFICATE", &broker.0)), ("ssl.key.pem", &*pem("PRIVATE KEY", &broker.1))];
     TlsSettings::default().client(&with(ca.properties(), &ours)).unwrap();
     // The issuer has the same name, but another key.
-    assert!(meet(&Authority::new().properties(), server(&broker, None, BOTH[1]), "a.example").is_err());
+    assert!(handshake(&Authority::new().properties(), server(&broker, None, BOTH[1]), "a.example").is_err());
 }
 
 #[test]
@@ -225,9 +242,9 @@ fn checks_can_be_turned_off() {
     let (ca, other) = (Authority::new(), Authority::new());
     let broker = ca.issue(&params("a", &["a.example"]));
     let no_name = [("ssl.endpoint.identification.algorithm", "none")];
-    taken(&with(ca.properties(), &no_name), &broker, "b.example");
-    refused(&with(other.properties(), &no_name), &broker, "b.example", "not trusted here");
-    taken(&of(&[("enable.ssl.certificate.verification", "false")]), &broker, "b.example");
+    assert_accepted(&with(ca.properties(), &no_name), &broker, "b.example");
+    assert_rejected(&with(other.properties(), &no_name), &broker, "b.example", "not trusted here");
+    assert_accepted(&of(&[("enable.ssl.certificate.verification", "false")]), &broker, "b.example");
 }
 
 #[test]
@@ -251,12 +268,11 @@ fn a_revoked_certificate_is_refused() {
     let properties = with(ca.properties(), &[("ssl.crl.location", path.to_str().unwrap())]);
     let mut broker = params("a", &["a.example"]);
     broker.serial_number = Some(SerialNumber::from(8));
-    taken(&properties, &ca.issue(&broker), "a.example");
+    assert_accepted(&properties, &ca.issue(&broker), "a.example");
     broker.serial_number = Some(SerialNumber::from(7));
-    refused(&properties, &ca.issue(&broker), "a.example", "is revoked");
+    assert_rejected(&properties, &ca.issue(&broker), "a.example", "is revoked");
 }
 
-/// DER in PEM form.
 fn pem(label: &str, der: &[u8]) -> String {
     use base64::Engine as _;
     let text = base64::engine::general_purpose::STANDARD.encode(der);
@@ -267,14 +283,13 @@ fn pem(label: &str, der: &[u8]) -> String {
     pem + &format!("-----END {label}-----\n")
 }
 
-/// Our certificate for a key, under an authority.
 fn client_certificate(ca: &Authority, key: &PKey<Private>) -> Vec<u8> {
     let key = KeyPair::try_from(key.private_key_to_pkcs8().unwrap()).unwrap();
     params("client", &["client"]).signed_by(&key, &ca.0).unwrap().der().to_vec()
 }
 
 #[test]
-fn every_form_of_key_that_openssl_reads_proves_who_we_are() {
+fn every_key_format_of_openssl_authenticates_the_client() {
     let (ca, ec, rsa) = (Authority::new(), ec_key(), Rsa::generate(2048).unwrap());
     let broker = ca.issue(&params("a", &["a.example"]));
     let (ec_pkey, rsa_pkey) = (PKey::from_ec_key(ec.clone()).unwrap(), PKey::from_rsa(rsa.clone()).unwrap());
@@ -296,7 +311,7 @@ fn every_form_of_key_that_openssl_reads_proves_who_we_are() {
         ];
         for version in BOTH {
             let server = server(&broker, Some(&ca), version);
-            assert_eq!(meet(&with(ca.properties(), &properties), server, "a.example"), Ok(version.version));
+            assert_eq!(handshake(&with(ca.properties(), &properties), server, "a.example"), Ok(version.version));
         }
     }
 }
@@ -310,15 +325,15 @@ fn keystore(folder: &Path, ca: &Authority) -> String {
 }
 
 #[test]
-fn a_keystore_proves_who_we_are_and_a_broker_that_gets_no_proof_is_understood() {
+fn a_keystore_authenticates_and_a_missing_certificate_is_explained() {
     let (ca, folder) = (Authority::new(), tempfile::tempdir().unwrap());
     let broker = ca.issue(&params("a", &["a.example"]));
     let path = keystore(folder.path(), &ca);
     let properties = with(ca.properties(), &[("ssl.keystore.location", &path), ("ssl.keystore.password", "secret")]);
     for version in BOTH {
-        assert_eq!(meet(&properties, server(&broker, Some(&ca), version), "a.example"), Ok(version.version));
+        assert_eq!(handshake(&properties, server(&broker, Some(&ca), version), "a.example"), Ok(version.version));
     }
-    let error = meet(&ca.properties(), server(&broker, Some(&ca), BOTH[1]), "a.example").unwrap_err();
+    let error = handshake(&ca.properties(), server(&broker, Some(&ca), BOTH[1]), "a.example").unwrap_err();
     let text = explain(&error, "a.example").unwrap();
     assert!(
         text.starts_with("broker \"a.example\" wants a certificate of its clients and got none. Repair: "),
@@ -326,7 +341,7 @@ fn a_keystore_proves_who_we_are_and_a_broker_that_gets_no_proof_is_understood() 
     );
     let stranger = keystore(folder.path(), &Authority::new());
     let properties = with(properties, &[("ssl.keystore.location", &stranger)]);
-    let error = meet(&properties, server(&broker, Some(&ca), BOTH[1]), "a.example").unwrap_err();
+    let error = handshake(&properties, server(&broker, Some(&ca), BOTH[1]), "a.example").unwrap_err();
     let text = explain(&error, "a.example").unwrap();
     assert!(text.starts_with("broker \"a.example\" refuses our certificate"), "{text}");
 }
@@ -344,7 +359,7 @@ fn settings_stay_the_same_until_a_file_changes() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named_with_its_repair_and_without_secrets() {
+fn invalid_properties_are_named_with_a_repair_and_without_secrets() {
     let (ca, folder) = (Authority::new(), tempfile::tempdir().unwrap());
     let store = keystore(folder.path(), &ca);
     let text_file = folder.path().join("text");

@@ -1,7 +1,7 @@
-//! Which certificates of brokers are taken: those that OpenSSL takes.
+//! Verifies broker certificates as OpenSSL does.
 //!
-//! webpki judges, and is stricter than OpenSSL on certificates that Kafka's own guides and tools make. Those are judged
-//! here.
+//! webpki does most of the work, but rejects some certificates that Kafka's own guides and tools create. This module
+//! verifies those.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,11 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::oid_registry::{OID_X509_EXT_NAME_CONSTRAINTS, OID_X509_EXT_SUBJECT_ALT_NAME, Oid};
 use x509_parser::prelude::{FromDer, X509Version};
 
-/// Judges certificates of brokers.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// None takes any certificate.
+    /// `None` disables verification.
     webpki: Option<Arc<WebPkiServerVerifier>>,
-    /// Authorities, and certificates that are trusted themselves. Empty where lists of revoked ones must be asked, which
-    /// only webpki does.
+    /// The trusted certificates. Empty if CRLs are configured, because only webpki checks those.
     trusted: Vec<CertificateDer<'static>>,
     checks_name: bool,
 }
@@ -38,19 +36,19 @@ impl Verifier {
         Self { webpki: Some(webpki), trusted, checks_name }
     }
 
-    pub(super) fn of_any_certificate() -> Self {
+    pub(super) fn disabled() -> Self {
         Self { webpki: None, trusted: Vec::new(), checks_name: false }
     }
 
-    /// Whether a certificate is to be believed without webpki: it is itself a trusted one (webpki wants no authority to be
-    /// a server), or it is of version 1, as `openssl x509 -req` made them until OpenSSL 3.2, and signed by a trusted one.
+    /// Accepts two cases that webpki rejects: the certificate is itself in the trust store, or it is an X.509 v1
+    /// certificate (the default of `openssl x509 -req` before 3.2) signed by a trusted CA.
     fn is_trusted_directly(&self, der: &CertificateDer<'_>, certificate: &X509Certificate<'_>) -> bool {
         self.trusted.contains(der)
             || certificate.version() == X509Version::V1
                 && self.trusted.iter().filter_map(|authority| parse(authority).ok()).any(|authority| {
                     authority.subject().as_raw() == certificate.issuer().as_raw()
-                        // Limits on names are read by webpki only.
-                        && has_none(&authority, &OID_X509_EXT_NAME_CONSTRAINTS)
+                        // Only webpki evaluates name constraints.
+                        && lacks_extension(&authority, &OID_X509_EXT_NAME_CONSTRAINTS)
                         && certificate.verify_signature(Some(authority.public_key())).is_ok()
                 })
     }
@@ -71,13 +69,13 @@ impl ServerCertVerifier for Verifier {
             check_dates(&certificate, now)?;
             check_name(end_entity, server_name)
         } else {
-            // It looks at the name last.
+            // webpki checks the host name last, so a name error implies a valid chain.
             webpki.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now).map(|_| ())
         };
         match verdict {
             Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) if !self.checks_name => {}
             Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { expected, .. }))
-                if has_none(&certificate, &OID_X509_EXT_SUBJECT_ALT_NAME) =>
+                if lacks_extension(&certificate, &OID_X509_EXT_SUBJECT_ALT_NAME) =>
             {
                 check_common_name(&certificate, &expected)?;
             }
@@ -124,11 +122,11 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
     Ok(parsed)
 }
 
-fn has_none(certificate: &X509Certificate<'_>, extension: &Oid<'_>) -> bool {
+fn lacks_extension(certificate: &X509Certificate<'_>, extension: &Oid<'_>) -> bool {
     certificate.extensions().iter().all(|found| found.oid != *extension)
 }
 
-/// The key alone: webpki takes no certificate of version 1, not even to check what its key has signed.
+/// Extracts the public key, because webpki cannot parse an X.509 v1 certificate to verify a signature.
 pub(super) fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     Ok(parse(certificate)?.public_key().raw.to_vec().into())
 }
@@ -150,7 +148,7 @@ fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), E
 fn check_name(der: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     match ParsedCertificate::try_from(der) {
         Ok(parsed) => verify_server_name(&parsed, name),
-        // Version 1 has no place for names but the subject's.
+        // X.509 v1 has no subject alternative names.
         Err(_) => Err(not_valid_for(name.to_owned(), Vec::new())),
     }
 }
@@ -159,8 +157,7 @@ fn not_valid_for(expected: ServerName<'static>, presented: Vec<String>) -> Error
     CertificateError::NotValidForNameContext { expected, presented }.into()
 }
 
-/// Checks the host's name against the common name, as OpenSSL and Java do where there is no subjectAltName. They never
-/// take an address there.
+/// Falls back to the common name if there is no subjectAltName, like OpenSSL and Java. IP addresses never match.
 fn check_common_name(certificate: &X509Certificate<'_>, expected: &ServerName<'static>) -> Result<(), Error> {
     let names = certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok());
     let names: Vec<String> = names.map(str::to_owned).collect();
@@ -170,7 +167,7 @@ fn check_common_name(certificate: &X509Certificate<'_>, expected: &ServerName<'s
     }
 }
 
-/// Whether a name, which may begin with `*.`, is that of a host.
+/// Matches a host against a certificate name, which may be a wildcard.
 fn covers(name: &str, host: &str) -> bool {
     let host = host.trim_end_matches('.');
     let parent = host.split_once('.').map(|(_, parent)| parent);

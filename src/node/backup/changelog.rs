@@ -1,8 +1,8 @@
-//! Builds the state of a partition from its changelog, and proves it by the digest.
+//! Rebuilds the state of a partition from its changelog and verifies the digest.
 
 use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
-use hotspare_replica::newest::{Newest, newest};
+use hotspare_replica::newest::{LastCommit, last_commit};
 use hotspare_replica::reseed::MARKER_KEY;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::{ChangelogError, Origin, Progress};
@@ -15,7 +15,7 @@ use super::{BackupError, settings_of};
 /// the new end, at most this many times.
 const ROUNDS_MAX: usize = 5;
 
-/// A state that has the digest of its commit.
+/// A state whose digest matches its progress record.
 pub(super) struct ProvenState {
     pub(super) store: Store,
     pub(super) progress: Progress,
@@ -25,8 +25,8 @@ pub(super) struct ProvenState {
 }
 
 /// The newest commit, or `None` if there is none or the changelog partition does not exist.
-pub(super) fn newest_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<Newest>, LogError> {
-    if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) { newest(log, partition) } else { Ok(None) }
+pub(super) fn newest_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<LastCommit>, LogError> {
+    if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) { last_commit(log, partition) } else { Ok(None) }
 }
 
 /// The state at the end of the changelog, or `None` if the changelog is empty or incomplete.
@@ -51,20 +51,20 @@ pub(super) fn read_state(
                 return;
             }
             match store.apply_changelog(record.key.unwrap_or_default(), record.value) {
-                Ok(Applied::Progress(_)) => origin = Origin::of(&record.headers()),
+                Ok(Applied::Progress(_)) => origin = Origin::from_headers(&record.headers()),
                 Err(error @ ChangelogError::Newer { .. }) => too_new = Some(error),
                 // The digest shows whether a corrupt record matters.
                 Ok(_) | Err(ChangelogError::Corrupt { .. }) => {}
             }
         })?;
         next = end;
-        store.settle();
+        store.flush();
         let Some(progress) = store.progress().cloned() else { continue };
         if progress.semantics_hash != store.semantics().hash() {
             return Err(refused("the settings changed while it was read. Repair: run the command again"));
         }
         if !is_reseeding && (progress.digest, progress.entries) == (store.digest(), store.entries()) {
-            let origin = Origin { semantics: store.semantics().written().to_owned(), ..origin.unwrap_or_default() };
+            let origin = Origin { semantics: store.semantics().serialized().to_owned(), ..origin.unwrap_or_default() };
             return Ok(Some(ProvenState { store, progress, origin, end }));
         }
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Topic};
-use hotspare_replica::checkpoint::{Directory, Header, Settings};
+use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::PartitionId;
 
@@ -48,13 +48,13 @@ fn export_partition(
     };
     let next = progress.next_input_offset;
     let has_input = partition.0 < log.partitions(Topic::Input)?.unwrap_or(0)
-        && origin.replaced(&log.input_reader(partition)?.topic_id(), next).is_none();
+        && origin.topic_mismatch(&log.input_reader(partition)?.topic_id(), next).is_none();
     let fingerprint = if has_input { Fingerprint::take(log, partition, next)? } else { None };
     let header = Header {
         origin: Some(origin),
         ..Header::new(&config.cluster.name, &log.identity()?, partition, end, &progress)
     };
-    let settings = Settings { bytes_per_s_max: 0, ..Settings::default() };
+    let settings = DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() };
     let directory = Directory::open(folder.join(partition.to_string()), settings)?;
     let path = directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))?.path;
     let file = path.strip_prefix(folder).unwrap_or(&path).to_owned();

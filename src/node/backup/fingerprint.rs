@@ -51,7 +51,8 @@ impl Fingerprint {
     pub(super) fn find(&self, log: &dyn Topics, partition: PartitionId) -> Result<Vec<Offset>, LogError> {
         let Some(oldest_ms) = self.0.iter().map(|record| record.timestamp_ms).min() else { return Ok(Vec::new()) };
         let (first, end) = log.bounds(Topic::Input, partition)?;
-        let from = if oldest_ms < 0 { first } else { log.before(Topic::Input, partition, oldest_ms)?.max(first) };
+        let from =
+            if oldest_ms < 0 { first } else { log.offset_for_time(Topic::Input, partition, oldest_ms)?.max(first) };
         let (mut recent, mut found) = (Self::default(), Vec::new());
         scan(log, Topic::Input, partition, from..end, |record| {
             recent.push(record);

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use hotspare_config::Config;
-use hotspare_kafka::{Found, Log};
-use hotspare_replica::checkpoint::Loaded;
+use hotspare_kafka::{ClusterDescription, Log};
+use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_types::{Epoch, PartitionId};
 use hotspare_windows::changelog::{Origin, Progress, Receipt, Receipts};
 use hotspare_windows::settings::Semantics;
@@ -84,7 +84,7 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
 /// Returns the id of the input topic.
 fn check_input<'a>(
     config: &Config,
-    topics: &'a Found,
+    topics: &'a ClusterDescription,
     count: usize,
     resume: &ResumeAt,
 ) -> Result<&'a str, BackupError> {
@@ -108,7 +108,7 @@ fn check_input<'a>(
 }
 
 /// The settings of the backup for the configured input topic. All other settings must equal the configured ones.
-fn rebased_settings(config: &Config, checkpoint: &Loaded) -> Result<Arc<Semantics>, BackupError> {
+fn rebased_settings(config: &Config, checkpoint: &CheckpointFile) -> Result<Arc<Semantics>, BackupError> {
     let (header, path) = (&checkpoint.header, checkpoint.path.display());
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref())
         .and_then(|settings| settings.rebased(&config.input.topic))
@@ -143,7 +143,7 @@ fn check_unused(
 }
 
 /// The receipts that belong to the topics of the new cluster.
-fn valid_receipts(config: &Config, topics: &Found, receipts: Receipts) -> Receipts {
+fn valid_receipts(config: &Config, topics: &ClusterDescription, receipts: Receipts) -> Receipts {
     let valid = |receipt: Option<Receipt>, name: &str| {
         let id = &topics.topics.get(name)?.id;
         receipt.filter(|receipt| !id.is_empty() && receipt.topic_id == *id)

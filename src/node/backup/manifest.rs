@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use hotspare_replica::checkpoint::{Header, Loaded};
+use hotspare_replica::checkpoint::{CheckpointFile, Header};
 use hotspare_system::atomic_file;
 use hotspare_types::PartitionId;
 use serde::{Deserialize, Serialize};
@@ -15,12 +15,10 @@ use super::fingerprint::Fingerprint;
 const FILE: &str = "manifest.json";
 const FORMAT: u64 = 1;
 
-/// What a backup consists of.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Manifest {
     /// The name of the exported cluster.
     pub cluster: String,
-    /// The name of its input topic.
     pub input_topic: String,
     /// When the export began, in milliseconds since 1970.
     pub created_at_ms: i64,
@@ -45,7 +43,7 @@ struct Envelope<M> {
     backup: M,
 }
 
-/// Ties a checkpoint to the manifest. The progress record includes the digest of all entries.
+/// A hash that ties a checkpoint to the manifest. The hashed progress record includes the digest of all entries.
 pub(super) fn commit_hash(header: &Header) -> String {
     format!("{:032x}", xxh3_128(&header.progress))
 }
@@ -76,7 +74,7 @@ impl Manifest {
         written.map_err(|error| BackupError::Io(path, error))
     }
 
-    /// Also serves as the id of the backup.
+    /// The checksum of the manifest, which also serves as the id of the backup.
     pub(super) fn checksum(&self) -> String {
         format!("{:032x}", xxh3_128(&serde_json::to_vec(self).unwrap_or_default()))
     }
@@ -85,9 +83,9 @@ impl Manifest {
     ///
     /// # Errors
     /// A file is missing, damaged or from another backup.
-    pub fn open_files(&self, folder: &Path) -> Result<Vec<Loaded>, BackupError> {
+    pub fn open_files(&self, folder: &Path) -> Result<Vec<CheckpointFile>, BackupError> {
         let open = |(partition, entry): (PartitionId, &PartitionFile)| {
-            let loaded = Loaded::open(&folder.join(&entry.file))?;
+            let loaded = CheckpointFile::open(&folder.join(&entry.file))?;
             let header = &loaded.header;
             if (&header.cluster, header.partition, &commit_hash(header))
                 == (&self.cluster, partition, &entry.commit_hash)

@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub use export::export;
 use hotspare_config::Config;
 use hotspare_kafka::LogError;
-use hotspare_replica::checkpoint::{CheckpointError, Refused};
+use hotspare_replica::checkpoint::{CheckpointError, RefusedCheckpoint};
 use hotspare_replica::reseed::ReseedError;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Origin;
@@ -33,7 +33,6 @@ pub use resume::ResumeAt;
 
 use crate::topics::TopicsError;
 
-/// Why an operation on the state failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The operation would not be safe. The text names the reason and the repair.
@@ -41,14 +40,11 @@ pub enum BackupError {
     Refused(String),
     /// A checkpoint is missing or damaged.
     #[error(transparent)]
-    Damaged(#[from] Refused),
-    /// A topic cannot be read.
+    Damaged(#[from] RefusedCheckpoint),
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The topics cannot be checked or created.
     #[error(transparent)]
     Topics(#[from] TopicsError),
-    /// A checkpoint cannot be written.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
     /// The manifest cannot be written.
@@ -61,6 +57,7 @@ pub enum BackupError {
 
 /// The settings with this hash: from the origin of the commit, or from the configuration if the commit names none.
 fn settings_of(config: &Config, hash: u64, origin: Option<&Origin>) -> Option<Arc<Semantics>> {
-    let named = origin.and_then(|origin| Semantics::read(&origin.semantics)).filter(|named| named.hash() == hash);
+    let named =
+        origin.and_then(|origin| Semantics::from_serialized(&origin.semantics)).filter(|named| named.hash() == hash);
     named.map(Arc::new).or_else(|| config.semantics().with_hash(hash))
 }

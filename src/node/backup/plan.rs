@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Message, Topic};
-use hotspare_replica::checkpoint::Loaded;
+use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_replica::reseed::{Limits, MARKER_KEY, reseed_offline};
-use hotspare_replica::restore::fill;
+use hotspare_replica::restore::load_checkpoint;
 use hotspare_types::PartitionId;
-use hotspare_windows::changelog::{Entry, Origin, Progress, VERSION};
+use hotspare_windows::changelog::{EntryKey, Origin, Progress, VERSION};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
@@ -34,7 +34,7 @@ pub(super) struct Step {
     /// The newest commit of the changelog when the plan was made.
     pub(super) found: Option<Progress>,
     /// `None` for an empty state.
-    pub(super) checkpoint: Option<Loaded>,
+    pub(super) checkpoint: Option<CheckpointFile>,
     pub(super) settings: Arc<Semantics>,
     /// Digest, number of entries and settings hash are filled in later.
     pub(super) progress: Progress,
@@ -44,7 +44,6 @@ pub(super) struct Step {
 }
 
 impl Plan {
-    /// Whether there is nothing to write.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
@@ -73,7 +72,7 @@ impl Plan {
         for mut step in self.steps {
             let store = step.load()?;
             step.check_unchanged(log)?;
-            let origin = Origin { semantics: step.settings.written().to_owned(), ..step.origin };
+            let origin = Origin { semantics: step.settings.serialized().to_owned(), ..step.origin };
             let written = reseed_offline(log, &store, origin, limits);
             done(step.partition, &written.map_err(|error| BackupError::Unfinished(step.partition, error))?);
         }
@@ -86,15 +85,15 @@ impl Step {
     pub(super) fn load(&mut self) -> Result<Store, BackupError> {
         let mut store = Store::new(Arc::clone(&self.settings), self.partition);
         if let Some(checkpoint) = &mut self.checkpoint {
-            fill(&mut store, checkpoint)?;
+            load_checkpoint(&mut store, checkpoint)?;
         }
         let invalid = |error| BackupError::Refused(format!("partition {}: {error}", self.partition));
         if !self.keeps_facts {
-            for (offset, _) in store.facts().collect::<Vec<_>>() {
+            for (offset, _) in store.log_time_facts().collect::<Vec<_>>() {
                 let mut key = Vec::new();
-                Entry::LogTime(offset).write_key(&mut key);
+                EntryKey::LogTime(offset).write_key(&mut key);
                 store.apply_changelog(&key, None).map_err(invalid)?;
-                store.settle();
+                store.flush();
             }
         }
         let progress = Progress {
@@ -117,7 +116,7 @@ impl Step {
         )))
     }
 
-    /// Keeps nodes from starting the partition empty if the command is interrupted before it gets here.
+    /// Writes the reseed marker, so that nodes do not start the partition empty if the command is interrupted.
     fn mark_unfinished(&self, log: &dyn Log) -> Result<(), BackupError> {
         let marker = Message { topic: Topic::Changelog, key: Some(MARKER_KEY), value: Some(&[VERSION]), headers: &[] };
         let written = log.fence(self.partition)?.writer.transact(&[marker]);

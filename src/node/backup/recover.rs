@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
-use hotspare_replica::checkpoint::{Directory, Loaded, Reason};
-use hotspare_replica::newest::followed;
+use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason};
+use hotspare_replica::newest::effective_settings;
 use hotspare_replica::reseed::receipts_since;
-use hotspare_types::{Epoch, InputPlace, Offset, PartitionId, WallTime};
+use hotspare_types::{Epoch, InputPosition, Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::{Origin, Progress, Receipts};
 use hotspare_windows::store::Store;
 
@@ -33,7 +33,7 @@ pub fn plan_reseed(
 ) -> Result<Plan, BackupError> {
     let source = source.map_or_else(|| checkpoint_folder(config), Path::to_owned);
     let partitions = if source.is_file() && only.is_empty() {
-        selected(log, config, &[Loaded::open_header(&source)?.header.partition])?
+        selected(log, config, &[CheckpointFile::open_header(&source)?.header.partition])?
     } else {
         selected(log, config, only)?
     };
@@ -65,7 +65,7 @@ pub fn plan_reseed(
 pub fn plan_discard(
     log: &dyn Log,
     config: &Config,
-    from: InputPlace,
+    from: InputPosition,
     only: &[PartitionId],
 ) -> Result<Plan, BackupError> {
     let mut plan = Plan::default();
@@ -76,7 +76,7 @@ pub fn plan_discard(
             continue;
         }
         let (first, end) = log.bounds(Topic::Input, partition)?;
-        let offset = if from == InputPlace::Start { first } else { end };
+        let offset = if from == InputPosition::Start { first } else { end };
         plan.lines.push(format!(
             "partition {partition}: all open windows and counters are lost; the input resumes at offset {offset}"
         ));
@@ -89,7 +89,7 @@ pub fn plan_discard(
         });
         let mut settings = Arc::clone(config.semantics());
         if log.partitions(Topic::Changelog)?.is_some() {
-            settings = followed(log, &settings, partition)?.1.afresh().map_or(settings, Arc::new);
+            settings = effective_settings(log, &settings, partition)?.1.without_lineage().map_or(settings, Arc::new);
         }
         let mut progress = Store::new(Arc::clone(&settings), partition).batch(Epoch(0), offset).progress;
         if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
@@ -104,7 +104,11 @@ pub fn plan_discard(
             node: "hotspare state discard".to_owned(),
             input_topic_id: log.input_reader(partition)?.topic_id(),
             begun_anew_at: progress.commit + 1,
-            receipts: if from == InputPlace::Start { published_since(log, partition, 0)? } else { Receipts::default() },
+            receipts: if from == InputPosition::Start {
+                published_since(log, partition, 0)?
+            } else {
+                Receipts::default()
+            },
             ..Origin::default()
         };
         plan.steps.push(Step { partition, found, checkpoint: None, settings, progress, origin, keeps_facts: false });
@@ -128,7 +132,8 @@ fn selected(log: &dyn Log, config: &Config, only: &[PartitionId]) -> Result<Vec<
     Ok((0..count).map(PartitionId).filter(|partition| only.is_empty() || only.contains(partition)).collect())
 }
 
-/// The sound checkpoint with the highest commit, preferring those after which the input is still there. Refusals go to `lines`.
+/// The valid checkpoint with the highest commit, preferring checkpoints from which the input can be replayed. Appends
+/// refusals to `lines`.
 fn best_checkpoint(
     log: &dyn Log,
     config: &Config,
@@ -160,26 +165,26 @@ fn best_checkpoint(
 
 /// The step that would reseed from this file. Only the header is checked.
 fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: PartitionId) -> Result<Step, BackupError> {
-    let checkpoint = Loaded::open_header(path)?;
+    let checkpoint = CheckpointFile::open_header(path)?;
     let (header, progress) = (&checkpoint.header, checkpoint.progress()?);
     let refused = |reason| Err(checkpoint.refused(reason).into());
     if header.cluster != config.cluster.name {
-        return refused(Reason::Cluster { found: header.cluster.clone(), wanted: config.cluster.name.clone() });
+        return refused(RefusalReason::Cluster { found: header.cluster.clone(), wanted: config.cluster.name.clone() });
     }
     if header.partition != partition {
-        return refused(Reason::Partition { found: header.partition, wanted: partition });
+        return refused(RefusalReason::Partition { found: header.partition, wanted: partition });
     }
     let newest = newest_commit(log, partition)?;
     let newest_origin = newest.as_ref().and_then(|newest| newest.origin.as_ref());
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref().or(newest_origin));
     let Some(settings) = settings.filter(|settings| settings.topic() == config.input.topic) else {
-        return refused(Reason::Semantics { found: header.semantics_hash, wanted: config.semantics().hash() });
+        return refused(RefusalReason::Semantics { found: header.semantics_hash, wanted: config.semantics().hash() });
     };
     let mut origin = header.origin.clone().unwrap_or_default();
     // Without the id of the input topic, nodes could not tell that the offsets belong to another Kafka.
     let wanted = log.identity()?.kafka_cluster_id;
     if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() && header.kafka_cluster_id != wanted {
-        return refused(Reason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
+        return refused(RefusalReason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
     }
     if origin.receipts == Receipts::default() {
         origin.receipts = published_since(log, partition, header.created_at_ms - CLOCK_MARGIN_MS)?;
@@ -199,7 +204,7 @@ fn published_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Resul
 fn input_gap(log: &dyn Log, step: &Step) -> Result<Option<String>, LogError> {
     let next = step.progress.next_input_offset;
     let (first, end) = log.bounds(Topic::Input, step.partition)?;
-    let replaced = step.origin.replaced(&log.input_reader(step.partition)?.topic_id(), next);
+    let replaced = step.origin.topic_mismatch(&log.input_reader(step.partition)?.topic_id(), next);
     Ok(replaced.or_else(|| {
         (!(first..=end).contains(&next)).then(|| {
             format!(
@@ -219,7 +224,7 @@ fn describe_reseed(log: &dyn Log, step: &Step, complete_at: Option<u64>) -> Resu
          offset {next_input_offset}",
         step.partition
     )];
-    if let Some(Loaded { path, header, .. }) = &step.checkpoint {
+    if let Some(CheckpointFile { path, header, .. }) = &step.checkpoint {
         lines.push(format!("from \"{}\" of {}", path.display(), WallTime(header.created_at_ms)));
         if header.origin.is_none() {
             lines.push(

@@ -9,7 +9,7 @@ use hotspare_types::{Offset, PartitionId};
 use super::BackupError;
 use super::fingerprint::Fingerprint;
 
-/// The operator's choice. A partition for which nothing is chosen resumes after its last consumed record.
+/// The input positions that the operator chose. By default, a partition resumes after its last consumed record.
 #[derive(Clone, Debug, Default)]
 pub struct ResumeAt {
     /// The next offset to read, by partition.
@@ -28,7 +28,7 @@ pub(super) struct SourcePosition<'a> {
     pub(super) fingerprint: Option<&'a Fingerprint>,
 }
 
-/// Where the new cluster reads.
+/// The input position at which the new cluster starts.
 pub(super) struct ResumePoint {
     pub(super) offset: Offset,
     /// `None` if every reading is counted once.
@@ -79,7 +79,7 @@ impl ResumeAt {
             );
             return offsets.get(&partition).copied().map(Some).ok_or(BackupError::Refused(missing));
         }
-        Ok(self.time_ms.map(|time_ms| log.before(Topic::Input, partition, time_ms.max(0))).transpose()?)
+        Ok(self.time_ms.map(|time_ms| log.offset_for_time(Topic::Input, partition, time_ms.max(0))).transpose()?)
     }
 }
 

@@ -10,17 +10,18 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use hotspare_cluster::{
-    Act, ActError, ActRequest, Acted, Fault, JoinError, Operation, Preflight, Verdict, Which, can_stop,
+    Fault, JoinError, Operation, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector,
+    Preflight, Verdict, can_stop,
 };
 use hotspare_types::units::Timespan;
-use hotspare_types::{InputPlace, OperationId, PartitionId, Slot};
+use hotspare_types::{InputPosition, OperationId, PartitionId, Slot};
 use hotspare_windows::settings::Semantics;
 use serde::{Deserialize, Serialize};
 
 use super::Shared;
 use super::auth::{Role, token_hash};
 use super::connection::Caller;
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::query::Parameters;
 
 /// Longest wait for a change of an operation.
@@ -85,7 +86,7 @@ pub struct ActBody {
     pub before: Option<String>,
     /// Where an input is read on.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub from: Option<InputPlace>,
+    pub from: Option<InputPosition>,
     /// The number of partitions; by default that of the input.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
@@ -99,8 +100,8 @@ pub struct ActBody {
 
 impl ActBody {
     /// The act of this name with these values.
-    fn act(&self, name: &str) -> Result<Act, Problem> {
-        let bad = |detail: &str| Err(Problem::bad_request(detail));
+    fn act(&self, name: &str) -> Result<OperationKind, HttpError> {
+        let bad = |detail: &str| Err(HttpError::bad_request(detail));
         let (takes, needs_reason): (&[&str], bool) = match name {
             "switchover" => (&["partitions", "node", "all", "to", "allow_cold"], false),
             "failover" => (&["partitions", "node", "to", "allow_cold", "allow_nofailover"], true),
@@ -115,45 +116,51 @@ impl ActBody {
             "configure" => (&["settings", "before"], false),
             "restart-input" => (&["partitions", "all", "from"], false),
             "adopt-partitions" => (&["count"], false),
-            _ => return Err(Problem::not_found(format!("there is no action \"{name}\""))),
+            _ => return Err(HttpError::not_found(format!("there is no action \"{name}\""))),
         };
         let given = serde_json::to_value(self).unwrap_or_default();
         let given = given.as_object().into_iter().flat_map(|fields| fields.keys());
         let foreign = given.filter(|field| !["reason", "dry_run"].contains(&field.as_str()));
         if let Some(field) = foreign.into_iter().find(|field| !takes.contains(&field.as_str())) {
-            return Err(Problem::bad_request(format!("{name} takes no \"{field}\"; it takes {}", takes.join(", "))));
+            return Err(HttpError::bad_request(format!("{name} takes no \"{field}\"; it takes {}", takes.join(", "))));
         }
         if [&self.reason, &self.detail].iter().any(|text| text.chars().count() > TEXT_CHARS_MAX) {
-            return Err(Problem::bad_request(format!("a text is over {TEXT_CHARS_MAX} characters")));
+            return Err(HttpError::bad_request(format!("a text is over {TEXT_CHARS_MAX} characters")));
         }
         if needs_reason && self.reason.trim().is_empty() && !self.dry_run {
-            return Err(Problem::bad_request(format!("{name} needs a \"reason\", for those who wonder later")));
+            return Err(HttpError::bad_request(format!("{name} needs a \"reason\", for those who wonder later")));
         }
         let (to, allow_cold) = (self.to.clone(), self.allow_cold);
         Ok(match name {
-            "switchover" => Act::Switchover { which: self.which()?, to, allow_cold },
-            "failover" => {
-                Act::Failover { which: self.which()?, to, allow_cold, allow_nofailover: self.allow_nofailover }
-            }
+            "switchover" => OperationKind::Switchover { which: self.which()?, to, allow_cold },
+            "failover" => OperationKind::Failover {
+                which: self.which()?,
+                to,
+                allow_cold,
+                allow_nofailover: self.allow_nofailover,
+            },
             "pause" => match self.lasts {
-                Some(lasts) => Act::Pause { partition: self.partition, for_ms: lasts.as_ms() },
+                Some(lasts) => OperationKind::Pause { partition: self.partition, for_ms: lasts.as_ms() },
                 None => return bad("pause needs \"for\", such as \"1h\"; at most 24h"),
             },
-            "resume" => Act::Resume { partition: self.partition },
+            "resume" => OperationKind::Resume { partition: self.partition },
             "drill" => match self.lasts {
                 Some(lasts) if !self.scenarios.is_empty() => {
-                    Act::Drill { scenarios: self.scenarios.clone(), for_ms: lasts.as_ms() }
+                    OperationKind::Drill { scenarios: self.scenarios.clone(), for_ms: lasts.as_ms() }
                 }
                 _ => return bad("drill needs \"scenarios\" and \"for\", such as \"30s\"; at most 15m"),
             },
             "finish" => match self.drill {
-                Some(drill) => Act::FinishDrill { drill, verdicts: self.verdicts.clone(), detail: self.detail.clone() },
+                Some(drill) => {
+                    OperationKind::FinishDrill { drill, verdicts: self.verdicts.clone(), detail: self.detail.clone() }
+                }
                 None => return bad("finish needs the \"drill\", such as \"op-812\""),
             },
             "configure" => match self.settings.clone().map(Semantics::from_json) {
-                Some(Ok(settings)) => {
-                    Act::Configure { settings: settings.settings_json().to_string(), before: self.before.clone() }
-                }
+                Some(Ok(settings)) => OperationKind::Configure {
+                    settings: settings.settings_json().to_string(),
+                    before: self.before.clone(),
+                },
                 Some(Err(errors)) => {
                     let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
                     return bad(&format!("settings: {}", errors.join("; ")));
@@ -161,33 +168,33 @@ impl ActBody {
                 None => return bad("configure needs the \"settings\": an object with input, window and output"),
             },
             "restart-input" => match self.from {
-                Some(from) => Act::RestartInput { which: self.which()?, from },
+                Some(from) => OperationKind::RestartInput { which: self.which()?, from },
                 None => return bad("restart-input needs \"from\": \"start\" or \"end\""),
             },
             "adopt-partitions" => match self.count {
-                Some(count) => Act::AdoptPartitions { count },
+                Some(count) => OperationKind::AdoptPartitions { count },
                 None => return bad("the number of the input's partitions is not known yet: name it as \"count\""),
             },
             "finalize" => match self.level {
-                Some(level) => Act::Finalize { level },
+                Some(level) => OperationKind::Finalize { level },
                 None => return bad("finalize needs the \"level\" of formats"),
             },
             _ => match self.slot.clone() {
-                Some(slot) if name == "drain" => Act::Drain { slot, evacuate: self.evacuate },
-                Some(slot) if name == "remove" => Act::Remove { slot },
-                Some(slot) if name == "replace" => Act::Replace { slot },
-                Some(slot) => Act::Undrain { slot },
+                Some(slot) if name == "drain" => OperationKind::Drain { slot, evacuate: self.evacuate },
+                Some(slot) if name == "remove" => OperationKind::Remove { slot },
+                Some(slot) if name == "replace" => OperationKind::Replace { slot },
+                Some(slot) => OperationKind::Undrain { slot },
                 None => return bad("the \"slot\" of a node is needed"),
             },
         })
     }
 
-    fn which(&self) -> Result<Which, Problem> {
+    fn which(&self) -> Result<PartitionSelector, HttpError> {
         match (&self.partitions[..], &self.node, self.all) {
-            ([], None, true) => Ok(Which::All),
-            ([], Some(slot), false) => Ok(Which::Node(slot.clone())),
-            ([_, ..], None, false) => Ok(Which::Partitions(self.partitions.clone())),
-            _ => Err(Problem::bad_request("name exactly one of \"partitions\", \"node\" and \"all\"")),
+            ([], None, true) => Ok(PartitionSelector::All),
+            ([], Some(slot), false) => Ok(PartitionSelector::Node(slot.clone())),
+            ([_, ..], None, false) => Ok(PartitionSelector::Partitions(self.partitions.clone())),
+            _ => Err(HttpError::bad_request("name exactly one of \"partitions\", \"node\" and \"all\"")),
         }
     }
 }
@@ -204,7 +211,7 @@ pub(super) async fn act(
     headers: HeaderMap,
     uri: Uri,
     body: Bytes,
-) -> Result<Response, Problem> {
+) -> Result<Response, HttpError> {
     let action = uri.path().rsplit('/').next().unwrap_or_default();
     let body = serde_json::from_slice::<ActBody>(&body);
     let by = match &body {
@@ -216,7 +223,7 @@ pub(super) async fn act(
     is_json(&headers)?;
     let mut body = body.map_err(|error| bad_body(&error))?;
     if let Some(why) = shared.rules.drill_refusal.filter(|_| action == "drill") {
-        return Err(Problem::new("refused", StatusCode::CONFLICT, why));
+        return Err(HttpError::new("refused", StatusCode::CONFLICT, why));
     }
     if action == "finalize" {
         body.level = body.level.or_else(|| highest_level(&shared));
@@ -226,17 +233,22 @@ pub(super) async fn act(
     }
     let request_id = headers.get("idempotency-key").map(|id| id.to_str().map(str::trim).unwrap_or_default());
     if request_id.is_some_and(|id| id.is_empty() || id.len() > 200) {
-        return Err(Problem::bad_request("Idempotency-Key must have 1 to 200 visible characters"));
+        return Err(HttpError::bad_request("Idempotency-Key must have 1 to 200 visible characters"));
     }
     let act = body.act(action)?;
-    let request =
-        ActRequest { act, by, reason: body.reason, request_id: request_id.map(str::to_owned), dry_run: body.dry_run };
-    match shared.source.act(request, token_hash(&headers)).await {
-        Ok(Acted::Begun(operation)) => {
+    let request = OperationRequest {
+        act,
+        by,
+        reason: body.reason,
+        request_id: request_id.map(str::to_owned),
+        dry_run: body.dry_run,
+    };
+    match shared.source.submit(request, token_hash(&headers)).await {
+        Ok(OperationResponse::Begun(operation)) => {
             let location = format!("/v1/operations/{operation}");
             Ok((StatusCode::ACCEPTED, [(header::LOCATION, location)], Json(Begun { operation })).into_response())
         }
-        Ok(Acted::WouldDo(preflight)) => Ok(Json(preflight).into_response()),
+        Ok(OperationResponse::WouldDo(preflight)) => Ok(Json(preflight).into_response()),
         Err(error) => Err(problem(error)),
     }
 }
@@ -246,17 +258,17 @@ fn highest_level(shared: &Shared) -> Option<u32> {
     shared.source.view().nodes.iter().filter_map(|node| node.format_level).max()
 }
 
-fn is_json(headers: &HeaderMap) -> Result<(), Problem> {
+fn is_json(headers: &HeaderMap) -> Result<(), HttpError> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.split(';').next().map(str::trim) == Some("application/json") {
         return Ok(());
     }
     let detail = "the body must be JSON, with content-type application/json";
-    Err(Problem::new("unsupported_media_type", StatusCode::UNSUPPORTED_MEDIA_TYPE, detail))
+    Err(HttpError::new("unsupported_media_type", StatusCode::UNSUPPORTED_MEDIA_TYPE, detail))
 }
 
-fn bad_body(error: &serde_json::Error) -> Problem {
-    Problem::bad_request(format!("the body: {error}"))
+fn bad_body(error: &serde_json::Error) -> HttpError {
+    HttpError::bad_request(format!("the body: {error}"))
 }
 
 /// The body of `POST /v1/drill/inject`.
@@ -284,13 +296,13 @@ pub(super) async fn inject(
     ConnectInfo(Caller { from, .. }): ConnectInfo<Caller>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Problem> {
+) -> Result<Response, HttpError> {
     shared.auth.check(&headers, Some(from), Role::Operate)?;
     is_json(&headers)?;
     let InjectBody { drill, slot, fault } = serde_json::from_slice(&body).map_err(|error| bad_body(&error))?;
     match shared.source.inject(slot.clone(), drill, fault, token_hash(&headers)).await {
         Ok(in_ms) => Ok((StatusCode::ACCEPTED, Json(Injected { in_ms })).into_response()),
-        Err(why) => Err(Problem::new("refused", StatusCode::CONFLICT, format!("{slot}: {why}"))),
+        Err(why) => Err(HttpError::new("refused", StatusCode::CONFLICT, format!("{slot}: {why}"))),
     }
 }
 
@@ -314,32 +326,32 @@ pub(super) async fn join(
     ConnectInfo(Caller { from, .. }): ConnectInfo<Caller>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Response, Problem> {
+) -> Result<Response, HttpError> {
     shared.auth.check(&headers, Some(from), Role::Admin)?;
     is_json(&headers)?;
     let body: JoinBody = serde_json::from_slice(&body).map_err(|error| bad_body(&error))?;
     if !body.discard_state {
         let detail = "a removed node joins only without its old state: set \"discard_state\" to true";
-        return Err(Problem::new("refused", StatusCode::CONFLICT, detail));
+        return Err(HttpError::new("refused", StatusCode::CONFLICT, detail));
     }
-    match shared.source.join_anew().await {
+    match shared.source.rejoin().await {
         Ok(aside) => {
             let joins = Joins { aside: aside.display().to_string() };
             Ok((StatusCode::ACCEPTED, Json(joins)).into_response())
         }
-        Err(JoinError::Refused(detail)) => Err(Problem::new("refused", StatusCode::CONFLICT, detail)),
-        Err(JoinError::Failed(detail)) => Err(Problem::new("internal", StatusCode::INTERNAL_SERVER_ERROR, detail)),
+        Err(JoinError::Refused(detail)) => Err(HttpError::new("refused", StatusCode::CONFLICT, detail)),
+        Err(JoinError::Failed(detail)) => Err(HttpError::new("internal", StatusCode::INTERNAL_SERVER_ERROR, detail)),
     }
 }
 
-fn problem(error: ActError) -> Problem {
+fn problem(error: OperationError) -> HttpError {
     let detail = error.to_string();
     match error {
-        ActError::NoLeader => Problem::unavailable("no_leader", detail),
-        ActError::Unknown(_) => Problem::unavailable("unknown", detail),
-        ActError::NotFound(_) => Problem::not_found(detail),
-        ActError::Refused(preflight) => {
-            Problem::new("refused", StatusCode::CONFLICT, detail).with_preflight(*preflight)
+        OperationError::NoLeader => HttpError::unavailable("no_leader", detail),
+        OperationError::Unknown(_) => HttpError::unavailable("unknown", detail),
+        OperationError::NotFound(_) => HttpError::not_found(detail),
+        OperationError::Refused(preflight) => {
+            HttpError::new("refused", StatusCode::CONFLICT, detail).with_preflight(*preflight)
         }
     }
 }
@@ -349,7 +361,7 @@ pub(super) async fn preflight(
     State(shared): State<Arc<Shared>>,
     Path(action): Path<String>,
     uri: Uri,
-) -> Result<Json<Preflight>, Problem> {
+) -> Result<Json<Preflight>, HttpError> {
     let names =
         ["partition", "node", "all", "to", "slot", "evacuate", "allow_cold", "allow_nofailover", "for", "level"];
     let parameters = Parameters::of(&uri)?.only(&names)?;
@@ -375,10 +387,12 @@ pub(super) async fn preflight(
         ..ActBody::default()
     };
     let act = body.act(&action)?;
-    let request = ActRequest { act, by: String::new(), reason: String::new(), request_id: None, dry_run: true };
-    match shared.source.act(request, None).await {
-        Ok(Acted::WouldDo(preflight)) => Ok(Json(preflight)),
-        Ok(Acted::Begun(id)) => Err(Problem::new("internal", StatusCode::INTERNAL_SERVER_ERROR, id.to_string())),
+    let request = OperationRequest { act, by: String::new(), reason: String::new(), request_id: None, dry_run: true };
+    match shared.source.submit(request, None).await {
+        Ok(OperationResponse::WouldDo(preflight)) => Ok(Json(preflight)),
+        Ok(OperationResponse::Begun(id)) => {
+            Err(HttpError::new("internal", StatusCode::INTERNAL_SERVER_ERROR, id.to_string()))
+        }
         Err(error) => Err(problem(error)),
     }
 }
@@ -401,11 +415,11 @@ pub(super) async fn operation(
     State(shared): State<Arc<Shared>>,
     Path(id): Path<String>,
     uri: Uri,
-) -> Result<Json<Operation>, Problem> {
+) -> Result<Json<Operation>, HttpError> {
     let parameters = Parameters::of(&uri)?.only(&["wait"])?;
     let wait: Option<Timespan> = parameters.parse("wait", "a duration such as 10s")?;
     let wait = wait.map_or(Duration::ZERO, Timespan::get).min(WAIT_MAX).min(shared.rules.request_timeout / 2);
-    let id: OperationId = id.parse().map_err(Problem::not_found)?;
+    let id: OperationId = id.parse().map_err(HttpError::not_found)?;
     let begin = Instant::now();
     let get = || shared.source.operations().into_iter().find(|operation| operation.id == id);
     let mut first = None;
@@ -415,7 +429,7 @@ pub(super) async fn operation(
         let same = first.as_ref().is_some_and(|first| *first == now);
         let waits = now.as_ref().is_none_or(Operation::is_running) && (first.is_none() || same);
         if !waits || begin.elapsed() >= wait {
-            return now.map(Json).ok_or_else(|| Problem::not_found(format!("{id} is not known here")));
+            return now.map(Json).ok_or_else(|| HttpError::not_found(format!("{id} is not known here")));
         }
         first.get_or_insert(now);
         tokio::time::sleep(LOOK_EVERY).await;
@@ -426,14 +440,14 @@ pub(super) async fn operation(
 pub(super) async fn may_stop(
     State(shared): State<Arc<Shared>>,
     Path(slots): Path<String>,
-) -> Result<Json<MayStop>, Problem> {
+) -> Result<Json<MayStop>, HttpError> {
     let view = shared.observe().0;
     let slots: Vec<Slot> = slots.split(',').map(|slot| Slot(slot.to_owned())).collect();
-    let objections = can_stop(&view, &slots).map_err(Problem::not_found)?;
+    let objections = can_stop(&view, &slots).map_err(HttpError::not_found)?;
     if objections.is_empty() {
         return Ok(Json(MayStop { can_stop: true, slots }));
     }
-    Err(Problem::new("refused", StatusCode::CONFLICT, objections.join("; ")))
+    Err(HttpError::new("refused", StatusCode::CONFLICT, objections.join("; ")))
 }
 
 /// The answer of `/v1/can-stop`.

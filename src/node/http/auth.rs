@@ -1,4 +1,4 @@
-//! Who asks, by the token of the request, and whether that is enough.
+//! Token authentication and role checks.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,15 +14,14 @@ use jiff::{Span, Timestamp};
 use sha2::{Digest, Sha256};
 
 use super::TokenHash;
-use super::problem::Problem;
+use super::problem::HttpError;
 
-/// Shortest token.
 const TOKEN_CHARS_MIN: usize = 32;
-/// Addresses whose failures are remembered.
+/// Expired failure counts are evicted once this many addresses are tracked.
 const ADDRESSES_MAX: usize = 4096;
-/// So long before a token ends, the log warns of it.
-const ENDS_SOON: Duration = Duration::from_secs(14 * 24 * 3600);
-/// Between two such warnings about a token.
+/// The log warns this long before a token expires.
+const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
+/// The minimum interval between expiry warnings for one token.
 const WARN_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// What a token allows; each includes the ones before it.
@@ -64,15 +63,15 @@ impl Role {
     }
 }
 
-/// The tokens of a file, and failures to show one.
+/// Checks tokens against the tokens file and rate-limits failed attempts per address.
 #[derive(Debug)]
 pub(crate) struct Auth {
     tokens_file: PathBuf,
     failures_per_s_max: u32,
     failures: Mutex<BTreeMap<IpAddr, (Instant, u32)>>,
-    /// What was last logged of the file, so that nobody fills the log by asking.
-    told: Mutex<String>,
-    /// When the log last warned of the end of a token, by its name.
+    /// The last logged error about the tokens file. Repeats are suppressed, so that requests cannot flood the log.
+    last_file_error: Mutex<String>,
+    /// The time of the last expiry warning, by token name.
     warned: Mutex<BTreeMap<String, Instant>>,
 }
 
@@ -80,8 +79,7 @@ struct Token {
     name: String,
     role: Role,
     hash: [u8; 32],
-    /// It is refused from then on.
-    end: Option<Timestamp>,
+    expires_at: Option<Timestamp>,
 }
 
 impl Auth {
@@ -90,66 +88,66 @@ impl Auth {
             tokens_file: tokens_file.to_owned(),
             failures_per_s_max,
             failures: Mutex::default(),
-            told: Mutex::default(),
+            last_file_error: Mutex::default(),
             warned: Mutex::default(),
         }
     }
 
-    /// The name of who asks, if the token is known and its role is enough.
-    pub(super) fn check(&self, headers: &HeaderMap, from: Option<IpAddr>, wanted: Role) -> Result<String, Problem> {
+    /// Returns the name of the request's token if the token is valid and has at least the wanted role.
+    pub(super) fn check(&self, headers: &HeaderMap, from: Option<IpAddr>, wanted: Role) -> Result<String, HttpError> {
         self.check_hash(token_hash(headers), from, wanted)
     }
 
-    /// The same for an act that another node passes on. The error also says how to repair that nodes know different tokens.
-    pub(crate) fn check_passed_on(&self, token: TokenHash, act: &str) -> Result<String, String> {
+    /// Checks the token of an operation that another node has forwarded.
+    pub(crate) fn check_forwarded(&self, token: TokenHash, act: &str) -> Result<String, String> {
         let known = self.check_hash(Some(token), None, Role::needed_for(act));
         known.map_err(|problem| format!("{}. Repair: give all nodes the same auth.tokens_file", problem.detail))
     }
 
-    fn check_hash(&self, given: Option<TokenHash>, from: Option<IpAddr>, wanted: Role) -> Result<String, Problem> {
+    fn check_hash(&self, given: Option<TokenHash>, from: Option<IpAddr>, wanted: Role) -> Result<String, HttpError> {
         if self.tokens_file.as_os_str().is_empty() {
             let detail = "no token is configured, so nobody may do this; set auth.tokens_file to a file with lines \
                           \"name role token\"";
-            return Err(Problem::new("auth_not_configured", StatusCode::FORBIDDEN, detail));
+            return Err(HttpError::new("auth_not_configured", StatusCode::FORBIDDEN, detail));
         }
         if let Some(from) = from
             && self.is_blocked(from)
         {
             let detail = format!("more than {} wrong tokens a second from {from}; wait", self.failures_per_s_max);
-            return Err(Problem::new("too_many_failures", StatusCode::TOO_MANY_REQUESTS, detail));
+            return Err(HttpError::new("too_many_failures", StatusCode::TOO_MANY_REQUESTS, detail));
         }
         let tokens = self.tokens()?;
         let Some(found) = given.and_then(|given| find(&tokens, given)) else {
             if let Some(from) = from.filter(|_| given.is_some()) {
-                self.failed(from);
+                self.record_failure(from);
             }
             let detail = if given.is_some() {
                 "the token is not known here"
             } else {
                 "a token is needed: Authorization: Bearer TOKEN, or --token-file"
             };
-            return Err(Problem::new("unauthorized", StatusCode::UNAUTHORIZED, detail));
+            return Err(HttpError::new("unauthorized", StatusCode::UNAUTHORIZED, detail));
         };
-        if let Some(end) = found.end {
+        if let Some(end) = found.expires_at {
             let rest = end.duration_since(Timestamp::now());
             if !rest.is_positive() {
                 let detail = format!("token \"{}\" ended at {end}; ask for a new one", found.name);
-                return Err(Problem::new("unauthorized", StatusCode::UNAUTHORIZED, detail));
+                return Err(HttpError::new("unauthorized", StatusCode::UNAUTHORIZED, detail));
             }
-            if rest.unsigned_abs() <= ENDS_SOON && self.is_to_warn(&found.name) {
+            if rest.unsigned_abs() <= EXPIRY_WARNING && self.should_warn(&found.name) {
                 tracing::warn!(token = found.name, %end, "a token that is in use ends soon; write a new one to auth.tokens_file");
             }
         }
         if found.role < wanted {
             let detail =
                 format!("token \"{}\" has the role {}, this needs {}", found.name, found.role.name(), wanted.name());
-            return Err(Problem::new("forbidden", StatusCode::FORBIDDEN, detail));
+            return Err(HttpError::new("forbidden", StatusCode::FORBIDDEN, detail));
         }
         Ok(found.name.clone())
     }
 
-    /// Whether the log said nothing yet today of the end of this token.
-    fn is_to_warn(&self, name: &str) -> bool {
+    /// Returns true at most once a day for each token.
+    fn should_warn(&self, name: &str) -> bool {
         let mut warned = self.warned.lock();
         let is_old = warned.get(name).is_none_or(|at| at.elapsed() >= WARN_EVERY);
         if is_old {
@@ -158,17 +156,17 @@ impl Auth {
         is_old
     }
 
-    /// Read at each use, so that a changed file counts at once.
-    fn tokens(&self) -> Result<Vec<Token>, Problem> {
-        // For who runs the node. Others learn nothing of the file, and nobody a word of it, for that may be a token.
+    /// Reads the tokens file on every call, so that changes apply immediately.
+    fn tokens(&self) -> Result<Vec<Token>, HttpError> {
+        // Only the log gets the details. Never quote the file, because any word in it may be a token.
         let wrong = |why: String| {
-            let mut told = self.told.lock();
+            let mut told = self.last_file_error.lock();
             if *told != why {
                 tracing::warn!(file = %self.tokens_file.display(), why, "auth.tokens_file cannot be used");
                 *told = why;
             }
             let detail = "auth.tokens_file of this node cannot be used; its log says why";
-            Problem::new("auth_not_configured", StatusCode::FORBIDDEN, detail)
+            HttpError::new("auth_not_configured", StatusCode::FORBIDDEN, detail)
         };
         let text = text_file::read(&self.tokens_file).map_err(|error| wrong(error.to_string()))?;
         let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
@@ -190,13 +188,13 @@ impl Auth {
                 }
                 let end = end.map(|end| {
                     let why = "the fourth word is no end; write a date such as 2027-06-30, or a time such as 2027-06-30T18:00:00Z";
-                    end_of(end).ok_or_else(|| wrong(format!("line {number}: {why}")))
+                    parse_expiry(end).ok_or_else(|| wrong(format!("line {number}: {why}")))
                 });
-                Ok(Token { name: name.to_owned(), role, hash: Sha256::digest(token).into(), end: end.transpose()? })
+                Ok(Token { name: name.to_owned(), role, hash: Sha256::digest(token).into(), expires_at: end.transpose()? })
             })
             .collect();
         if found.is_ok() {
-            self.told.lock().clear();
+            self.last_file_error.lock().clear();
         }
         found
     }
@@ -208,7 +206,7 @@ impl Auth {
             .is_some_and(|(since, count)| since.elapsed() < Duration::from_secs(1) && *count >= self.failures_per_s_max)
     }
 
-    fn failed(&self, from: IpAddr) {
+    fn record_failure(&self, from: IpAddr) {
         let mut failures = self.failures.lock();
         if failures.len() >= ADDRESSES_MAX {
             failures.retain(|_, (since, _)| since.elapsed() < Duration::from_secs(1));
@@ -221,8 +219,8 @@ impl Auth {
     }
 }
 
-/// A time, or the end of a day in UTC.
-fn end_of(text: &str) -> Option<Timestamp> {
+/// Parses a timestamp or a date. A date means the end of that day in UTC.
+fn parse_expiry(text: &str) -> Option<Timestamp> {
     if text.len() > "2027-06-30".len() {
         return text.parse().ok();
     }
@@ -230,7 +228,7 @@ fn end_of(text: &str) -> Option<Timestamp> {
     Some(day.checked_add(Span::new().days(1)).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp())
 }
 
-/// Compares with every token, whole and without stopping at a hit, so that the time tells nothing.
+/// Compares the hash with every token in constant time.
 fn find(tokens: &[Token], TokenHash(hash): TokenHash) -> Option<&Token> {
     let mut found = None;
     for token in tokens {
@@ -242,7 +240,7 @@ fn find(tokens: &[Token], TokenHash(hash): TokenHash) -> Option<&Token> {
     found
 }
 
-/// Of the token in a request.
+/// The SHA-256 of the request's bearer token.
 pub(super) fn token_hash(headers: &HeaderMap) -> Option<TokenHash> {
     let given = headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")?;
     Some(TokenHash(Sha256::digest(given.trim()).into()))
@@ -268,7 +266,7 @@ mod tests {
         file
     }
 
-    fn kind(result: Result<String, Problem>) -> Value {
+    fn kind(result: Result<String, HttpError>) -> Value {
         serde_json::to_value(result.unwrap_err()).unwrap()["type"].clone()
     }
 
@@ -286,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_works_until_its_end() {
+    fn a_token_works_until_it_expires() {
         for (end, ended_at) in [
             ("2099-06-30", None),
             ("2099-06-30T18:00:00+02:00", None),
@@ -308,11 +306,11 @@ mod tests {
     #[test]
     fn the_log_warns_once_a_day_of_a_token_that_ends_soon() {
         let auth = Auth::new(Path::new(""), 10);
-        assert_eq!(["alice", "alice", "bob"].map(|name| auth.is_to_warn(name)), [true, false, true]);
+        assert_eq!(["alice", "alice", "bob"].map(|name| auth.should_warn(name)), [true, false, true]);
     }
 
     #[test]
-    fn without_tokens_or_with_a_broken_file_nobody_may() {
+    fn a_missing_or_invalid_tokens_file_denies_everyone() {
         assert_eq!(kind(Auth::new(Path::new(""), 10).check(&headers(ALICE), None, Role::Read)), "auth_not_configured");
         let unclear = ["2027", "2027-06-31", "2027-06-30T18:00:00", "soon", "2027-06-30 x"];
         let unclear = unclear.map(|end| format!("alice operate {ALICE} {end}"));
@@ -327,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_swapped_words_tells_nobody_a_token() {
+    fn a_file_with_swapped_columns_leaks_no_token() {
         let file = file(&format!("alice {ALICE} operate"));
         let refused = Auth::new(file.path(), 10).check(&HeaderMap::new(), None, Role::Read).unwrap_err();
         let told = serde_json::to_string(&refused).unwrap();
@@ -348,13 +346,13 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_another_node_was_shown_counts_as_if_it_were_shown_here() {
+    fn a_forwarded_token_is_checked_like_a_direct_one() {
         let file = file(&format!("alice operate {ALICE}"));
         let shown = |token| token_hash(&headers(token)).unwrap();
         let auth = Auth::new(file.path(), 10);
-        assert_eq!(auth.check_passed_on(shown(ALICE), "drain").unwrap(), "alice");
+        assert_eq!(auth.check_forwarded(shown(ALICE), "drain").unwrap(), "alice");
         for (token, act, why) in [(ALICE, "remove", "this needs admin"), ("other", "drain", "is not known here")] {
-            let said = auth.check_passed_on(shown(token), act).unwrap_err();
+            let said = auth.check_forwarded(shown(token), act).unwrap_err();
             assert!(said.contains(why) && said.contains("Repair: give all nodes the same auth.tokens_file"), "{said}");
         }
     }

@@ -1,4 +1,4 @@
-//! Connections with bounds: how many, how long a request may take to come in, how large its head may be.
+//! Limits the number of connections, and the size and arrival time of request headers.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -15,42 +15,42 @@ use tokio::net::TcpListener;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
-use super::Rules;
+use super::ServerOptions;
 use super::idle::{Activity, Connections};
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::tls::{HttpTls, Stream};
 
-/// A connection without a request is closed after so long, and one that takes nothing of an answer.
+/// A connection is closed if the client neither sends a request nor reads the response for this long.
 const IDLE_TIME: Duration = Duration::from_secs(75);
-/// Most that one read of a small request brings.
+/// The most bytes that one socket read returns for a small request.
 const READ_BYTES: u64 = 8192;
-/// Before accepting again after an error of the system, such as no free file descriptor.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+/// The pause after a failed `accept`, for example when no file descriptor is free.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Accepts connections. When there are too many, idle ones give way.
-pub(super) struct Bounded {
+/// A listener that evicts idle connections when it reaches its limit.
+pub(super) struct BoundedListener {
     listener: TcpListener,
     connections: Arc<Connections>,
     connections_max: usize,
-    bounds: Bounds,
+    bounds: HeaderLimits,
     tls: Option<Arc<HttpTls>>,
 }
 
 #[derive(Clone, Copy)]
-struct Bounds {
-    /// From the first byte of a request to the end of its head.
+struct HeaderLimits {
+    /// The time allowed from the first byte of a request to the end of its headers.
     head_time: Duration,
     head_bytes_max: u64,
 }
 
-impl Bounded {
-    pub(super) fn new(listener: TcpListener, rules: &Rules, tls: Option<Arc<HttpTls>>) -> Self {
-        let bounds = Bounds { head_time: rules.header_timeout, head_bytes_max: rules.header_bytes_max };
+impl BoundedListener {
+    pub(super) fn new(listener: TcpListener, rules: &ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
+        let bounds = HeaderLimits { head_time: rules.header_timeout, head_bytes_max: rules.header_bytes_max };
         Self { listener, connections: Arc::default(), connections_max: rules.connections_max, bounds, tls }
     }
 }
 
-impl axum::serve::Listener for Bounded {
+impl axum::serve::Listener for BoundedListener {
     type Io = Connection;
     type Addr = SocketAddr;
 
@@ -60,10 +60,10 @@ impl axum::serve::Listener for Bounded {
                 Ok((stream, address)) => {
                     stream.set_nodelay(true).ok();
                     let stream = Stream::new(stream, self.tls.as_deref());
-                    let activity = self.connections.join(self.connections_max);
+                    let activity = self.connections.register(self.connections_max);
                     return (Connection::new(stream, activity, self.bounds), address);
                 }
-                Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             }
         }
     }
@@ -73,90 +73,89 @@ impl axum::serve::Listener for Bounded {
     }
 }
 
-/// Who is at the other end, and what the connection is doing.
+/// The client's address and the activity of its connection.
 #[derive(Clone)]
 pub(super) struct Caller {
     pub(super) from: IpAddr,
     pub(super) activity: Arc<Activity>,
 }
 
-impl Connected<IncomingStream<'_, Bounded>> for Caller {
-    fn connect_info(stream: IncomingStream<'_, Bounded>) -> Self {
+impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, BoundedListener>) -> Self {
         Self { from: stream.remote_addr().ip(), activity: Arc::clone(&stream.io().activity) }
     }
 }
 
-/// What a connection waits for.
 #[derive(Clone, Copy, PartialEq)]
-enum Awaited {
+enum WaitingFor {
     Request,
-    /// The rest of a head.
+    /// The rest of the request headers.
     Head,
-    /// The other end has to take what was sent.
-    Taking,
+    /// The client must read the response before more can be written.
+    ClientRead,
 }
 
-/// One connection. It fails when the other end is too slow, or when another connection needs its place.
+/// A connection whose reads and writes fail if the client is too slow or the connection is evicted.
 pub(super) struct Connection {
     stream: Stream,
     activity: Arc<Activity>,
-    gives_way: Pin<Box<OwnedNotified>>,
-    bounds: Bounds,
-    awaited: Awaited,
+    evicted: Pin<Box<OwnedNotified>>,
+    bounds: HeaderLimits,
+    awaited: WaitingFor,
     deadline: Pin<Box<Sleep>>,
-    /// Of the request whose head is coming.
+    /// Header bytes received for the current request.
     bytes: u64,
 }
 
 impl Connection {
-    fn new(stream: Stream, activity: Arc<Activity>, bounds: Bounds) -> Self {
-        let gives_way = Box::pin(activity.gives_way().notified_owned());
-        // The first request has to come at once.
+    fn new(stream: Stream, activity: Arc<Activity>, bounds: HeaderLimits) -> Self {
+        let gives_way = Box::pin(activity.evicted().notified_owned());
+        // The header timeout of the first request starts when the client connects.
         let deadline = Box::pin(tokio::time::sleep(bounds.head_time));
-        Self { stream, activity, gives_way, bounds, awaited: Awaited::Head, deadline, bytes: 0 }
+        Self { stream, activity, evicted: gives_way, bounds, awaited: WaitingFor::Head, deadline, bytes: 0 }
     }
 
-    fn awaits(&mut self, awaited: Awaited) {
+    fn wait_for(&mut self, awaited: WaitingFor) {
         if self.awaited != awaited {
             self.awaited = awaited;
-            let time = if awaited == Awaited::Head { self.bounds.head_time } else { IDLE_TIME };
+            let time = if awaited == WaitingFor::Head { self.bounds.head_time } else { IDLE_TIME };
             self.deadline.as_mut().reset(Instant::now() + time);
         }
     }
 
-    fn late<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+    fn poll_deadline<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         self.deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// Takes in what has come. Once a head is complete the guard bounds size and time.
+    /// Counts received header bytes. Once the headers are complete, the middleware enforces the limits.
     fn received(&mut self, cx: &mut Context<'_>, bytes: usize) -> io::Result<()> {
-        if bytes == 0 || self.activity.is_asked() {
+        if bytes == 0 || self.activity.has_request() {
             return Ok(());
         }
-        self.awaits(Awaited::Head);
+        self.wait_for(WaitingFor::Head);
         self.bytes = self.bytes.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
-        // The same read may bring a part of the body.
+        // Allow some slack, because the same read may include part of the body.
         if self.bytes <= self.bounds.head_bytes_max.saturating_mul(4).saturating_add(READ_BYTES) {
             return Ok(());
         }
-        let answer = Problem::head_too_large(self.bounds.head_bytes_max).into_bytes();
-        // Nothing else was sent since the last answer, so there is room for this one.
+        let answer = HttpError::head_too_large(self.bounds.head_bytes_max).into_bytes();
+        // Nothing was written since the last response, so the socket buffer has space for this one.
         let _ = Pin::new(&mut self.stream).poll_write(cx, &answer);
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
         Err(io::Error::new(io::ErrorKind::InvalidData, "the head of the request is too large"))
     }
 }
 
-/// What is no HTTP never comes to the guard: hyper answers it, with a bare status.
-fn bare_answer(bytes: &[u8], bounds: &Bounds) -> Option<Problem> {
+/// Replaces hyper's empty response to malformed HTTP, which bypasses the middleware, with a problem document.
+fn replace_hyper_error(bytes: &[u8], bounds: &HeaderLimits) -> Option<HttpError> {
     let text = str::from_utf8(bytes.get(..256).unwrap_or(bytes)).ok().filter(|text| text.starts_with("HTTP/1."))?;
     if text.contains("cache-control") {
         return None;
     }
     match text.split(' ').nth(1)? {
-        "400" => Some(Problem::bad_request("this is no request of HTTP/1.1: a line of its head is malformed")),
-        "414" => Some(Problem::new("uri_too_long", StatusCode::URI_TOO_LONG, "the path of the request is too long")),
-        "431" => Some(Problem::head_too_large(bounds.head_bytes_max)),
+        "400" => Some(HttpError::bad_request("this is no request of HTTP/1.1: a line of its head is malformed")),
+        "414" => Some(HttpError::new("uri_too_long", StatusCode::URI_TOO_LONG, "the path of the request is too long")),
+        "431" => Some(HttpError::head_too_large(bounds.head_bytes_max)),
         _ => None,
     }
 }
@@ -168,22 +167,22 @@ impl AsyncRead for Connection {
             let bytes = buffer.filled().len().saturating_sub(before);
             return Poll::Ready(result.and_then(|()| self.received(cx, bytes)));
         }
-        if !self.activity.is_answering() && self.gives_way.as_mut().poll(cx).is_ready() {
+        if !self.activity.is_busy() && self.evicted.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
-        if self.activity.is_asked() { Poll::Pending } else { self.late(cx) }
+        if self.activity.has_request() { Poll::Pending } else { self.poll_deadline(cx) }
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let answer = bare_answer(bytes, &self.bounds).map(Problem::into_bytes);
+        let answer = replace_hyper_error(bytes, &self.bounds).map(HttpError::into_bytes);
         let Poll::Ready(result) = Pin::new(&mut self.stream).poll_write(cx, answer.as_deref().unwrap_or(bytes)) else {
-            self.awaits(Awaited::Taking);
-            return self.late(cx);
+            self.wait_for(WaitingFor::ClientRead);
+            return self.poll_deadline(cx);
         };
         self.bytes = 0;
-        self.awaited = Awaited::Request;
+        self.awaited = WaitingFor::Request;
         self.deadline.as_mut().reset(Instant::now() + IDLE_TIME);
         Poll::Ready(result.map(|sent| if answer.is_some() { bytes.len() } else { sent }))
     }

@@ -1,4 +1,4 @@
-//! `GET /v1/events`: what changes, as server-sent events. One look at the cluster serves all readers.
+//! `GET /v1/events`: cluster changes as server-sent events. One polling task serves all subscribers.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,74 +20,72 @@ use tokio::sync::{broadcast, watch};
 
 use super::Shared;
 use super::history::HistoryEntry;
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::query::Parameters;
 use super::routes::document;
 
-/// How often the cluster is looked at while somebody reads.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The status is sent at least this often, for ages and lags.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The status is resent at least this often, to keep ages and lags current.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
-/// Of so many events of the history it is noticed that they changed.
-const EVENTS_KNOWN: usize = 100;
-/// A reader that is so many events behind is closed: it comes back and gets the present status.
+/// Only this many of the newest history events are watched for changes.
+const EVENTS_TRACKED: usize = 100;
+/// A subscriber that lags by this many events is disconnected. It gets the current status when it reconnects.
 const BEHIND_MAX: usize = 64;
 
-/// Who reads events, and what they were told.
 pub(super) struct Events {
-    readers: broadcast::Sender<Bytes>,
-    teller: Mutex<Teller>,
-    /// True when the server ends.
+    subscribers: broadcast::Sender<Bytes>,
+    tracker: Mutex<ChangeTracker>,
+    /// Becomes true when the server shuts down.
     ended: watch::Receiver<bool>,
 }
 
 impl Events {
     pub(super) fn new(ended: watch::Receiver<bool>) -> Self {
-        Self { readers: broadcast::Sender::new(BEHIND_MAX), teller: Mutex::default(), ended }
+        Self { subscribers: broadcast::Sender::new(BEHIND_MAX), tracker: Mutex::default(), ended }
     }
 }
 
-/// Looks at the cluster as long as the server runs, and tells the readers what changed.
-pub(super) async fn tell(shared: &Shared) {
+/// Polls the cluster and broadcasts changes for as long as the server runs.
+pub(super) async fn publish(shared: &Shared) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let events = &shared.events;
-        if events.readers.receiver_count() == 0 {
+        if events.subscribers.receiver_count() == 0 {
             continue;
         }
         let status = document(shared);
-        let mut teller = events.teller.lock();
-        let told = teller.tell(&status, || Replicated::at(shared), Instant::now());
+        let mut teller = events.tracker.lock();
+        let told = teller.changes(&status, || ReplicatedLog::read(shared), Instant::now());
         for event in told {
-            // The last reader may have gone.
-            events.readers.send(event).ok();
+            // Sending fails only if the last subscriber has just disconnected.
+            events.subscribers.send(event).ok();
         }
     }
 }
 
-/// `GET /v1/events`: the present status, what the history got since `Last-Event-ID`, then what changes.
+/// Streams the current status, then the history events after `Last-Event-ID`, then live changes.
 pub(super) async fn events(
     State(shared): State<Arc<Shared>>,
     headers: HeaderMap,
     uri: Uri,
-) -> Result<Response, Problem> {
+) -> Result<Response, HttpError> {
     Parameters::of(&uri)?.only(&[])?;
     let last = headers.get("last-event-id").map(|id| {
         let id = id.to_str().ok().and_then(|id| id.trim().parse::<u64>().ok());
-        id.ok_or_else(|| Problem::bad_request("Last-Event-ID is the number of an event of the history, such as 118"))
+        id.ok_or_else(|| HttpError::bad_request("Last-Event-ID is the number of an event of the history, such as 118"))
     });
     let last = last.transpose()?;
     let (first, rest) = {
-        let mut teller = shared.events.teller.lock();
+        let mut teller = shared.events.tracker.lock();
         let status = document(&shared);
-        if shared.events.readers.receiver_count() == 0 {
-            *teller = Teller::default();
-            teller.tell(&status, || Replicated::at(&shared), Instant::now());
+        if shared.events.subscribers.receiver_count() == 0 {
+            *teller = ChangeTracker::default();
+            teller.changes(&status, || ReplicatedLog::read(&shared), Instant::now());
         }
-        // What changed since the last look is told again by the next one.
-        let mut first = vec![write("status", Some(teller.ended_up_to), &status)];
-        first.extend(last.map(|last| Replicated::at(&shared).since(last)).unwrap_or_default());
-        (first, shared.events.readers.subscribe())
+        // The next poll may repeat changes that this snapshot already includes.
+        let mut first = vec![encode("status", Some(teller.ended_up_to), &status)];
+        first.extend(last.map(|last| ReplicatedLog::read(&shared).since(last)).unwrap_or_default());
+        (first, shared.events.subscribers.subscribe())
     };
     let ended = shared.events.ended.clone();
     let rest = stream::unfold((rest, ended), |(mut rest, mut ended)| async move {
@@ -101,49 +99,48 @@ pub(super) async fn events(
     Ok(([(header::CONTENT_TYPE, "text/event-stream")], body).into_response())
 }
 
-/// What Raft replicates, and readers are told of.
-struct Replicated {
+struct ReplicatedLog {
     history: Vec<HistoryEvent>,
     operations: Vec<Operation>,
 }
 
-impl Replicated {
-    fn at(shared: &Shared) -> Self {
+impl ReplicatedLog {
+    fn read(shared: &Shared) -> Self {
         Self { history: shared.source.history(), operations: shared.source.operations() }
     }
 
-    /// All events of the history up to this one have ended, so that who resumes there misses nothing.
+    /// The sequence number before the first pending event. A subscriber that resumes there misses no update.
     fn ended_up_to(&self) -> u64 {
         let pending = self.history.iter().find(|event| event.result == EventResult::Pending);
         pending.map_or_else(|| self.history.last().map_or(0, |event| event.seq), |event| event.seq.saturating_sub(1))
     }
 
-    /// What a new reader has missed since this event.
+    /// Encodes the history events after sequence number `last`.
     fn since(&self, last: u64) -> Vec<Bytes> {
         let begin = self.history.partition_point(|event| event.seq <= last);
         let missed = self.history.get(begin..).unwrap_or_default().iter();
         let id = self.ended_up_to();
-        missed.map(|event| write("history", Some(id), &HistoryEntry::from(event.clone()))).collect()
+        missed.map(|event| encode("history", Some(id), &HistoryEntry::from(event.clone()))).collect()
     }
 }
 
-/// What the readers know. Decides what they are told.
+/// Remembers what subscribers have received, so that only changes are sent.
 #[derive(Default)]
-struct Teller {
-    /// The status that was sent last: when, and what people act on.
+struct ChangeTracker {
+    /// The time and fingerprint of the last status that was sent.
     status: Option<(Instant, String)>,
-    /// Without their numbers, which count on.
+    /// Problem texts, keyed by the text without digits so that a growing age is not a new problem.
     problems: BTreeMap<String, String>,
-    /// The newest entry of the Raft log of which they know.
+    /// The Raft index at the last poll.
     applied_index: Option<u64>,
-    /// See [`Replicated::ended_up_to`].
+    /// The event id for subscribers to resume from; see [`ReplicatedLog::ended_up_to`].
     ended_up_to: u64,
     /// The newest events of the history.
     events: BTreeMap<u64, HistoryEvent>,
     drills: BTreeMap<OperationId, Operation>,
 }
 
-/// A phase of a failover or switchover that has ended.
+/// A completed phase of a failover or switchover.
 #[derive(Serialize)]
 struct Phase {
     seq: u64,
@@ -153,36 +150,36 @@ struct Phase {
     ms: f64,
 }
 
-/// What is wrong since the last event, and what is not any more.
+/// The problems that appeared and disappeared since the last poll.
 #[derive(Serialize)]
 struct ProblemChange<'a> {
     began: Vec<&'a String>,
     ended: Vec<&'a String>,
 }
 
-impl Teller {
-    /// `replicated` is asked for only if it may have changed.
-    fn tell(&mut self, status: &StatusDoc, replicated: impl FnOnce() -> Replicated, now: Instant) -> Vec<Bytes> {
+impl ChangeTracker {
+    /// Returns the events to send. Calls `replicated` only if the Raft index has moved.
+    fn changes(&mut self, status: &StatusDoc, replicated: impl FnOnce() -> ReplicatedLog, now: Instant) -> Vec<Bytes> {
         let mut told = Vec::new();
         if self.applied_index != status.applied_index || status.applied_index.is_none() {
             let replicated = replicated();
             self.ended_up_to = replicated.ended_up_to();
-            self.tell_history(replicated.history, &mut told);
-            self.tell_drills(replicated.operations, &mut told);
+            self.history_changes(replicated.history, &mut told);
+            self.drill_changes(replicated.operations, &mut told);
             self.applied_index = status.applied_index;
         }
-        self.tell_problems(status, &mut told);
-        let gist = gist(status);
+        self.problem_changes(status, &mut told);
+        let gist = fingerprint(status);
         let is_due = |(at, before): &(Instant, String)| now.duration_since(*at) >= STATUS_EVERY || *before != gist;
         if self.status.as_ref().is_none_or(is_due) {
-            told.push(write("status", Some(self.ended_up_to), status));
+            told.push(encode("status", Some(self.ended_up_to), status));
             self.status = Some((now, gist));
         }
         told
     }
 
-    fn tell_history(&mut self, history: Vec<HistoryEvent>, told: &mut Vec<Bytes>) {
-        let newest = history.len().saturating_sub(EVENTS_KNOWN);
+    fn history_changes(&mut self, history: Vec<HistoryEvent>, told: &mut Vec<Bytes>) {
+        let newest = history.len().saturating_sub(EVENTS_TRACKED);
         let mut known = BTreeMap::new();
         for event in history.into_iter().skip(newest) {
             let before = self.events.get(&event.seq);
@@ -193,32 +190,32 @@ impl Teller {
                 {
                     if ms > 0.0 && ms.to_bits() != before.to_bits() {
                         let HistoryEvent { seq, partition, epoch, .. } = event;
-                        told.push(write("phase", None, &Phase { seq, partition, epoch, phase, ms }));
+                        told.push(encode("phase", None, &Phase { seq, partition, epoch, phase, ms }));
                     }
                 }
-                told.push(write("history", Some(self.ended_up_to), &HistoryEntry::from(event.clone())));
+                told.push(encode("history", Some(self.ended_up_to), &HistoryEntry::from(event.clone())));
             }
             known.insert(event.seq, event);
         }
         self.events = known;
     }
 
-    fn tell_drills(&mut self, operations: Vec<Operation>, told: &mut Vec<Bytes>) {
+    fn drill_changes(&mut self, operations: Vec<Operation>, told: &mut Vec<Bytes>) {
         let drills = operations.into_iter().filter(|operation| operation.act.name() == "drill");
         let drills: BTreeMap<_, _> = drills.map(|drill| (drill.id, drill)).collect();
         let changed = drills.iter().filter(|(id, drill)| self.drills.get(id) != Some(drill));
-        told.extend(changed.map(|(_, drill)| write("drill", None, drill)));
+        told.extend(changed.map(|(_, drill)| encode("drill", None, drill)));
         self.drills = drills;
     }
 
-    fn tell_problems(&mut self, status: &StatusDoc, events: &mut Vec<Bytes>) {
+    fn problem_changes(&mut self, status: &StatusDoc, events: &mut Vec<Bytes>) {
         let now: BTreeMap<_, _> = status.problems.iter().map(|text| (without_digits(text), text.clone())).collect();
         let missing = |from: &BTreeMap<String, String>, key: &&String| !from.contains_key(*key);
         let began: Vec<_> = now.keys().filter(|key| missing(&self.problems, key)).map(|key| &now[key]).collect();
         let ended: Vec<_> =
             self.problems.keys().filter(|key| missing(&now, key)).map(|key| &self.problems[key]).collect();
         if !(began.is_empty() && ended.is_empty()) {
-            events.push(write("problem", None, &ProblemChange { began, ended }));
+            events.push(encode("problem", None, &ProblemChange { began, ended }));
         }
         self.problems = now;
     }
@@ -228,8 +225,8 @@ fn without_digits(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_ascii_digit()).collect()
 }
 
-/// What people act on: all but ages and lags.
-fn gist(status: &StatusDoc) -> String {
+/// Summarizes the status without ages and lags. A change in this summary is sent immediately.
+fn fingerprint(status: &StatusDoc) -> String {
     let mut gist = format!("{:?} {:?} {:?} {:?}", status.health, status.tolerance, status.leader, status.operations);
     for node in &status.nodes {
         write!(gist, " {} {:?} {} {} {:?}", node.node_id, node.state, node.draining, node.stopping, node.kafka_ok).ok();
@@ -241,8 +238,8 @@ fn gist(status: &StatusDoc) -> String {
     gist
 }
 
-/// One event as it is sent. JSON has no line breaks.
-fn write(name: &str, id: Option<u64>, data: &impl Serialize) -> Bytes {
+/// Encodes a server-sent event. Compact JSON has no line breaks, so one `data` line is enough.
+fn encode(name: &str, id: Option<u64>, data: &impl Serialize) -> Bytes {
     let data = serde_json::to_string(data).unwrap_or_default();
     let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     Bytes::from(format!("event: {name}\n{id}data: {data}\n\n"))

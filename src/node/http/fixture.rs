@@ -5,30 +5,30 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::{
-    Act, ActError, ActRequest, Acted, EventKind, EventResult, Fault, HistoryEvent, Incident, JoinError, LastChange,
-    Liveness, NodeRef, NodeReport, NodeView, Operation, PartitionView, Phases, Preflight, Reason, TokenHash, Totals,
-    View, Which,
+    EventKind, EventResult, Fault, HistoryEvent, Incident, JoinError, LastChange, Liveness, NodeRef, NodeReport,
+    NodeView, Operation, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector,
+    PartitionView, Phases, Preflight, Reason, TokenHash, Totals, View,
 };
-use hotspare_replica::devices::Split;
-use hotspare_replica::machine::Checks;
-use hotspare_replica::queries::{Answer, Dated, Unanswered};
+use hotspare_replica::devices::SplitDevice;
+use hotspare_replica::machine::DigestChecks;
+use hotspare_replica::queries::{DatedResponse, QueryError, QueryResponse};
 use hotspare_replica::rate::Rate;
-use hotspare_replica::status::{OF_LATE, ReplicaStatus};
+use hotspare_replica::status::{RECENT_PERIOD, ReplicaStatus};
 use hotspare_system::sync::Mutex;
 use hotspare_types::metrics::{Meters, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 use hotspare_types::{
-    Epoch, IncidentKind, Longest, NodeId, Offset, OperationId, PartitionId, ReplicaReport, Role, Slot, WallTime,
+    Epoch, IncidentKind, NodeId, Offset, OperationId, PartitionId, RecentMax, ReplicaReport, Role, Slot, WallTime,
 };
 use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::formats;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
-use hotspare_windows::store::{OtherState, Query, Store};
+use hotspare_windows::store::{Query, StaleCursor, Store};
 use serde_json::value::RawValue;
 
-use super::rules::Shown;
+use super::rules::ReportedSettings;
 use super::status::FailoverTiming;
-use super::{Acting, Health, Injecting, Joining, Querying, Reading, ReadyLimits, Rules, Snapshot, Source};
+use super::{Acting, Health, Injecting, Joining, Querying, Reading, ReadyLimits, ServerOptions, Snapshot, Source};
 
 /// 2026-03-01T14:00:00Z.
 pub const NOW: WallTime = WallTime(1_772_373_600_000);
@@ -118,7 +118,7 @@ fn partition(number: u32, epoch: u64, active: u64, standby: u64, age_ms: i64) ->
     }
 }
 
-/// What one failover of 45.9 ms leaves, that was false.
+/// The totals after one false-positive failover that took 45.9 ms.
 fn totals() -> Totals {
     let mut totals = Totals::default();
     let mut observe =
@@ -168,7 +168,7 @@ pub fn view() -> View {
     }
 }
 
-/// The same cluster with every standby warm.
+/// Like `view`, but every standby has caught up.
 pub fn healthy_view() -> View {
     let mut view = view();
     view.nodes[1] = node(4, "hotspare-1", 34, vec![report(1, Role::Standby, 912_400, 912_400)]);
@@ -207,7 +207,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         epoch: Epoch(42),
         applied: Offset(applied),
         lso: Offset(lso),
-        level_at: Some(ago(250)),
+        caught_up_at: Some(ago(250)),
         end_seen: None,
         commit_at: Some(ago(12)),
         progress: Some(Progress {
@@ -227,12 +227,12 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         state_bytes: 2_048,
         input_lag_records: (role == Role::Active).then_some(3),
         digest_equal: Some(true),
-        checks: Checks { equal: 7, different: 0 },
+        checks: DigestChecks { equal: 7, different: 0 },
         unreadable_records: 0,
-        turned_at: now,
-        calls_kafka: false,
+        looped_at: now,
+        in_kafka_call: false,
         waiting_since: None,
-        waited: Longest::new(OF_LATE, now),
+        waited: RecentMax::new(RECENT_PERIOD, now),
         checkpoint_at: Some(ago(30_000)),
         checkpoint_bytes: Some(4096),
         restoring: None,
@@ -255,7 +255,7 @@ pub fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
     ])
 }
 
-/// Three events, newest last: first active, false failover, switchover that is not at its end.
+/// Three events, oldest first: an initial promotion, a false-positive failover and a pending switchover.
 pub fn events() -> Vec<HistoryEvent> {
     let member = |slot: &str, id| NodeRef { slot: Slot(slot.to_owned()), node_id: NodeId(id) };
     let initial = HistoryEvent {
@@ -314,7 +314,6 @@ pub fn events() -> Vec<HistoryEvent> {
     vec![initial, failover, HistoryEvent { false_positive: false, ..switchover }]
 }
 
-/// What a status of it is made of.
 pub fn snapshot(view: View) -> Snapshot {
     let now = Instant::now();
     Snapshot {
@@ -350,9 +349,8 @@ fn store() -> Store {
     store
 }
 
-/// Rules of a server as they are by default.
-pub fn rules() -> Rules {
-    Rules {
+pub fn rules() -> ServerOptions {
+    ServerOptions {
         cluster: "plant-a".to_owned(),
         slot: "hotspare-2".to_owned(),
         ready: ReadyLimits {
@@ -378,7 +376,7 @@ pub fn rules() -> Rules {
         page: true,
         per_partition: true,
         drill_refusal: None,
-        shown: Shown {
+        shown: ReportedSettings {
             zone: "z1".to_owned(),
             nofailover: false,
             standbys: 1,
@@ -391,20 +389,16 @@ pub fn rules() -> Rules {
     }
 }
 
-/// A source whose parts a test can change.
+/// A fake node behind the HTTP server, whose state a test can change.
 pub struct Fake {
     /// The state of partition 1.
     pub store: Mutex<Store>,
-    /// What it says of the cluster.
     pub view: Mutex<View>,
-    /// Facts about the process.
     pub health: Health,
-    /// What was counted.
     pub meters: Meters,
-    /// Operations that it knows.
     pub operations: Mutex<Vec<Operation>>,
-    /// What it was asked for.
-    pub asked: Mutex<Vec<ActRequest>>,
+    /// The operation requests received so far.
+    pub asked: Mutex<Vec<OperationRequest>>,
 }
 
 impl Default for Fake {
@@ -439,7 +433,7 @@ impl Source for Fake {
         &self.meters
     }
 
-    fn devices_split(&self) -> (usize, Vec<Split>) {
+    fn devices_split(&self) -> (usize, Vec<SplitDevice>) {
         (0, Vec::new())
     }
 
@@ -447,15 +441,15 @@ impl Source for Fake {
         self.operations.lock().clone()
     }
 
-    /// Refuses partition 1, has no leader for partition 2, and takes everything else.
-    fn act(&self, request: ActRequest, _: Option<TokenHash>) -> Acting<'_> {
-        let about = |p| matches!(&request.act, Act::Switchover { which: Which::Partitions(all), .. } if all.contains(&PartitionId(p)));
+    /// Refuses partition 1, reports no leader for partition 2, and accepts everything else.
+    fn submit(&self, request: OperationRequest, _: Option<TokenHash>) -> Acting<'_> {
+        let about = |p| matches!(&request.act, OperationKind::Switchover { which: PartitionSelector::Partitions(all), .. } if all.contains(&PartitionId(p)));
         let preflight = Preflight { allowed: !about(1), detail: "why".to_owned(), partitions: Vec::new() };
         let answer = match (about(1), about(2), request.dry_run) {
-            (true, _, _) => Err(ActError::Refused(Box::new(preflight))),
-            (_, true, _) => Err(ActError::NoLeader),
-            (_, _, true) => Ok(Acted::WouldDo(preflight)),
-            _ => Ok(Acted::Begun(OperationId(812))),
+            (true, _, _) => Err(OperationError::Refused(Box::new(preflight))),
+            (_, true, _) => Err(OperationError::NoLeader),
+            (_, _, true) => Ok(OperationResponse::WouldDo(preflight)),
+            _ => Ok(OperationResponse::Begun(OperationId(812))),
         };
         self.asked.lock().push(request);
         Box::pin(async { answer })
@@ -467,16 +461,16 @@ impl Source for Fake {
         Box::pin(async { answer })
     }
 
-    /// Partition 1 is here.
+    /// Only partition 1 has a local replica.
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> Querying<'_> {
         let age = Duration::from_millis(12);
         let answer = match partition.0 {
-            1 if max_age < age => Err(Unanswered::Stale(Some(age))),
-            1 => self.store.lock().find_open(&query).map_err(|OtherState| Unanswered::OtherState).map(|found| {
-                let answer = Answer { found, epoch: Epoch(43), commit: 1, next_input: Offset(3) };
-                Dated { answer, role: Role::Active, lag_records: 0, age }
+            1 if max_age < age => Err(QueryError::Stale(Some(age))),
+            1 => self.store.lock().find_open(&query).map_err(|StaleCursor| QueryError::OtherState).map(|found| {
+                let answer = QueryResponse { found, epoch: Epoch(43), commit: 1, next_input: Offset(3) };
+                DatedResponse { answer, role: Role::Active, lag_records: 0, age }
             }),
-            _ => Err(Unanswered::NotHere),
+            _ => Err(QueryError::NotHere),
         };
         Box::pin(async { answer })
     }
@@ -487,7 +481,7 @@ impl Source for Fake {
         Box::pin(async { RawValue::from_string(text).into_iter().collect() })
     }
 
-    fn join_anew(&self) -> Joining<'_> {
+    fn rejoin(&self) -> Joining<'_> {
         Box::pin(async { Err(JoinError::Refused("this node was not removed".to_owned())) })
     }
 }

@@ -1,4 +1,4 @@
-//! What stands before every request: bounds, host names, and headers of every answer.
+//! Middleware for all requests: size and time limits, host and token checks, metrics and common response headers.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,24 +15,22 @@ use tokio::time::timeout_at;
 
 use super::auth::Role;
 use super::connection::Caller;
-use super::idle::Asked;
-use super::places::{Class, Placed};
-use super::problem::Problem;
+use super::idle::InFlightRequest;
+use super::places::{BodyWithPermit, RequestClass};
+use super::problem::HttpError;
 use super::{Shared, page};
 
-/// So much of a body that is too large is read and forgotten, for many clients read no answer before they have sent all.
-const FORGOTTEN_BYTES_MAX: u64 = 1024 * 1024;
-/// Longest text of an error that a library words.
-const FOREIGN_BYTES_MAX: usize = 4096;
+/// An oversized body is drained up to this size, because many clients read no response until they have sent everything.
+const DRAINED_BYTES_MAX: u64 = 1024 * 1024;
+const ROUTER_ERROR_BYTES_MAX: usize = 4096;
 
-/// Checks a request, runs it within its bounds and completes the answer.
 pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let begin = Instant::now();
     let route = request.extensions().get::<MatchedPath>().map_or("other", MatchedPath::as_str).to_owned();
-    let class = Class::of(request.method(), &route);
+    let class = RequestClass::of(request.method(), &route);
     let mut response = match refusal(&request, class, &shared) {
         Some(problem) => problem.into_response(),
-        None => run(&shared, class, request, next).await.unwrap_or_else(Problem::into_response),
+        None => run(&shared, class, request, next).await.unwrap_or_else(HttpError::into_response),
     };
     let (meters, code) = (shared.source.meters(), response.status().as_str().to_owned());
     meters.count(&HTTP_REQUESTS, &[&route, &code]);
@@ -43,89 +41,88 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
     response
 }
 
-async fn run(shared: &Shared, class: Class, request: Request, next: Next) -> Result<Response, Problem> {
+async fn run(shared: &Shared, class: RequestClass, request: Request, next: Next) -> Result<Response, HttpError> {
     let rules = &shared.rules;
     let until = tokio::time::Instant::now() + rules.request_timeout;
     let seconds = rules.request_timeout.as_secs_f64();
     let caller = request.extensions().get::<ConnectInfo<Caller>>();
-    let asked = caller.map(|ConnectInfo(caller)| Asked::new(Arc::clone(&caller.activity)));
-    // Whoever sends a body slowly holds no place meanwhile.
-    let request = timeout_at(until, complete(request, rules.body_bytes_max)).await.map_err(|_| {
+    let asked = caller.map(|ConnectInfo(caller)| InFlightRequest::new(Arc::clone(&caller.activity)));
+    // Read the body before taking a permit, so that a slow sender blocks no other request.
+    let request = timeout_at(until, buffer_body(request, rules.body_bytes_max)).await.map_err(|_| {
         let detail = format!("the body of the request did not come within {seconds} s");
-        Problem::new("timeout", StatusCode::REQUEST_TIMEOUT, detail)
+        HttpError::new("timeout", StatusCode::REQUEST_TIMEOUT, detail)
     })??;
-    let place = shared.places.take(class, rules)?;
-    asked.iter().for_each(Asked::answer);
+    let place = shared.places.try_acquire(class, rules)?;
+    asked.iter().for_each(InFlightRequest::mark_busy);
     let response = timeout_at(until, next.run(request))
         .await
-        .map_err(|_| Problem::unavailable("timeout", format!("no answer within {seconds} s")))?;
-    let response = if class == Class::Health { response } else { worded(response).await };
-    Ok(response.map(|body| Body::new(Placed { body, _place: place, _asked: asked })))
+        .map_err(|_| HttpError::unavailable("timeout", format!("no answer within {seconds} s")))?;
+    let response = if class == RequestClass::Health { response } else { normalize_error(response).await };
+    Ok(response.map(|body| Body::new(BodyWithPermit { body, _permit: place, _asked: asked })))
 }
 
-/// The request with its whole body.
-async fn complete(request: Request, bytes_max: u64) -> Result<Request, Problem> {
+async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpError> {
     if request.method().is_safe() {
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();
     let (mut bytes, mut size) = (Vec::new(), body.size_hint().lower());
-    if size <= FORGOTTEN_BYTES_MAX {
+    if size <= DRAINED_BYTES_MAX {
         size = 0;
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-            let frame = frame.map_err(|error| Problem::bad_request(format!("the body of the request: {error}")))?;
+            let frame = frame.map_err(|error| HttpError::bad_request(format!("the body of the request: {error}")))?;
             let Ok(data) = frame.into_data() else { continue };
             size = size.saturating_add(u64::try_from(data.len()).unwrap_or(u64::MAX));
             if size <= bytes_max {
                 bytes.extend_from_slice(&data);
-            } else if size > FORGOTTEN_BYTES_MAX {
+            } else if size > DRAINED_BYTES_MAX {
                 break;
             }
         }
     }
     if size > bytes_max {
         let detail = format!("the body of the request is over {bytes_max} bytes (http.body_bytes_max)");
-        return Err(Problem::new("body_too_large", StatusCode::PAYLOAD_TOO_LARGE, detail));
+        return Err(HttpError::new("body_too_large", StatusCode::PAYLOAD_TOO_LARGE, detail));
     }
     Ok(Request::from_parts(parts, Body::from(bytes)))
 }
 
-/// Errors that the router words itself, such as of a path that is no UTF-8, become problems too.
-async fn worded(response: Response) -> Response {
+/// Converts axum's own plain-text errors, such as for a path with invalid UTF-8, into problem documents.
+async fn normalize_error(response: Response) -> Response {
     let status = response.status();
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_error = status.is_client_error() || status.is_server_error();
     if !is_error || kind.is_some_and(|kind| kind == "application/problem+json") {
         return response;
     }
-    let text = to_bytes(response.into_body(), FOREIGN_BYTES_MAX).await.unwrap_or_default();
+    let text = to_bytes(response.into_body(), ROUTER_ERROR_BYTES_MAX).await.unwrap_or_default();
     let kind = if status.is_client_error() { "bad_request" } else { "internal" };
-    Problem::new(kind, status, String::from_utf8_lossy(&text)).into_response()
+    HttpError::new(kind, status, String::from_utf8_lossy(&text)).into_response()
 }
 
-fn refusal(request: &Request, class: Class, shared: &Shared) -> Option<Problem> {
+fn refusal(request: &Request, class: RequestClass, shared: &Shared) -> Option<HttpError> {
     let rules = &shared.rules;
     let line = request.uri().to_string().len();
     let header_bytes =
         request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum::<usize>();
     if u64::try_from(line + header_bytes).unwrap_or(u64::MAX) > rules.header_bytes_max {
-        return Some(Problem::head_too_large(rules.header_bytes_max));
+        return Some(HttpError::head_too_large(rules.header_bytes_max));
     }
-    if class == Class::Health {
+    if class == RequestClass::Health {
         return None;
     }
     if !rules.allowed_hosts.is_empty() {
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).map(without_port);
         if !host.is_some_and(|host| rules.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))) {
             let detail = "the host name of the request is not among http.allowed_hosts";
-            return Some(Problem::new("host_not_allowed", StatusCode::MISDIRECTED_REQUEST, detail));
+            return Some(HttpError::new("host_not_allowed", StatusCode::MISDIRECTED_REQUEST, detail));
         }
     }
     let open = match class {
-        Class::Scrape => rules.metrics_open,
-        _ => rules.read_open || page::has(request.uri().path()),
+        RequestClass::Scrape => rules.metrics_open,
+        _ => rules.read_open || page::is_page_path(request.uri().path()),
     };
-    // What changes something is checked where it is done.
+    // POST handlers check the token themselves, because the required role depends on the request.
     if open || !(request.method().is_safe()) {
         return None;
     }
@@ -133,7 +130,7 @@ fn refusal(request: &Request, class: Class, shared: &Shared) -> Option<Problem> 
     shared.auth.check(request.headers(), from, Role::Read).err()
 }
 
-/// `[::1]:7401` → `[::1]`.
+/// Turns `[::1]:7401` into `[::1]`.
 fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) && !name.ends_with(':') => name,

@@ -1,4 +1,4 @@
-//! Facts about this process that decide whether it is alive, started and ready, and the rules for that.
+//! The liveness, start-up and readiness checks, and the process state that they evaluate.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,17 +10,17 @@ use hotspare_types::{NodeId, PartitionId};
 
 use super::readiness::{Readiness, ReadyLimits, lags};
 
-/// The async runtime is taken for stuck after so long without a tick.
+/// The async runtime counts as stuck after this long without a tick.
 const TICK_AGE_MAX: Duration = Duration::from_secs(10);
-/// Kafka is taken for unreachable after so long without an answer, and an error for lasting.
+/// Kafka counts as unreachable after this long without a response.
 const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// Facts that the node tells, and what was seen of the cluster since the start. Methods never wait.
+/// The process state behind the probes, updated by the node's components.
 #[derive(Debug)]
-pub struct Health(Mutex<Known>);
+pub struct Health(Mutex<ProcessState>);
 
 #[derive(Debug)]
-struct Known {
+struct ProcessState {
     started_at: Instant,
     ticked_at: Instant,
     started: bool,
@@ -38,7 +38,7 @@ struct Known {
 
 impl Default for Health {
     fn default() -> Self {
-        Self(Mutex::new(Known {
+        Self(Mutex::new(ProcessState {
             started_at: Instant::now(),
             ticked_at: Instant::now(),
             started: false,
@@ -57,33 +57,30 @@ impl Default for Health {
 }
 
 impl Health {
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, ProcessState> {
         self.0.lock()
     }
 
-    /// The async runtime turned. To be called about once a second by a task.
-    pub fn beat(&self) {
+    /// Records a tick of the async runtime. A task must call this at least about once a second.
+    pub fn record_tick(&self) {
         self.lock().ticked_at = Instant::now();
     }
 
-    /// Identity is checked, the Raft log is open, the servers are up.
+    /// Records that the identity is verified, the Raft log is open and the servers are listening.
     pub fn set_started(&self) {
         self.lock().started = true;
     }
 
-    /// The node is shutting down.
     pub fn set_stopping(&self) {
         self.lock().stopping = true;
     }
 
-    /// Whether the node is shutting down.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.lock().stopping
     }
 
-    /// A broker answered just now; this heals a fatal error.
-    pub fn kafka_answered(&self) {
+    pub fn record_kafka_response(&self) {
         let mut known = self.lock();
         known.kafka_at = Some(Instant::now());
         known.kafka_fatal = None;
@@ -96,45 +93,44 @@ impl Health {
         known.kafka_fatal = Some((since, error));
     }
 
-    /// Milliseconds since a broker answered; none if never.
+    /// Time since a broker last responded; `None` if none ever has.
     #[must_use]
     pub fn kafka_age(&self) -> Option<Duration> {
         self.lock().kafka_at.map(|at| at.elapsed())
     }
 
-    /// Since a broker answered, or since the start if none has.
+    /// Time since a broker last responded, or since start-up if none has.
     #[must_use]
     pub fn kafka_contact_age(&self) -> Duration {
         let known = self.lock();
         known.kafka_at.unwrap_or(known.started_at).elapsed()
     }
 
-    /// Since the async runtime turned last.
+    /// Time since the async runtime last ticked.
     #[must_use]
     pub fn tick_age(&self) -> Duration {
         self.lock().ticked_at.elapsed()
     }
 
-    /// What is wrong with a topic so that hotspare must not write; None: nothing.
-    pub fn set_topics(&self, problem: Option<String>) {
+    /// Sets or clears the topic problem that makes this node unready.
+    pub fn set_topic_problem(&self, problem: Option<String>) {
         self.lock().topics = problem;
     }
 
-    /// What is wrong with a topic.
     #[must_use]
-    pub fn topics(&self) -> Option<String> {
+    pub fn topic_problem(&self) -> Option<String> {
         self.lock().topics.clone()
     }
 
-    /// Whether the replicated log was applied here up to the committed index that a leader told first: before that, counters
-    /// derived from the history would look reset. (What this node knew of it before its restart may be less than what it
-    /// had applied.)
+    /// Whether this node has applied the Raft log up to the first commit index that it learned from a leader. Until
+    /// then, counters derived from the history would appear to have reset. The locally stored commit index is not
+    /// enough, because it may be lower than the index applied before a restart.
     #[must_use]
     pub fn is_history_known(&self) -> bool {
         self.lock().history_known
     }
 
-    /// Takes in what is seen of cluster and replicas now.
+    /// Updates the state from the current cluster view and replica statuses.
     pub fn observe(
         &self,
         view: &View,
@@ -147,7 +143,7 @@ impl Health {
         known.leader_seen |= view.leader.is_some();
         known.first_committed = known.first_committed.or(view.led_index);
         known.history_known |= known.first_committed.is_some_and(|first| view.applied_index >= Some(first));
-        // Replicas that cannot follow because nobody has Kafka are as good as they were.
+        // A Kafka outage that affects all nodes does not make a ready node unready.
         if !(known.readiness.result().is_ok() && is_kafka_lost_by_all(view)) {
             known.readiness.observe(&lags, limits, now);
         }
@@ -155,12 +151,11 @@ impl Health {
         known.state_bytes_max = limits.state_bytes_max;
     }
 
-    /// All that the rules need.
     #[must_use]
-    pub fn facts(&self, view: &View, now: Instant) -> Facts {
+    pub fn facts(&self, view: &View, now: Instant) -> ProbeFacts {
         let known = self.lock();
         let age = |at: Instant| now.saturating_duration_since(at);
-        Facts {
+        ProbeFacts {
             tick_age: age(known.ticked_at),
             started: known.started,
             stopping: known.stopping,
@@ -184,58 +179,55 @@ fn is_kafka_lost_by_all(view: &View) -> bool {
     live.peek().is_some() && live.all(|node| node.report.as_ref().is_some_and(|report| !report.kafka_ok))
 }
 
-/// Facts at one moment.
+/// The input of the probes' checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
-    /// Since the async runtime turned last.
+pub struct ProbeFacts {
+    /// Time since the async runtime last ticked.
     pub tick_age: Duration,
     /// Identity checked, Raft log open, servers up.
     pub started: bool,
-    /// Shutting down.
     pub stopping: bool,
     /// This node's id; 0 until it has joined.
     pub node_id: NodeId,
-    /// Whether that id is tombstoned.
+    /// Whether this node was removed from the cluster.
     pub removed: bool,
     /// Whether a Raft leader was seen since the start.
     pub leader_seen: bool,
     /// Why Raft has stopped on this node, if it has.
     pub raft_failed: Option<String>,
-    /// Since a broker answered last; none if never.
+    /// Time since a broker last responded; `None` if none ever has.
     pub kafka_age: Option<Duration>,
     /// A fatal error of a Kafka client, and for how long it has stood.
     pub kafka_fatal: Option<(Duration, String)>,
-    /// Whether Kafka answers no live node: to take this one out of service would help nobody.
+    /// Whether no live node can reach Kafka. Taking this node out of service would then not help.
     pub kafka_lost_by_all: bool,
-    /// What is wrong with a topic.
+    /// The current topic problem.
     pub topics: Option<String>,
-    /// Whether the replicas are near enough, else why not.
+    /// `Ok` if the replicas' lag is within the limits; otherwise a description of the lag.
     pub replicas: Result<(), String>,
-    /// About what the states of the replicas take of memory, in bytes.
+    /// The approximate memory used by the replicas' states.
     pub state_bytes: u64,
-    /// What they may take; 0: no limit.
+    /// `node.state_bytes_max`; 0 means no limit.
     pub state_bytes_max: u64,
 }
 
-/// What is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
     /// Whether to restart the process.
     Live,
     /// Whether the process has started.
     Startup,
-    /// Whether the node can do its part.
+    /// Whether the node is ready for service.
     Ready,
 }
 
-/// One rule and how it went.
+/// The result of one check of a probe.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Check {
-    /// Name of the rule, as `?exclude=` takes it.
+    /// The check's name, as accepted by `?exclude=`.
     pub name: &'static str,
-    /// Whether it holds.
     pub ok: bool,
-    /// Numbers and reason; empty where there is nothing to say.
+    /// Why the check failed; empty if it passed.
     pub detail: String,
 }
 
@@ -246,9 +238,8 @@ impl Check {
     }
 }
 
-/// The rules of a probe.
 #[must_use]
-pub fn checks(probe: Probe, facts: &Facts) -> Vec<Check> {
+pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
     match probe {
         Probe::Live => {
             let age = facts.tick_age.as_secs_f64();
@@ -295,7 +286,7 @@ pub fn checks(probe: Probe, facts: &Facts) -> Vec<Check> {
     }
 }
 
-fn kafka(facts: &Facts) -> Check {
+fn kafka(facts: &ProbeFacts) -> Check {
     let lasting = facts.kafka_fatal.as_ref().filter(|(age, _)| *age >= KAFKA_AGE_MAX);
     let problem = match (lasting, facts.kafka_age) {
         (Some((age, error)), _) => Some(format!("for {} s: {error}", age.as_secs())),
@@ -303,7 +294,7 @@ fn kafka(facts: &Facts) -> Check {
         (None, Some(age)) if age >= KAFKA_AGE_MAX => Some(format!("no broker has answered for {} s", age.as_secs())),
         (None, Some(_)) => None,
     };
-    // Who has had Kafka stays in service when all have lost it, or nobody could ask what is wrong.
+    // If all nodes lose Kafka, those that had contact stay ready, so that the status API remains reachable.
     let stays = facts.kafka_age.is_some() && facts.kafka_lost_by_all;
     Check::new("kafka_client", problem.is_none() || stays, problem.unwrap_or_default())
 }
@@ -313,8 +304,8 @@ mod tests {
     use super::*;
     use crate::http::fixture;
 
-    fn good() -> Facts {
-        Facts {
+    fn good() -> ProbeFacts {
+        ProbeFacts {
             tick_age: Duration::ZERO,
             started: true,
             stopping: false,
@@ -332,13 +323,13 @@ mod tests {
         }
     }
 
-    fn failing(probe: Probe, facts: &Facts) -> Vec<&'static str> {
+    fn failing(probe: Probe, facts: &ProbeFacts) -> Vec<&'static str> {
         checks(probe, facts).iter().filter(|check| !check.ok).map(|check| check.name).collect()
     }
 
     #[test]
     fn each_rule_of_readiness_fails_for_its_own_reason() {
-        type Change = fn(&mut Facts);
+        type Change = fn(&mut ProbeFacts);
         let cases: [(Change, &[&str]); 17] = [
             (|_| {}, &[]),
             (|f| f.node_id = NodeId(0), &["identity"]),
@@ -371,7 +362,7 @@ mod tests {
 
     #[test]
     fn a_live_process_is_never_restarted_for_what_a_restart_does_not_cure() {
-        let sick = Facts {
+        let sick = ProbeFacts {
             started: false,
             stopping: true,
             node_id: NodeId(0),
@@ -383,7 +374,7 @@ mod tests {
         };
         assert_eq!(failing(Probe::Live, &sick), Vec::<&str>::new());
         assert_eq!(failing(Probe::Startup, &sick), ["started"]);
-        let stuck = Facts { tick_age: Duration::from_millis(10_001), ..good() };
+        let stuck = ProbeFacts { tick_age: Duration::from_millis(10_001), ..good() };
         assert_eq!(failing(Probe::Live, &stuck), ["runtime"]);
     }
 
@@ -408,7 +399,7 @@ mod tests {
         let later = start + Duration::from_secs(3600);
         for (others_have_it, ready) in [(false, true), (true, false)] {
             let health = Health::default();
-            health.kafka_answered();
+            health.record_kafka_response();
             let mut view = fixture::healthy_view();
             let mut replicas = fixture::replicas(start);
             health.observe(&view, &replicas, &limits, start);
@@ -416,11 +407,11 @@ mod tests {
             for node in view.nodes.iter_mut().filter(|node| node.node_id == node_id || !others_have_it) {
                 node.report.as_mut().unwrap().kafka_ok = false;
             }
-            // Something was on its way.
+            // The standby still had records to apply when Kafka went down.
             replicas.get_mut(&PartitionId(0)).unwrap().lso = hotspare_types::Offset(900);
             health.observe(&view, &replicas, &limits, later);
             health.observe(&view, &replicas, &limits, later + Duration::from_secs(60));
-            let failed = failing(Probe::Ready, &Facts { leader_seen: true, ..health.facts(&view, later) });
+            let failed = failing(Probe::Ready, &ProbeFacts { leader_seen: true, ..health.facts(&view, later) });
             assert_eq!(failed.is_empty(), ready, "{failed:?}");
         }
     }
@@ -431,12 +422,12 @@ mod tests {
         health.kafka_failed("login refused".to_owned());
         let facts = |h: &Health| h.facts(&View::default(), Instant::now());
         assert!(facts(&health).kafka_fatal.is_some());
-        health.kafka_answered();
+        health.record_kafka_response();
         assert!(facts(&health).kafka_fatal.is_none() && facts(&health).kafka_age.is_some());
     }
 
     #[test]
-    fn the_history_is_known_once_the_committed_index_that_a_leader_told_first_is_applied() {
+    fn the_history_is_known_once_the_leaders_first_commit_index_is_applied() {
         let health = Health::default();
         let limits =
             ReadyLimits { lag: Duration::ZERO, lag_records: 0, unready_after: Duration::ZERO, state_bytes_max: 0 };

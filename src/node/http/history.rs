@@ -10,12 +10,10 @@ use hotspare_types::PartitionId;
 use serde::Serialize;
 
 use super::Shared;
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::query::Parameters;
 
-/// Events in one answer, where nothing is said.
-const EVENTS: usize = 100;
-/// Most events in one answer.
+const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1000;
 
 /// `/v1/history`.
@@ -40,20 +38,19 @@ impl From<HistoryEvent> for HistoryEntry {
     }
 }
 
-/// `GET /v1/history`: the newest first.
-pub(super) async fn history(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<History>, Problem> {
+pub(super) async fn history(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<History>, HttpError> {
     let parameters = Parameters::of(&uri)?.only(&["partition", "kind", "limit", "before"])?;
     let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
     let before: Option<u64> = parameters.parse("before", "the number of an event")?;
-    let limit = parameters.parse("limit", "a number from 1 to 1000")?.unwrap_or(EVENTS);
+    let limit = parameters.parse("limit", "a number from 1 to 1000")?.unwrap_or(EVENTS_DEFAULT);
     if !(1..=EVENTS_MAX).contains(&limit) {
-        return Err(Problem::bad_request(format!(
+        return Err(HttpError::bad_request(format!(
             "parameter \"limit\" is {limit}; write a number from 1 to {EVENTS_MAX}"
         )));
     }
     let only_incidents = parameters.text("kind") == Some("incident");
-    let kind = parameters.text("kind").filter(|_| !only_incidents).map(kind_of).transpose()?;
-    // Incidents have no number, so only the first page has them.
+    let kind = parameters.text("kind").filter(|_| !only_incidents).map(parse_kind).transpose()?;
+    // Incidents have no sequence number to page by, so only the first page includes them.
     let mut incidents = if kind.is_none() && before.is_none() { shared.source.incidents() } else { Vec::new() };
     incidents.retain(|incident| partition.is_none_or(|partition| incident.partition == partition));
     let incidents = incidents.into_iter().rev().take(limit).collect();
@@ -67,12 +64,12 @@ pub(super) async fn history(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     Ok(Json(History { events: newest.map(HistoryEntry::from).collect(), incidents }))
 }
 
-fn kind_of(name: &str) -> Result<EventKind, Problem> {
+fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
     match name {
         "initial" => Ok(EventKind::Initial),
         "failover" => Ok(EventKind::Failover),
         "switchover" => Ok(EventKind::Switchover),
-        _ => Err(Problem::bad_request(format!(
+        _ => Err(HttpError::bad_request(format!(
             "parameter \"kind\" is \"{name}\"; write initial, failover, switchover or incident"
         ))),
     }

@@ -1,4 +1,4 @@
-//! Which connection gives way to a new one when there are too many: the one that has been idle for longest.
+//! Enforces the connection limit by evicting the connection that has been idle longest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,99 +10,104 @@ use tokio::sync::Notify;
 
 /// The open connections of a listener.
 #[derive(Default)]
-pub(super) struct Connections(Mutex<Open>);
+pub(super) struct Connections(Mutex<ConnectionTable>);
 
 #[derive(Default)]
-struct Open {
-    /// How many have a request that is being answered. Places bound them.
-    answering: usize,
-    /// The others, the longest idle first.
+struct ConnectionTable {
+    /// The number of connections that are serving a request. The request permits limit this number.
+    busy: usize,
+    /// The eviction signals of the idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Notify>>,
-    last: u64,
+    last_key: u64,
 }
 
-/// What one connection is doing.
+/// The state of one connection.
 pub(super) struct Activity {
     connections: Arc<Connections>,
-    /// Its key among the idle ones; 0 while it answers.
-    turn: AtomicU64,
-    /// The head of a request has come, and the answer has not gone.
-    is_asked: AtomicBool,
-    gives_way: Arc<Notify>,
+    /// The connection's key in the idle map, or 0 while it serves a request.
+    idle_key: AtomicU64,
+    /// Set from the arrival of a request's headers until the response has been sent.
+    has_request: AtomicBool,
+    evicted: Arc<Notify>,
 }
 
 impl Connections {
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn table(&self) -> MutexGuard<'_, ConnectionTable> {
         self.0.lock()
     }
 
-    /// Takes in a connection. Of more than `max`, those that are idle for longest give way.
-    pub(super) fn join(self: &Arc<Self>, max: usize) -> Arc<Activity> {
-        let mut open = self.open();
-        while open.answering + open.idle.len() >= max
+    /// Registers a new connection, evicting idle connections to stay within `max`.
+    pub(super) fn register(self: &Arc<Self>, max: usize) -> Arc<Activity> {
+        let mut open = self.table();
+        while open.busy + open.idle.len() >= max
             && let Some((_, longest)) = open.idle.pop_first()
         {
             longest.notify_one();
         }
         let gives_way = Arc::default();
-        let turn = AtomicU64::new(open.rests(&gives_way));
-        Arc::new(Activity { connections: Arc::clone(self), turn, is_asked: AtomicBool::new(false), gives_way })
+        let turn = AtomicU64::new(open.mark_idle(&gives_way));
+        Arc::new(Activity {
+            connections: Arc::clone(self),
+            idle_key: turn,
+            has_request: AtomicBool::new(false),
+            evicted: gives_way,
+        })
     }
 }
 
-impl Open {
-    fn rests(&mut self, gives_way: &Arc<Notify>) -> u64 {
-        self.last += 1;
-        self.idle.insert(self.last, Arc::clone(gives_way));
-        self.last
+impl ConnectionTable {
+    fn mark_idle(&mut self, gives_way: &Arc<Notify>) -> u64 {
+        self.last_key += 1;
+        self.idle.insert(self.last_key, Arc::clone(gives_way));
+        self.last_key
     }
 }
 
 impl Activity {
-    pub(super) fn is_asked(&self) -> bool {
-        self.is_asked.load(Relaxed)
+    pub(super) fn has_request(&self) -> bool {
+        self.has_request.load(Relaxed)
     }
 
-    pub(super) fn is_answering(&self) -> bool {
-        self.turn.load(Relaxed) == 0
+    pub(super) fn is_busy(&self) -> bool {
+        self.idle_key.load(Relaxed) == 0
     }
 
-    /// Is told when the connection has to give way.
-    pub(super) fn gives_way(&self) -> Arc<Notify> {
-        Arc::clone(&self.gives_way)
+    /// The signal that fires when this connection must close.
+    pub(super) fn evicted(&self) -> Arc<Notify> {
+        Arc::clone(&self.evicted)
     }
 }
 
 impl Drop for Activity {
     fn drop(&mut self) {
-        self.connections.open().idle.remove(&self.turn.load(Relaxed));
+        self.connections.table().idle.remove(&self.idle_key.load(Relaxed));
     }
 }
 
-/// A request of a connection, until its answer has gone.
-pub(super) struct Asked(Arc<Activity>);
+/// Marks a request as in flight until dropped.
+pub(super) struct InFlightRequest(Arc<Activity>);
 
-impl Asked {
+impl InFlightRequest {
     pub(super) fn new(activity: Arc<Activity>) -> Self {
-        activity.is_asked.store(true, Relaxed);
+        activity.has_request.store(true, Relaxed);
         Self(activity)
     }
 
-    /// It has a place: the connection is not idle any more.
-    pub(super) fn answer(&self) {
-        let mut open = self.0.connections.open();
-        open.idle.remove(&self.0.turn.swap(0, Relaxed));
-        open.answering += 1;
+    /// Protects the connection from eviction. Call this once the request has a permit.
+    pub(super) fn mark_busy(&self) {
+        let mut open = self.0.connections.table();
+        open.idle.remove(&self.0.idle_key.swap(0, Relaxed));
+        open.busy += 1;
     }
 }
 
-impl Drop for Asked {
+impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        self.0.is_asked.store(false, Relaxed);
-        if self.0.is_answering() {
-            let mut open = self.0.connections.open();
-            open.answering -= 1;
-            self.0.turn.store(open.rests(&self.0.gives_way), Relaxed);
+        self.0.has_request.store(false, Relaxed);
+        if self.0.is_busy() {
+            let mut open = self.0.connections.table();
+            open.busy -= 1;
+            self.0.idle_key.store(open.mark_idle(&self.0.evicted), Relaxed);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The HTTP server: health, status, history, metrics. It answers from this node's memory, so it needs neither a quorum
-//! nor Kafka, and it decides nothing.
+//! The HTTP server. Health, status, history and metrics come from this node's memory, so they need neither a quorum nor
+//! Kafka. Operations are forwarded to the Raft leader.
 
 mod actions;
 mod auth;
@@ -37,46 +37,47 @@ use std::time::{Duration, Instant};
 
 pub use actions::{ActBody, InjectBody, Injected, Joins};
 pub(crate) use auth::Auth;
-pub use health::{Check, Facts, Health, Probe, checks};
+pub use health::{Check, Health, Probe, ProbeFacts, checks};
 use hotspare_cluster::{
-    ActError, ActRequest, Acted, Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, TokenHash, View,
+    Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationRequest, OperationResponse,
+    TokenHash, View,
 };
 use hotspare_config::Config;
 use hotspare_config::sections::HttpSection;
 use hotspare_kafka::Log;
-use hotspare_replica::closed::closed;
-use hotspare_replica::devices::Split;
+use hotspare_replica::closed::closed_windows;
+use hotspare_replica::devices::SplitDevice;
 use hotspare_replica::queries;
-use hotspare_replica::queries::{Dated, Unanswered};
+use hotspare_replica::queries::{DatedResponse, QueryError};
 use hotspare_replica::status::{ReplicaStatus, Statuses};
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
 use hotspare_windows::store::Query;
 pub use readiness::ReadyLimits;
-pub use rules::Rules;
+pub use rules::ServerOptions;
 use serde_json::value::RawValue;
 pub use status::{FailoverTiming, Snapshot, prediction, status};
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-/// How often health looks at cluster and replicas when nobody asks.
+/// How often the health state is refreshed when no request arrives.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
-/// Longest wait for open requests at the end.
+/// How long a shutdown waits for open requests.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// An act that is being asked for.
-pub type Acting<'a> = Pin<Box<dyn Future<Output = Result<Acted, ActError>> + Send + 'a>>;
+pub type Acting<'a> = Pin<Box<dyn Future<Output = Result<OperationResponse, OperationError>> + Send + 'a>>;
 /// A node that is asked to do something to itself: the milliseconds until it happens, or why it does not.
 pub type Injecting<'a> = Pin<Box<dyn Future<Output = Result<u64, String>> + Send + 'a>>;
 /// A replica that is asked for open windows.
-pub type Querying<'a> = Pin<Box<dyn Future<Output = Result<Dated, Unanswered>> + Send + 'a>>;
+pub type Querying<'a> = Pin<Box<dyn Future<Output = Result<DatedResponse, QueryError>> + Send + 'a>>;
 /// Outputs that are read.
 pub type Reading<'a> = Pin<Box<dyn Future<Output = Vec<Box<RawValue>>> + Send + 'a>>;
 /// A node that is joining anew: the folder with its old state.
 pub type Joining<'a> = Pin<Box<dyn Future<Output = Result<PathBuf, JoinError>> + Send + 'a>>;
 
-/// What the server shows.
+/// The server's access to the node. Tests replace it with a fake.
 pub trait Source: Send + Sync + 'static {
     /// The cluster as this node sees it.
     fn view(&self) -> View;
@@ -84,40 +85,32 @@ pub trait Source: Send + Sync + 'static {
     fn history(&self) -> Vec<HistoryEvent>;
     /// The incidents of the history, newest last.
     fn incidents(&self) -> Vec<Incident>;
-    /// This node's replicas.
     fn replicas(&self) -> BTreeMap<PartitionId, ReplicaStatus>;
-    /// Facts about this process.
     fn health(&self) -> &Health;
-    /// What threads have counted.
     fn meters(&self) -> &Meters;
-    /// Devices on more than one partition of this node's replicas, and the first of them by name.
-    fn devices_split(&self) -> (usize, Vec<Split>);
-    /// Operators' acts that are kept, oldest first.
+    /// The number of devices seen on more than one local partition, and the first few by name.
+    fn devices_split(&self) -> (usize, Vec<SplitDevice>);
+    /// The retained operations, oldest first.
     fn operations(&self) -> Vec<Operation>;
-    /// Asks the Raft leader for an act, with the token of who wants it.
-    fn act(&self, request: ActRequest, token: Option<TokenHash>) -> Acting<'_>;
-    /// Has a node do something to itself, for a drill, with the token of who wants it.
+    /// Submits an operation to the Raft leader, which checks the caller's token again.
+    fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> Acting<'_>;
+    /// Makes a node inject a drill fault into itself. Returns the delay until the fault in milliseconds.
     fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> Injecting<'_>;
-    /// Asks a replica of this node for open windows that are at most so old.
+    /// Queries a local replica for open windows that are at most `max_age` old.
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> Querying<'_>;
-    /// The last closed windows of a device, so many of each series; none if the output topic cannot be read now.
+    /// The last `count` closed windows of each series of a device. Empty if the output topic cannot be read.
     fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> Reading<'_>;
-    /// Moves the old state of this node, which was removed, aside and joins anew.
-    fn join_anew(&self) -> Joining<'_>;
+    /// Rejoins the cluster after this node was removed. Returns the folder that its old state was moved to.
+    fn rejoin(&self) -> Joining<'_>;
 }
 
-/// A node's parts, as the server shows them.
+/// The [`Source`] of a running node.
 #[derive(Clone)]
 pub struct App {
-    /// The control plane.
     pub cluster: Cluster,
-    /// What the replicas are doing.
     pub statuses: Statuses,
-    /// The configuration.
     pub config: Arc<Config>,
-    /// Facts about this process.
     pub health: Arc<Health>,
-    /// The topics.
     pub log: Arc<dyn Log>,
 }
 
@@ -146,7 +139,7 @@ impl Source for App {
         self.statuses.meters()
     }
 
-    fn devices_split(&self) -> (usize, Vec<Split>) {
+    fn devices_split(&self) -> (usize, Vec<SplitDevice>) {
         self.statuses.devices().split()
     }
 
@@ -154,8 +147,8 @@ impl Source for App {
         self.cluster.operations()
     }
 
-    fn act(&self, request: ActRequest, token: Option<TokenHash>) -> Acting<'_> {
-        Box::pin(self.cluster.act(request, token))
+    fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> Acting<'_> {
+        Box::pin(self.cluster.submit(request, token))
     }
 
     fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> Injecting<'_> {
@@ -168,7 +161,7 @@ impl Source for App {
 
     fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> Reading<'_> {
         let log = Arc::clone(&self.log);
-        let read = move || closed(&*log, partition, &device, metric.as_deref(), count);
+        let read = move || closed_windows(&*log, partition, &device, metric.as_deref(), count);
         Box::pin(async {
             match tokio::task::spawn_blocking(read).await {
                 Ok(Ok(found)) => found,
@@ -181,22 +174,22 @@ impl Source for App {
         })
     }
 
-    fn join_anew(&self) -> Joining<'_> {
-        Box::pin(self.cluster.join_anew())
+    fn rejoin(&self) -> Joining<'_> {
+        Box::pin(self.cluster.rejoin())
     }
 }
 
-/// Shared by all requests.
+/// The state that all request handlers share.
 struct Shared {
     source: Arc<dyn Source>,
-    rules: Rules,
+    rules: ServerOptions,
     auth: auth::Auth,
-    places: places::Places,
+    places: places::Permits,
     events: events::Events,
 }
 
 impl Shared {
-    /// Takes in what is seen now, so that readiness knows for how long something has been so.
+    /// Feeds the current state to the health tracker, which measures how long each condition has lasted.
     fn observe(&self) -> (View, BTreeMap<PartitionId, ReplicaStatus>, Instant) {
         let (view, replicas, now) = (self.source.view(), self.source.replicas(), Instant::now());
         self.source.health().observe(&view, &replicas, &self.rules.ready, now);
@@ -204,31 +197,24 @@ impl Shared {
     }
 }
 
-/// An address that cannot be listened at.
 #[derive(Debug, thiserror::Error)]
 #[error("{key} \"{address}\": {error}. Repair: end the process that uses it, or set another address")]
 pub struct BindError {
-    /// The setting.
+    /// The configuration key of the address.
     pub key: &'static str,
-    /// The address.
     pub address: String,
-    /// What the system says: in use, no permission, no such address.
     pub error: io::Error,
 }
 
-/// Bound addresses.
 #[derive(Debug)]
 pub struct Listeners {
-    /// For everything.
+    /// Serves all routes.
     pub all: TcpListener,
-    /// For metrics and health alone, where they have an address of their own.
-    pub watched: Option<TcpListener>,
+    /// Serves only metrics and health, if `http.metrics_listen` is a separate address.
+    pub monitoring: Option<TcpListener>,
 }
 
-/// Binds the addresses, so that an error shows before anything else is started.
-///
-/// # Errors
-/// One of them cannot be used.
+/// Binds the listeners. Call it early, so that a port conflict shows before anything else starts.
 pub async fn bind(http: &HttpSection) -> Result<Listeners, BindError> {
     let bind = async |key, address: &String| {
         let error = |error| BindError { key, address: address.clone(), error };
@@ -239,38 +225,37 @@ pub async fn bind(http: &HttpSection) -> Result<Listeners, BindError> {
         true => None,
         false => Some(bind("http.metrics_listen", &http.metrics_listen).await?),
     };
-    Ok(Listeners { all, watched })
+    Ok(Listeners { all, monitoring: watched })
 }
 
-/// Serves everything until `shutdown` ends, then waits a moment for open requests.
+/// Serves requests until `shutdown` completes, then waits briefly for open requests.
 pub async fn run(
     listeners: Listeners,
     app: App,
     tls: Option<Arc<HttpTls>>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    let rules = Rules::new(&app.config);
+    let rules = ServerOptions::new(&app.config);
     run_source(listeners, Arc::new(app), rules, tls, shutdown).await;
 }
 
-/// Serves any source.
 pub async fn run_source(
     listeners: Listeners,
     source: Arc<dyn Source>,
-    rules: Rules,
+    rules: ServerOptions,
     tls: Option<Arc<HttpTls>>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    let bounded = connection::Bounded::new(listeners.all, &rules, tls);
-    // Scrapes and probes have places of their own there, and no TLS.
-    let watched = listeners.watched.map(|listener| connection::Bounded::new(listener, &rules, None));
-    let places = places::Places::new(&rules);
+    let bounded = connection::BoundedListener::new(listeners.all, &rules, tls);
+    // The monitoring listener has its own connection limit and no TLS.
+    let watched = listeners.monitoring.map(|listener| connection::BoundedListener::new(listener, &rules, None));
+    let places = places::Permits::new(&rules);
     let auth = auth::Auth::new(&rules.tokens_file, rules.failures_per_s_max);
     let (ending, mut ended) = watch::channel(false);
     let events = events::Events::new(ended.clone());
     let shared = Arc::new(Shared { source, rules, auth, places, events });
     let mut watched_ended = ending.subscribe();
-    let watched_router = routes::watched_router(&shared).into_make_service_with_connect_info::<connection::Caller>();
+    let watched_router = routes::monitoring_router(&shared).into_make_service_with_connect_info::<connection::Caller>();
     let router = routes::router(&shared).into_make_service_with_connect_info::<connection::Caller>();
     let server = axum::serve(bounded, router).with_graceful_shutdown(async move {
         shutdown.await;
@@ -306,7 +291,7 @@ pub async fn run_source(
             }
         }
         () = observer => {}
-        () = events::tell(&shared) => {}
+        () = events::publish(&shared) => {}
         () = drained => {}
     }
 }

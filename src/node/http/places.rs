@@ -1,4 +1,4 @@
-//! How many requests of each class are answered at the same time, so that no class keeps another out.
+//! Limits concurrent requests per class, so that one class cannot starve another.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,26 +9,26 @@ use axum::http::Method;
 use http_body::{Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Rules;
-use super::idle::Asked;
-use super::problem::Problem;
+use super::ServerOptions;
+use super::idle::InFlightRequest;
+use super::problem::HttpError;
 
-/// What a request is about. Each class has places of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum RequestClass {
     Health,
     Scrape,
-    Act,
+    Operation,
     Wait,
     Query,
     Events,
     Other,
 }
 
-impl Class {
-    const ALL: [Self; 7] = [Self::Health, Self::Scrape, Self::Act, Self::Wait, Self::Query, Self::Events, Self::Other];
+impl RequestClass {
+    const ALL: [Self; 7] =
+        [Self::Health, Self::Scrape, Self::Operation, Self::Wait, Self::Query, Self::Events, Self::Other];
 
-    /// The class of a route, as the router writes it.
+    /// Classifies a request by its method and route pattern.
     pub(super) fn of(method: &Method, route: &str) -> Self {
         match route {
             "/livez" | "/readyz" | "/startupz" | "/active" | "/standby" => Self::Health,
@@ -36,17 +36,17 @@ impl Class {
             "/v1/operations/{id}" => Self::Wait,
             "/v1/windows" => Self::Query,
             "/v1/events" => Self::Events,
-            _ if !method.is_safe() => Self::Act,
+            _ if !method.is_safe() => Self::Operation,
             _ => Self::Other,
         }
     }
 
-    /// What its requests are called, the setting that bounds them, and how many it permits.
-    fn limit(self, rules: &Rules) -> (&'static str, &'static str, usize) {
+    /// Returns the class's name for error messages, the stem of its `http.*_max` setting, and the limit.
+    fn limit(self, rules: &ServerOptions) -> (&'static str, &'static str, usize) {
         match self {
             Self::Health => ("health checks", "requests", rules.requests_max),
             Self::Scrape => ("scrapes", "requests", rules.requests_max),
-            Self::Act => ("changes", "requests", rules.requests_max),
+            Self::Operation => ("changes", "requests", rules.requests_max),
             Self::Wait => ("waits for operations", "requests", rules.requests_max),
             Self::Query => ("queries", "queries", rules.queries_max),
             Self::Events => ("event streams", "events", rules.events_max),
@@ -55,32 +55,34 @@ impl Class {
     }
 }
 
-/// The places of all classes.
-pub(super) struct Places([Arc<Semaphore>; Class::ALL.len()]);
+pub(super) struct Permits([Arc<Semaphore>; RequestClass::ALL.len()]);
 
-impl Places {
-    pub(super) fn new(rules: &Rules) -> Self {
-        Self(Class::ALL.map(|class| Arc::new(Semaphore::new(class.limit(rules).2))))
+impl Permits {
+    pub(super) fn new(rules: &ServerOptions) -> Self {
+        Self(RequestClass::ALL.map(|class| Arc::new(Semaphore::new(class.limit(rules).2))))
     }
 
-    /// A place for a request of this class, if one is free.
-    pub(super) fn take(&self, class: Class, rules: &Rules) -> Result<OwnedSemaphorePermit, Problem> {
+    pub(super) fn try_acquire(
+        &self,
+        class: RequestClass,
+        rules: &ServerOptions,
+    ) -> Result<OwnedSemaphorePermit, HttpError> {
         Arc::clone(&self.0[class as usize]).try_acquire_owned().map_err(|_| {
             let (name, key, max) = class.limit(rules);
             let detail = format!("{max} {name} are being answered, the most that http.{key}_max permits; try again");
-            Problem::unavailable("overloaded", detail)
+            HttpError::unavailable("overloaded", detail)
         })
     }
 }
 
-/// A body that holds its place until it is sent, be it a line or a stream of hours.
-pub(super) struct Placed {
+/// A response body that holds its permit until the last byte is sent, which takes hours for an event stream.
+pub(super) struct BodyWithPermit {
     pub(super) body: Body,
-    pub(super) _place: OwnedSemaphorePermit,
-    pub(super) _asked: Option<Asked>,
+    pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) _asked: Option<InFlightRequest>,
 }
 
-impl HttpBody for Placed {
+impl HttpBody for BodyWithPermit {
     type Data = Bytes;
     type Error = axum::Error;
 

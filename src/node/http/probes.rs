@@ -1,4 +1,4 @@
-//! `/livez`, `/readyz`, `/startupz`, `/active`, `/standby`: questions of load balancers and of who restarts processes.
+//! Probes for load balancers and process supervisors: `/livez`, `/readyz`, `/startupz`, `/active` and `/standby`.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use hotspare_types::{PartitionId, Role};
 
 use super::Shared;
 use super::health::{Check, Probe, checks};
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::query::Parameters;
 
-pub(super) async fn livez(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, Problem> {
-    answer(&shared, &uri, Probe::Live)
+pub(super) async fn livez(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
+    respond(&shared, &uri, Probe::Live)
 }
 
-pub(super) async fn startupz(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, Problem> {
-    answer(&shared, &uri, Probe::Startup)
+pub(super) async fn startupz(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
+    respond(&shared, &uri, Probe::Startup)
 }
 
-pub(super) async fn readyz(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, Problem> {
-    answer(&shared, &uri, Probe::Ready)
+pub(super) async fn readyz(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
+    respond(&shared, &uri, Probe::Ready)
 }
 
-fn answer(shared: &Shared, uri: &Uri, probe: Probe) -> Result<Response, Problem> {
+fn respond(shared: &Shared, uri: &Uri, probe: Probe) -> Result<Response, HttpError> {
     let parameters = Parameters::of(uri)?;
-    // Whether to restart a process must not hang on anything but the runtime that answers here.
+    // The liveness and start-up probes trigger restarts, so they must not depend on the control plane.
     let view = if probe == Probe::Ready { shared.observe().0 } else { View::default() };
     let checks = checks(probe, &shared.source.health().facts(&view, Instant::now()));
     let excluded: Vec<&str> = parameters.all("exclude").collect();
@@ -51,7 +51,7 @@ fn answer(shared: &Shared, uri: &Uri, probe: Probe) -> Result<Response, Problem>
         Probe::Startup => "not_started",
         Probe::Ready => "not_ready",
     };
-    Ok(Problem::unavailable(kind, detail).with_checks(failed).into_response())
+    Ok(HttpError::unavailable(kind, detail).with_checks(failed).into_response())
 }
 
 fn verbose(checks: &[Check], excluded: &[&str]) -> String {
@@ -71,8 +71,8 @@ fn verbose(checks: &[Check], excluded: &[&str]) -> String {
     text
 }
 
-/// Whether this node is active for a partition, or for any.
-pub(super) async fn active(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, Problem> {
+/// Succeeds if this node is the active of the given partition or, by default, of any partition.
+pub(super) async fn active(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
     let asked = partition(&Parameters::of(&uri)?)?;
     let (view, replicas) = (shared.source.view(), shared.source.replicas());
     let mut own = replicas.iter().filter(|(partition, status)| is_active(&view, **partition, status));
@@ -84,7 +84,7 @@ pub(super) async fn active(State(shared): State<Arc<Shared>>, uri: Uri) -> Resul
         return Ok("ok\n".into_response());
     }
     let what = asked.map_or_else(|| "any partition".to_owned(), |asked| format!("partition {asked}"));
-    Err(Problem::unavailable("not_active", format!("{} is not active for {what}", view.slot)))
+    Err(HttpError::unavailable("not_active", format!("{} is not active for {what}", view.slot)))
 }
 
 /// A replica that was deposed and has not noticed yet does not count.
@@ -94,14 +94,14 @@ fn is_active(view: &View, partition: PartitionId, status: &ReplicaStatus) -> boo
     status.role == Role::Active && !deposed
 }
 
-/// Whether this node holds a following replica of a partition that is at most `max_age` old.
-pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, Problem> {
+/// Succeeds if this node has a standby of the partition that was caught up at most `max_age` ago.
+pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
     let parameters = Parameters::of(&uri)?;
     let asked =
-        partition(&parameters)?.ok_or_else(|| Problem::bad_request("name the partition: /standby?partition=0"))?;
+        partition(&parameters)?.ok_or_else(|| HttpError::bad_request("name the partition: /standby?partition=0"))?;
     let max_age: Option<Timespan> = parameters.parse("max_age", "a duration such as 1s")?;
     let slot = shared.source.view().slot;
-    let no = |detail: String| Err(Problem::unavailable("not_standby", detail));
+    let no = |detail: String| Err(HttpError::unavailable("not_standby", detail));
     let replicas = shared.source.replicas();
     let Some(status) = replicas.get(&asked).filter(|status| status.role == Role::Standby) else {
         return no(format!("{slot} is no standby for partition {asked}"));
@@ -109,7 +109,7 @@ pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     let Some(max_age) = max_age else {
         return Ok("ok\n".into_response());
     };
-    match status.level_at.map(|at| at.elapsed()) {
+    match status.caught_up_at.map(|at| at.elapsed()) {
         Some(age) if age <= max_age.get() => Ok("ok\n".into_response()),
         age => {
             let age = age.map_or_else(|| "?".to_owned(), |age| format!("{:.1}", age.as_secs_f64()));
@@ -118,6 +118,6 @@ pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     }
 }
 
-fn partition(parameters: &Parameters) -> Result<Option<PartitionId>, Problem> {
+fn partition(parameters: &Parameters) -> Result<Option<PartitionId>, HttpError> {
     Ok(parameters.parse("partition", "its number, from 0")?.map(PartitionId))
 }

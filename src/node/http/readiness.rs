@@ -1,4 +1,4 @@
-//! Whether the replicas of a node are near enough to their actives for the node to be ready, with hysteresis.
+//! Decides, with hysteresis, whether a node's replicas have caught up enough for the node to be ready.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,30 +8,29 @@ use hotspare_cluster::View;
 use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::{PartitionId, Role};
 
-/// A node loses readiness only above so many times the limits.
-const LOSE_FACTOR: u32 = 4;
+/// A ready node becomes unready only when its lag exceeds this multiple of the limits.
+const UNREADY_FACTOR: u32 = 4;
 
-/// When replicas are near enough; `replication.ready_lag`, `ready_lag_records` and `unready_after`.
+/// The thresholds of the readiness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadyLimits {
-    /// Ready at or under this age of the oldest record not yet applied.
+    /// `replication.ready_lag`: the maximum age of the oldest record not yet applied.
     pub lag: Duration,
-    /// Ready at or under so many records not yet applied.
+    /// `replication.ready_lag_records`: the maximum number of records not yet applied.
     pub lag_records: u64,
-    /// No longer ready when a replica was above four times a limit for so long.
+    /// How long a replica must exceed four times a lag limit before the node becomes unready.
     pub unready_after: Duration,
-    /// Ready at or under so many bytes of state; 0: no limit. `node.state_bytes_max`.
+    /// `node.state_bytes_max`; 0 means no limit.
     pub state_bytes_max: u64,
 }
 
-/// How far a replica is behind; what is unknown counts as too far.
+/// A replica's lag. An unknown value counts as over the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lag {
-    /// The partition.
     pub partition: PartitionId,
     /// Records not yet applied.
     pub records: Option<u64>,
-    /// Age of the oldest of them.
+    /// Age of the oldest record not yet applied.
     pub age: Option<Duration>,
 }
 
@@ -57,25 +56,25 @@ impl fmt::Display for Lag {
     }
 }
 
-/// The lag of a replica: records and the age of the oldest one. None is unknown.
+/// A replica's lag in records and in time; `None` if unknown.
 #[must_use]
 pub(super) fn lag_of(status: &ReplicaStatus, now: Instant) -> (Option<u64>, Option<Duration>) {
     match status.role {
         Role::Active | Role::Promoting => (Some(0), Some(Duration::ZERO)),
-        // Its position and the end of the log may be unknown yet, and 0 would look like the best of all.
-        Role::Restoring if status.level_at.is_none() && status.lag_records() == 0 => (None, None),
+        // The replica may not know the end of the changelog yet, and a lag of 0 would look caught up.
+        Role::Restoring if status.caught_up_at.is_none() && status.lag_records() == 0 => (None, None),
         _ => {
             let records = u64::try_from(status.lag_records()).unwrap_or(0);
             let age = match records {
                 0 => Some(Duration::ZERO),
-                _ => status.level_at.map(|at| now.saturating_duration_since(at)),
+                _ => status.caught_up_at.map(|at| now.saturating_duration_since(at)),
             };
             (Some(records), age)
         }
     }
 }
 
-/// The lag of each replica that is here, or that should be.
+/// The lag of each replica that exists on this node or is assigned to it.
 #[must_use]
 pub(super) fn lags(view: &View, replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> Vec<Lag> {
     let unusable = |role| matches!(role, Role::Restoring | Role::Divergent);
@@ -103,11 +102,10 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    /// Takes in how far the replicas are behind now.
     pub(super) fn observe(&mut self, lags: &[Lag], limits: &ReadyLimits, now: Instant) {
         self.above_since.retain(|partition, _| lags.iter().any(|lag| lag.partition == *partition));
         for lag in lags {
-            if lag.is_within(LOSE_FACTOR, limits) {
+            if lag.is_within(UNREADY_FACTOR, limits) {
                 self.above_since.remove(&lag.partition);
             } else {
                 self.above_since.entry(lag.partition).or_insert(now);
@@ -124,8 +122,8 @@ impl Readiness {
             self.ready = false;
             self.detail = format!(
                 "{lag} > {} records or {:.1} s for {} s",
-                limits.lag_records.saturating_mul(u64::from(LOSE_FACTOR)),
-                limits.lag.saturating_mul(LOSE_FACTOR).as_secs_f64(),
+                limits.lag_records.saturating_mul(u64::from(UNREADY_FACTOR)),
+                limits.lag.saturating_mul(UNREADY_FACTOR).as_secs_f64(),
                 above.as_secs(),
             );
         } else if let Some(lag) = behind.filter(|_| !self.ready) {
@@ -137,10 +135,7 @@ impl Readiness {
         }
     }
 
-    /// Whether they are near enough, else why not.
-    ///
-    /// # Errors
-    /// The partition that is too far behind, with its lag and the limits.
+    /// `Ok` if ready; otherwise names the lagging partition, its lag and the limits.
     pub(super) fn result(&self) -> Result<(), String> {
         match self.ready {
             true => Ok(()),
@@ -203,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_recovery_begins_the_wait_anew() {
+    fn a_short_recovery_restarts_the_unready_timer() {
         let start = Instant::now();
         let after = |s| start + Duration::from_secs(s);
         let mut readiness = Readiness::default();
@@ -216,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_never_looked_at_is_not_ready_and_one_without_replicas_is() {
+    fn a_node_without_replicas_is_ready_after_the_first_check() {
         assert!(Readiness::default().result().is_err());
         let mut readiness = Readiness::default();
         readiness.observe(&[], &LIMITS, Instant::now());

@@ -12,7 +12,7 @@ use hotspare_types::{PartitionId, WallTime};
 use serde::Serialize;
 
 use super::guard::guard;
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::status::{Snapshot, status};
 use super::{Shared, actions, events, history, metrics, page, probes, windows};
 
@@ -56,7 +56,7 @@ pub(super) fn router(shared: &Arc<Shared>) -> Router {
 }
 
 /// Metrics and health alone, for a listener of their own.
-pub(super) fn watched_router(shared: &Arc<Shared>) -> Router {
+pub(super) fn monitoring_router(shared: &Arc<Shared>) -> Router {
     complete(watched(), shared)
 }
 
@@ -80,13 +80,13 @@ fn complete(router: Router<Arc<Shared>>, shared: &Arc<Shared>) -> Router {
         .with_state(Arc::clone(shared))
 }
 
-async fn not_found(uri: Uri) -> Problem {
-    Problem::not_found(format!("there is nothing at {}", uri.path()))
+async fn not_found(uri: Uri) -> HttpError {
+    HttpError::not_found(format!("there is nothing at {}", uri.path()))
 }
 
-async fn not_allowed(uri: Uri) -> Problem {
+async fn not_allowed(uri: Uri) -> HttpError {
     let detail = format!("{} does not take this method; the header Allow names those that it takes", uri.path());
-    Problem::new("method_not_allowed", StatusCode::METHOD_NOT_ALLOWED, detail)
+    HttpError::new("method_not_allowed", StatusCode::METHOD_NOT_ALLOWED, detail)
 }
 
 /// This machine's wall clock.
@@ -107,7 +107,7 @@ fn snapshot(shared: &Shared) -> Snapshot {
         timing: shared.rules.shown.timing,
         standbys: shared.rules.shown.standbys,
         objectives: shared.rules.shown.objectives,
-        topics: health.topics(),
+        topics: health.topic_problem(),
         kafka_age: health.kafka_age(),
         devices_split: shared.source.devices_split(),
         now,
@@ -137,12 +137,15 @@ async fn partitions(State(shared): State<Arc<Shared>>) -> Json<Partitions> {
     Json(Partitions { partitions: document(&shared).partitions })
 }
 
-async fn partition(State(shared): State<Arc<Shared>>, Path(name): Path<String>) -> Result<Json<PartitionDoc>, Problem> {
+async fn partition(
+    State(shared): State<Arc<Shared>>,
+    Path(name): Path<String>,
+) -> Result<Json<PartitionDoc>, HttpError> {
     let mut partitions = document(&shared).partitions;
     let asked = name.parse().ok().map(PartitionId);
     match partitions.iter().position(|partition| Some(partition.partition) == asked) {
         Some(index) => Ok(Json(partitions.swap_remove(index))),
-        None => Err(Problem::not_found(format!("there is no partition \"{name}\"; {} are known", partitions.len()))),
+        None => Err(HttpError::not_found(format!("there is no partition \"{name}\"; {} are known", partitions.len()))),
     }
 }
 
@@ -151,13 +154,13 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
     let status = status(&snapshot);
     let (source, rules) = (&shared.source, &shared.rules);
     let health = source.health();
-    let facts = metrics::Facts {
+    let facts = metrics::ScrapeInput {
         cluster: &rules.cluster,
         slot: &rules.slot,
         view: &snapshot.view,
         status: &status,
         replicas: &snapshot.replicas,
-        tally: &source.meters().tally(),
+        tally: &source.meters().snapshot(),
         history_known: health.is_history_known(),
         per_partition: rules.per_partition,
         settings: &rules.shown,
@@ -169,6 +172,6 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
     };
     match metrics::text(&facts) {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
-        Err(error) => Problem::new("internal", StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+        Err(error) => HttpError::new("internal", StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }

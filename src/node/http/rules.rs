@@ -1,4 +1,4 @@
-//! What the configuration says about the server, as plain numbers.
+//! The HTTP server's options, derived from the configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,76 +9,64 @@ use hotspare_config::sections::Access;
 use super::readiness::ReadyLimits;
 use super::status::FailoverTiming;
 
-/// Bounds and settings of the server.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct ServerOptions {
     /// Name of the cluster, for metrics.
     pub cluster: String,
     /// Name of this node, for metrics.
     pub slot: String,
-    /// When replicas are near enough for readiness.
     pub ready: ReadyLimits,
-    /// Largest body of a request.
     pub body_bytes_max: u64,
-    /// Largest head of a request.
     pub header_bytes_max: u64,
-    /// Longest request.
     pub request_timeout: Duration,
-    /// Longest wait for the head of a request.
     pub header_timeout: Duration,
-    /// Connections at a time.
     pub connections_max: usize,
-    /// Requests of each class at a time, where it has no number of its own.
+    /// Concurrent requests per class, for the classes without a limit of their own.
     pub requests_max: usize,
-    /// Queries at a time.
     pub queries_max: usize,
-    /// Windows in one answer to a query.
+    /// The maximum number of windows in one query response.
     pub query_windows_max: usize,
-    /// Event streams at a time.
     pub events_max: usize,
-    /// Host names under which requests are answered, without port; empty: any.
+    /// The accepted `Host` names, without port. An empty list accepts all.
     pub allowed_hosts: Vec<String>,
-    /// File with the tokens; empty: none.
+    /// An empty path means that no tokens are configured.
     pub tokens_file: PathBuf,
-    /// Wrong tokens a second from one address.
+    /// The limit of failed authentications per second and client address.
     pub failures_per_s_max: u32,
-    /// Whether everyone may read, not only who has a token.
+    /// Whether read requests are allowed without a token.
     pub read_open: bool,
-    /// Whether everyone may read metrics.
+    /// Whether `/metrics` is allowed without a token.
     pub metrics_open: bool,
     /// Whether there is a status page.
     pub page: bool,
-    /// One series a partition, or one for all of a node.
+    /// Whether metrics carry the `partition` label.
     pub per_partition: bool,
-    /// Why no drill may touch this node.
+    /// Why this node refuses drills, if it does.
     pub drill_refusal: Option<&'static str>,
-    /// What metrics show of the configuration.
-    pub shown: Shown,
+    pub shown: ReportedSettings,
 }
 
-/// What metrics show of the configuration.
+/// The settings that the status and the metrics report.
 #[derive(Clone, Debug, Default)]
-pub struct Shown {
+pub struct ReportedSettings {
     /// Failure zone of this node.
     pub zone: String,
     /// Whether this node never takes over.
     pub nofailover: bool,
-    /// Standbys that each partition is to have.
+    /// The configured number of standbys per partition.
     pub standbys: u32,
-    /// Most memory that the states of this node's replicas may take before it is not ready, in bytes; 0: no limit.
+    /// `node.state_bytes_max`; 0 means no limit.
     pub state_bytes_max: u64,
-    /// Settings on which it depends how soon a failover begins.
     pub timing: FailoverTiming,
-    /// How long a failover may take after a death, and after silence.
+    /// `failover.objective` and `failover.objective_silent`.
     pub objectives: [Duration; 2],
     /// Hash of the settings that must be the same on all nodes.
     pub config_hash: u64,
-    /// Hash of the rules of aggregation.
+    /// Hash of the `[input]`, `[window]` and `[output]` settings.
     pub semantics_hash: u64,
 }
 
-impl Rules {
-    /// As configured.
+impl ServerOptions {
     #[must_use]
     pub fn new(config: &Config) -> Self {
         let (http, replication) = (&config.http, &config.replication);
@@ -109,7 +97,7 @@ impl Rules {
             page: http.page,
             per_partition: config.metrics.per_partition,
             drill_refusal: config.drill.refusal(),
-            shown: Shown {
+            shown: ReportedSettings {
                 zone: config.node.zone.clone(),
                 nofailover: config.node.nofailover,
                 standbys: replication.standbys,

@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-use super::{HttpTls, Rules, bind, fixture, run_source};
+use super::{HttpTls, ServerOptions, bind, fixture, run_source};
 
 mod actions;
 mod errors;
@@ -21,21 +21,21 @@ mod windows;
 
 struct Server {
     address: SocketAddr,
-    watched: SocketAddr,
+    monitoring: SocketAddr,
     source: Arc<fixture::Fake>,
     end: Option<oneshot::Sender<()>>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
 impl Server {
-    fn start(rules: Rules) -> Self {
+    fn start(rules: ServerOptions) -> Self {
         Self::start_with(rules, None)
     }
 
-    fn start_with(rules: Rules, tls: Option<Arc<HttpTls>>) -> Self {
+    fn start_with(rules: ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
         let source = Arc::new(fixture::Fake { view: Mutex::new(fixture::view()), ..Default::default() });
         source.health.set_started();
-        source.health.kafka_answered();
+        source.health.record_kafka_response();
         let (end, ended) = oneshot::channel::<()>();
         let (tell, told) = std::sync::mpsc::channel();
         let served = Arc::clone(&source);
@@ -47,12 +47,12 @@ impl Server {
                     metrics_listen: metrics_listen.to_owned(),
                     ..HttpSection::default()
                 };
-                // Two ports that are free; by default there is one listener for all.
+                // Two different address strings give two listeners. Equal strings give one.
                 let listeners = bind(&section("127.0.0.1:0", "[::ffff:127.0.0.1]:0")).await.unwrap();
                 let one = bind(&section("127.0.0.1:0", "127.0.0.1:0")).await.unwrap();
-                assert!(one.watched.is_none());
+                assert!(one.monitoring.is_none());
                 let address = |listener: &TcpListener| listener.local_addr().unwrap();
-                tell.send((address(&listeners.all), listeners.watched.as_ref().map(address))).unwrap();
+                tell.send((address(&listeners.all), listeners.monitoring.as_ref().map(address))).unwrap();
                 run_source(listeners, served, rules, tls, async {
                     ended.await.ok();
                 })
@@ -60,7 +60,7 @@ impl Server {
             });
         });
         let (address, watched) = told.recv().unwrap();
-        Self { address, watched: watched.unwrap(), source, end: Some(end), thread: Some(thread) }
+        Self { address, monitoring: watched.unwrap(), source, end: Some(end), thread: Some(thread) }
     }
 
     /// Sends bytes and reads until the server closes.
@@ -77,29 +77,29 @@ impl Server {
         String::from_utf8_lossy(&answer).into_owned()
     }
 
-    fn ask(&self, method: &str, path: &str) -> Answer {
-        Self::ask_at(self.address, method, path)
+    fn request(&self, method: &str, path: &str) -> TestResponse {
+        Self::request_at(self.address, method, path)
     }
 
-    fn ask_at(address: SocketAddr, method: &str, path: &str) -> Answer {
+    fn request_at(address: SocketAddr, method: &str, path: &str) -> TestResponse {
         let text =
             Self::raw_at(address, &format!("{method} {path} HTTP/1.1\r\nHost: node:1\r\nConnection: close\r\n\r\n"));
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{text:?}"));
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Answer { status, head: head.to_lowercase(), body: body.to_owned() }
+        TestResponse { status, head: head.to_lowercase(), body: body.to_owned() }
     }
 
-    fn post(&self, path: &str, headers: &str, body: &str) -> Answer {
+    fn post(&self, path: &str, headers: &str, body: &str) -> TestResponse {
         let length = body.len();
         let head = format!("POST {path} HTTP/1.1\r\nHost: node:1\r\nConnection: close\r\nContent-Length: {length}\r\n");
         let text = self.raw(&format!("{head}{headers}\r\n{body}"));
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{text:?}"));
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Answer { status, head: head.to_lowercase(), body: body.to_owned() }
+        TestResponse { status, head: head.to_lowercase(), body: body.to_owned() }
     }
 
-    fn get(&self, path: &str) -> Answer {
-        self.ask("GET", path)
+    fn get(&self, path: &str) -> TestResponse {
+        self.request("GET", path)
     }
 }
 
@@ -114,13 +114,13 @@ impl Drop for Server {
     }
 }
 
-struct Answer {
+struct TestResponse {
     status: u16,
     head: String,
     body: String,
 }
 
-impl Answer {
+impl TestResponse {
     fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("{}", self.body))
     }
@@ -130,8 +130,8 @@ const TEXT: &str = "text/plain";
 const JSON: &str = "application/json";
 const PROBLEM: &str = "application/problem+json";
 
-/// Method, path, code and type.
-const ANSWERS: [(&str, &str, u16, &str); 30] = [
+/// Method, path, expected status and expected content type.
+const RESPONSES: [(&str, &str, u16, &str); 30] = [
     ("GET", "/livez", 200, TEXT),
     ("GET", "/startupz", 200, TEXT),
     ("GET", "/readyz", 200, TEXT),
@@ -165,10 +165,10 @@ const ANSWERS: [(&str, &str, u16, &str); 30] = [
 ];
 
 #[test]
-fn every_answer_has_its_code_type_and_is_not_stored() {
+fn responses_have_the_right_status_and_type_and_are_not_cached() {
     let server = Server::start(fixture::rules());
-    for (method, path, status, kind) in ANSWERS {
-        let answer = server.ask(method, path);
+    for (method, path, status, kind) in RESPONSES {
+        let answer = server.request(method, path);
         assert_eq!(answer.status, status, "{method} {path}: {}", answer.body);
         assert!(answer.head.contains(&format!("content-type: {kind}")), "{method} {path}: {}", answer.head);
         assert!(answer.head.contains("cache-control: no-store"), "{method} {path}");
@@ -179,7 +179,7 @@ fn every_answer_has_its_code_type_and_is_not_stored() {
             assert!(problem["type"].is_string() && problem["detail"].is_string(), "{path}");
         }
     }
-    assert!(server.ask("POST", "/v1/status").head.contains("allow: get,head"));
+    assert!(server.request("POST", "/v1/status").head.contains("allow: get,head"));
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn the_first_page_of_the_history_has_the_incidents() {
 #[test]
 fn readiness_names_what_is_wrong_and_can_leave_it_out() {
     let server = Server::start(fixture::rules());
-    server.source.health.set_topics(Some("topic \"x\" has cleanup.policy=delete".to_owned()));
+    server.source.health.set_topic_problem(Some("topic \"x\" has cleanup.policy=delete".to_owned()));
     let answer = server.get("/readyz");
     assert_eq!(answer.status, 503);
     assert_eq!(answer.json()["type"], "not_ready");
@@ -269,26 +269,26 @@ fn a_deposed_active_does_not_say_that_it_is_active() {
 
 #[test]
 fn host_names_that_are_not_allowed_are_refused() {
-    let server = Server::start(Rules { allowed_hosts: vec!["node".to_owned()], ..fixture::rules() });
+    let server = Server::start(ServerOptions { allowed_hosts: vec!["node".to_owned()], ..fixture::rules() });
     assert_eq!(server.get("/v1/status").status, 200);
-    let server = Server::start(Rules { allowed_hosts: vec!["other".to_owned()], ..fixture::rules() });
+    let server = Server::start(ServerOptions { allowed_hosts: vec!["other".to_owned()], ..fixture::rules() });
     assert_eq!(server.get("/v1/status").status, 421);
     assert_eq!(server.get("/livez").status, 200);
 }
 
 #[test]
-fn what_only_tokens_may_read_nobody_reads_yet() {
-    let server = Server::start(Rules { read_open: false, metrics_open: true, ..fixture::rules() });
+fn protected_routes_are_forbidden_without_a_tokens_file() {
+    let server = Server::start(ServerOptions { read_open: false, metrics_open: true, ..fixture::rules() });
     assert_eq!(server.get("/v1/status").status, 403);
     assert_eq!(server.get("/metrics").status, 200);
-    let server = Server::start(Rules { metrics_open: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { metrics_open: false, ..fixture::rules() });
     assert_eq!(server.get("/metrics").status, 403);
     assert_eq!(server.get("/readyz").status, 200);
 }
 
 #[test]
 fn a_request_too_large_or_too_slow_is_cut_off() {
-    let rules = Rules {
+    let rules = ServerOptions {
         header_bytes_max: 2000,
         body_bytes_max: 1000,
         header_timeout: Duration::from_millis(200),
@@ -308,7 +308,7 @@ fn a_request_too_large_or_too_slow_is_cut_off() {
 }
 
 #[test]
-fn the_server_ends_though_a_client_holds_on() {
+fn an_open_connection_does_not_block_shutdown() {
     let mut server = Server::start(fixture::rules());
     let mut held = TcpStream::connect(server.address).unwrap();
     held.write_all(b"GET /livez HTTP/1.1\r\n").unwrap();
@@ -325,7 +325,7 @@ fn metrics_and_health_have_a_listener_of_their_own_without_the_rest() {
     for (path, status) in
         [("/metrics", 200), ("/livez", 200), ("/startupz", 200), ("/v1/status", 404), ("/v1/history", 404)]
     {
-        assert_eq!(Server::ask_at(server.watched, "GET", path).status, status, "{path}");
+        assert_eq!(Server::request_at(server.monitoring, "GET", path).status, status, "{path}");
     }
     assert_eq!(server.get("/metrics").status, 200, "the main listener has them too");
 }

@@ -1,4 +1,4 @@
-//! HTTPS: the server's certificate, read again when the files change, and the handshake of a connection.
+//! HTTPS with a certificate that is reloaded when its files change.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,7 +16,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{Accept, TlsAcceptor};
 
-/// The certificate under which HTTP is served.
 pub struct HttpTls {
     cert: NamedFile,
     key: NamedFile,
@@ -30,26 +29,20 @@ impl fmt::Debug for HttpTls {
 }
 
 impl HttpTls {
-    /// Reads and checks certificate and key.
-    ///
-    /// # Errors
-    /// One of them cannot be used, or they do not belong together.
+    /// Reads the certificate and the key, and checks that they match.
     pub fn load(cert: NamedFile, key: NamedFile) -> Result<Self, TlsError> {
         let (cert_pem, key_pem) = (cert.read()?, key.read()?);
-        let current = Mutex::new(checked((&cert, &cert_pem), (&key, &key_pem))?);
+        let current = Mutex::new(build_acceptor((&cert, &cert_pem), (&key, &key_pem))?);
         Ok(Self { cert, key, current })
     }
 
-    /// Reads the files again; tells whether they have changed. New connections use what they have.
-    ///
-    /// # Errors
-    /// As [`HttpTls::load`]; then what was read before is used further.
+    /// Rereads the files for new connections and returns whether they changed. Keeps the old certificate on error.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let (cert, key) = (self.cert.read()?, self.key.read()?);
         if digest(&[&cert, &key]) == self.current().0 {
             return Ok(false);
         }
-        let current = checked((&self.cert, &cert), (&self.key, &key))?;
+        let current = build_acceptor((&self.cert, &cert), (&self.key, &key))?;
         *self.current.lock() = current;
         Ok(true)
     }
@@ -59,7 +52,7 @@ impl HttpTls {
     }
 }
 
-fn checked(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result<(u64, TlsAcceptor), TlsError> {
+fn build_acceptor(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result<(u64, TlsAcceptor), TlsError> {
     let own = certified_key(cert, key)?;
     let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
     let mut config = config
@@ -75,13 +68,11 @@ fn checked(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result<(u64, 
     Ok((digest(&[cert.1, key.1]), TlsAcceptor::from(Arc::new(config))))
 }
 
-/// The bytes of a connection, in the clear or not. The handshake is made by whoever reads first, so that it holds nobody
-/// up who is accepted later.
+/// A plain or TLS connection. The handshake runs on first use, so that a slow client does not block the accept loop.
 pub(super) enum Stream {
     Plain(TcpStream),
     Handshake(Box<Accept<TcpStream>>),
-    /// The handshake failed.
-    Over,
+    HandshakeFailed,
     Tls(Box<TlsStream<TcpStream>>),
 }
 
@@ -96,8 +87,8 @@ impl Stream {
     fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Self::Handshake(accept) = self {
             let stream = ready!(Pin::new(accept.as_mut()).poll(cx));
-            // What has ended must not be asked again.
-            *self = Self::Over;
+            // A completed future must not be polled again, even if it failed.
+            *self = Self::HandshakeFailed;
             *self = Self::Tls(Box::new(stream?));
         }
         Poll::Ready(Ok(()))
@@ -110,7 +101,7 @@ impl AsyncRead for Stream {
         match &mut *self {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Handshake(_) | Self::Over => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+            Self::Handshake(_) | Self::HandshakeFailed => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         }
     }
 }
@@ -121,7 +112,7 @@ impl AsyncWrite for Stream {
         match &mut *self {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Handshake(_) | Self::Over => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+            Self::Handshake(_) | Self::HandshakeFailed => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
         }
     }
 
@@ -129,7 +120,7 @@ impl AsyncWrite for Stream {
         match &mut *self {
             Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Handshake(_) | Self::Over => Poll::Ready(Ok(())),
+            Self::Handshake(_) | Self::HandshakeFailed => Poll::Ready(Ok(())),
         }
     }
 
@@ -137,7 +128,7 @@ impl AsyncWrite for Stream {
         match &mut *self {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Handshake(_) | Self::Over => Poll::Ready(Ok(())),
+            Self::Handshake(_) | Self::HandshakeFailed => Poll::Ready(Ok(())),
         }
     }
 }

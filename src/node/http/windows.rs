@@ -1,4 +1,4 @@
-//! `GET /v1/windows`: the open windows of a device or of all, from whichever replicas this node holds.
+//! `GET /v1/windows`: queries this node's replicas for open windows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use futures_util::{StreamExt as _, stream};
 use hotspare_cluster::{Liveness, PartitionView, View};
-use hotspare_replica::queries::{Dated, Unanswered};
+use hotspare_replica::queries::{DatedResponse, QueryError};
 use hotspare_types::units::Timespan;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot};
 use hotspare_windows::store::{Cursor, Query};
@@ -17,79 +17,74 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Shared;
-use super::problem::Problem;
+use super::problem::HttpError;
 use super::query::Parameters;
 
-/// How old an answer may be where nothing is said.
-const MAX_AGE: Duration = Duration::from_secs(1);
-/// Most closed windows of a series.
+const MAX_AGE_DEFAULT: Duration = Duration::from_secs(1);
+/// The maximum number of closed windows returned per series.
 const CLOSED_MAX: usize = 100;
-/// Partitions that are asked for a device at the same time.
-const AT_ONCE: usize = 64;
+const CONCURRENT_PARTITIONS: usize = 64;
 
-/// The answer of `/v1/windows`.
+/// The response of `/v1/windows`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct WindowsDoc {
-    /// Whether all partitions that were asked for have answered.
+    /// Whether all requested partitions are included.
     pub complete: bool,
-    /// The others.
+    /// The requested partitions that this node could not serve.
     pub missing: Vec<PartitionId>,
-    /// HTTP addresses of the nodes that have them.
+    /// HTTP addresses of nodes that hold the missing partitions.
     pub elsewhere: Vec<String>,
-    /// For the parameter `cursor` of the next query; none if nothing follows.
+    /// The `cursor` of the next page, or null on the last page.
     pub next: Option<String>,
-    /// The partitions that answered.
+    /// The windows, by partition.
     pub partitions: Vec<PartitionWindows>,
 }
 
 /// The open windows of a partition.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PartitionWindows {
-    /// The partition.
     pub partition: PartitionId,
-    /// Objects of SEMANTICS 8 with `"final":false`.
+    /// Open windows in the JSON output format, with `"final":false`.
     pub windows: Vec<Box<RawValue>>,
-    /// The last closed windows of these series, if they were asked for.
+    /// The last closed windows of the same series, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed: Vec<Box<RawValue>>,
-    /// What is in them.
     pub as_of: AsOf,
 }
 
-/// Up to where an answer goes.
+/// The commit that a query result reflects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsOf {
-    /// The node that answers.
+    /// The responding node.
     pub slot: Slot,
-    /// Whether it is the active or a standby.
+    /// The role of the queried replica.
     pub role: Role,
-    /// The tenure of the last commit in the answer; 0: nothing was committed yet.
+    /// The epoch of the last included commit, or 0 before the first commit.
     pub epoch: Epoch,
-    /// Its number.
+    /// The number of the last included commit.
     pub commit: u64,
-    /// The first input record that is not in the answer.
+    /// The offset of the first input record that is not included.
     pub offset: Offset,
-    /// Committed records of the changelog that are not in the answer, as far as known.
+    /// The number of committed changelog records known to be missing from the result.
     pub lag_records: u64,
-    /// Everything that was committed so many milliseconds ago is in the answer.
+    /// The result includes everything that was committed at least this many milliseconds ago.
     pub age_ms: u64,
 }
 
-/// What is asked for.
-struct Wanted {
+struct WindowsRequest {
     query: Query,
-    /// Of a cursor: the partition at which it goes on.
+    /// The partition at which the cursor resumes.
     first: PartitionId,
     partition: Option<PartitionId>,
     range_ms: (Option<i64>, Option<i64>),
     max_age: Duration,
     only_active: bool,
-    /// So many closed windows of each series.
+    /// The number of closed windows to return per series.
     closed: usize,
 }
 
-impl Wanted {
-    fn of(uri: &Uri, windows_max: usize) -> Result<Self, Problem> {
+impl WindowsRequest {
+    fn parse(uri: &Uri, windows_max: usize) -> Result<Self, HttpError> {
         let names = ["device", "metric", "partition", "from_ms", "to_ms", "max_age", "role", "cursor", "closed"];
         let parameters = Parameters::of(uri)?.only(&names)?;
         let text = |name| parameters.text(name).map(str::to_owned);
@@ -102,12 +97,12 @@ impl Wanted {
             None | Some("any") => false,
             Some("active") => true,
             Some(other) => {
-                return Err(Problem::bad_request(format!("parameter \"role\" is \"{other}\"; write any or active")));
+                return Err(HttpError::bad_request(format!("parameter \"role\" is \"{other}\"; write any or active")));
             }
         };
         let closed = parameters.parse("closed", "a number up to 100")?.unwrap_or(0);
         if closed > CLOSED_MAX || (closed > 0 && parameters.text("device").is_none()) {
-            return Err(Problem::bad_request(format!(
+            return Err(HttpError::bad_request(format!(
                 "parameter \"closed\" needs \"device\", and is at most {CLOSED_MAX}"
             )));
         }
@@ -117,31 +112,30 @@ impl Wanted {
             first: cursor.map_or(PartitionId(0), |(partition, _)| partition),
             partition,
             range_ms,
-            max_age: max_age.map_or(MAX_AGE, Timespan::get),
+            max_age: max_age.map_or(MAX_AGE_DEFAULT, Timespan::get),
             only_active,
             closed,
         })
     }
 
-    /// Whether a window that begins and ends there overlaps with the range.
+    /// Whether a window overlaps the requested time range.
     fn is_in_range(&self, start_ms: i64, end_ms: i64) -> bool {
         let (from_ms, to_ms) = self.range_ms;
         from_ms.is_none_or(|from_ms| end_ms > from_ms) && to_ms.is_none_or(|to_ms| start_ms < to_ms)
     }
 
-    /// What is asked of a partition.
     fn query(&self, partition: PartitionId) -> Query {
         let from = self.query.from.filter(|_| partition == self.first);
         Query { from, ..self.query.clone() }
     }
 }
 
-/// Where the next answer begins: `PARTITION-STATE-SERIES`, or `PARTITION` for its beginning.
+/// Encodes a cursor as `PARTITION-STATE-SERIES`, or as `PARTITION` for the start of a partition.
 fn write_cursor(partition: PartitionId, from: Option<Cursor>) -> String {
     from.map_or_else(|| partition.to_string(), |Cursor { state, series }| format!("{partition}-{state:x}-{series}"))
 }
 
-fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), Problem> {
+fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), HttpError> {
     let read = || {
         let (partition, from) = text.split_once('-').map_or((text, None), |(partition, from)| (partition, Some(from)));
         let cursor = |from: &str| {
@@ -155,30 +149,29 @@ fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), Problem> {
         Some((PartitionId(partition.parse().ok()?), from))
     };
     read().ok_or_else(|| {
-        Problem::bad_request(format!("parameter \"cursor\" is \"{text}\"; give back the \"next\" of an answer"))
+        HttpError::bad_request(format!("parameter \"cursor\" is \"{text}\"; give back the \"next\" of an answer"))
     })
 }
 
-/// `GET /v1/windows`.
-pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<WindowsDoc>, Problem> {
-    let wanted = Wanted::of(&uri, shared.rules.query_windows_max)?;
+pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<WindowsDoc>, HttpError> {
+    let wanted = WindowsRequest::parse(&uri, shared.rules.query_windows_max)?;
     let view = shared.source.view();
     let asked: Vec<PartitionId> = match wanted.partition {
         Some(partition) if view.partitions.iter().all(|known| known.partition != partition) => {
             let known = view.partitions.len();
-            return Err(Problem::not_found(format!("there is no partition {partition}; {known} are known")));
+            return Err(HttpError::not_found(format!("there is no partition {partition}; {known} are known")));
         }
         Some(partition) => vec![partition],
         None => view.partitions.iter().map(|known| known.partition).filter(|known| *known >= wanted.first).collect(),
     };
-    // A device is on one partition, and nobody knows on which. All devices are given one partition after the other.
-    let at_once = if wanted.query.device.is_some() { AT_ONCE } else { 1 };
+    // A device can be on any partition, so search them concurrently. A full listing pages through them in order.
+    let at_once = if wanted.query.device.is_some() { CONCURRENT_PARTITIONS } else { 1 };
     let is_active =
         |id| view.partitions.iter().any(|known| known.partition == id && known.active == Some(view.node_id));
     let ask = |partition| {
         let may_answer = !wanted.only_active || is_active(partition);
         let asking = may_answer.then(|| shared.source.windows(partition, wanted.query(partition), wanted.max_age));
-        async move { (partition, if let Some(asking) = asking { asking.await } else { Err(Unanswered::NotHere) }) }
+        async move { (partition, if let Some(asking) = asking { asking.await } else { Err(QueryError::NotHere) }) }
     };
     let mut answers = stream::iter(asked.iter().copied()).map(ask).buffered(at_once);
     let mut document = WindowsDoc::default();
@@ -186,14 +179,14 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     while let Some((partition, answer)) = answers.next().await {
         let dated = match answer {
             Ok(dated) => dated,
-            Err(Unanswered::OtherState) => return Err(lost_cursor(partition)),
+            Err(QueryError::OtherState) => return Err(lost_cursor(partition)),
             Err(why) => {
                 missing.push((partition, why));
                 continue;
             }
         };
         document.next = dated.answer.found.next.map(|next| write_cursor(partition, Some(next)));
-        let mut found = shown(&shared, &wanted, partition, dated);
+        let mut found = partition_windows(&shared, &wanted, partition, dated);
         if let (Some(device), 1.., false) = (&wanted.query.device, wanted.closed, found.windows.is_empty()) {
             let metric = wanted.query.metric.clone();
             found.closed = shared.source.closed(partition, device.clone(), metric, wanted.closed).await;
@@ -221,13 +214,18 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     }
 }
 
-fn shown(shared: &Shared, wanted: &Wanted, partition: PartitionId, dated: Dated) -> PartitionWindows {
-    let Dated { answer, role, lag_records, age } = dated;
+fn partition_windows(
+    shared: &Shared,
+    wanted: &WindowsRequest,
+    partition: PartitionId,
+    dated: DatedResponse,
+) -> PartitionWindows {
+    let DatedResponse { answer, role, lag_records, age } = dated;
     let windows = answer.found.windows();
     let windows = windows.filter(|window| wanted.is_in_range(window.start_ms, window.end_ms));
     PartitionWindows {
         partition,
-        // What was written as an object is one.
+        // The store renders valid JSON, so no window is dropped here.
         windows: windows.filter_map(|window| RawValue::from_string(window.text).ok()).collect(),
         closed: Vec::new(),
         as_of: AsOf {
@@ -242,8 +240,8 @@ fn shown(shared: &Shared, wanted: &Wanted, partition: PartitionId, dated: Dated)
     }
 }
 
-/// The addresses of nodes that have these partitions: of the active, else of a standby.
-fn elsewhere(view: &View, missing: &[(PartitionId, Unanswered)], only_active: bool) -> Vec<String> {
+/// For each missing partition, finds the HTTP address of its active, or else of a standby.
+fn elsewhere(view: &View, missing: &[(PartitionId, QueryError)], only_active: bool) -> Vec<String> {
     let address = |id: &NodeId| {
         let node = view.nodes.iter().find(|node| node.node_id == *id && *id != view.node_id)?;
         node.report.as_ref().filter(|_| node.state == Liveness::Live)?.http_address.clone()
@@ -256,21 +254,21 @@ fn elsewhere(view: &View, missing: &[(PartitionId, Unanswered)], only_active: bo
     view.partitions.iter().filter(is_missing).filter_map(holders).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-fn lost_cursor(partition: PartitionId) -> Problem {
+fn lost_cursor(partition: PartitionId) -> HttpError {
     let detail =
         format!("the state of partition {partition} was built anew, or another node answers: begin without \"cursor\"");
-    Problem::new("cursor_lost", StatusCode::GONE, detail)
+    HttpError::new("cursor_lost", StatusCode::GONE, detail)
 }
 
-fn unanswered(partition: PartitionId, why: Unanswered, elsewhere: &[String], max_age: Duration) -> Problem {
+fn unanswered(partition: PartitionId, why: QueryError, elsewhere: &[String], max_age: Duration) -> HttpError {
     let ask = if elsewhere.is_empty() { "try again".to_owned() } else { format!("ask {}", elsewhere.join(" or ")) };
     let (kind, what) = match why {
-        Unanswered::Stale(Some(age)) => {
+        QueryError::Stale(Some(age)) => {
             ("stale", format!("is {} ms old, and max_age is {} ms", age.as_millis(), max_age.as_millis()))
         }
-        Unanswered::Stale(None) => ("stale", "was never up to date".to_owned()),
-        Unanswered::Busy => ("overloaded", "is busy".to_owned()),
-        Unanswered::NotHere | Unanswered::OtherState => ("not_here", "is not here, or cannot answer".to_owned()),
+        QueryError::Stale(None) => ("stale", "was never up to date".to_owned()),
+        QueryError::Busy => ("overloaded", "is busy".to_owned()),
+        QueryError::NotHere | QueryError::OtherState => ("not_here", "is not here, or cannot answer".to_owned()),
     };
-    Problem::unavailable(kind, format!("the state of partition {partition} {what}: {ask}"))
+    HttpError::unavailable(kind, format!("the state of partition {partition} {what}: {ask}"))
 }

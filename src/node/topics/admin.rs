@@ -1,4 +1,4 @@
-//! Looking at our topics, creating and repairing them. All calls block.
+//! Describes, creates and repairs topics. All calls block.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -6,37 +6,37 @@ use std::time::{Duration, Instant};
 use hotspare_config::Config;
 use hotspare_kafka::{Admin, LogError, NewTopic};
 
-use super::{Found, Role, Severity, TopicProblem, TopicsError, Wanted, problems, wanted};
+use super::{ClusterDescription, Role, Severity, TopicProblem, TopicSpec, TopicsError, problems, wanted};
 
-/// How long to wait before looking again for a topic just created.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+/// How often to check whether a change has become visible on the brokers.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn admin(config: &Config) -> Result<Admin, TopicsError> {
-    // A secret that cannot be read is no fault of Kafka's.
+    // Read the secrets first, so that an unreadable secret is not reported as a Kafka error.
     config.kafka.admin_properties()?;
     Ok(config.kafka_admin())
 }
 
 /// A topic that was created, or would be in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Created {
-    /// What it is for.
+pub struct CreatedTopic {
     pub role: Role,
-    /// Its name.
     pub name: String,
-    /// Number of partitions.
     pub partitions: u32,
 }
 
-/// Creates those of our topics that are missing; never the input. With `dry_run` the broker only checks.
+/// Creates the missing topics, except the input. With `dry_run`, the broker only validates the request.
 ///
-/// One that somebody else created meanwhile is no error. All are tried, also after one failed.
-///
-/// # Errors
-/// No broker answers, or it refuses one; those before it are created.
-pub fn create(config: &Config, wanted: &[Wanted], found: &Found, dry_run: bool) -> Result<Vec<Created>, TopicsError> {
-    let is_missing = |wanted: &&Wanted| wanted.role != Role::Input && !found.topics.contains_key(&wanted.name);
-    let new = |wanted: &Wanted| {
+/// A topic that someone else has created in the meantime is not an error. All topics are attempted, and the first error
+/// is returned.
+pub fn create(
+    config: &Config,
+    wanted: &[TopicSpec],
+    found: &ClusterDescription,
+    dry_run: bool,
+) -> Result<Vec<CreatedTopic>, TopicsError> {
+    let is_missing = |wanted: &&TopicSpec| wanted.role != Role::Input && !found.topics.contains_key(&wanted.name);
+    let new = |wanted: &TopicSpec| {
         let settings = wanted.settings.iter().map(|setting| (setting.name, setting.value.clone())).collect();
         let replication_factor = wanted.replication_factor?;
         Some(NewTopic { name: wanted.name.clone(), partitions: wanted.partitions?, replication_factor, settings })
@@ -51,7 +51,7 @@ pub fn create(config: &Config, wanted: &[Wanted], found: &Found, dry_run: bool) 
     let mut first_error = None;
     for ((wanted, new), result) in missing.into_iter().zip(new).zip(results) {
         match result {
-            Ok(true) => created.push(Created { role: wanted.role, name: new.name, partitions: new.partitions }),
+            Ok(true) => created.push(CreatedTopic { role: wanted.role, name: new.name, partitions: new.partitions }),
             Ok(false) => {}
             Err(error) => {
                 first_error.get_or_insert_with(|| refusal(config, &new, found.brokers, error));
@@ -61,7 +61,7 @@ pub fn create(config: &Config, wanted: &[Wanted], found: &Found, dry_run: bool) 
     first_error.map_or(Ok(created), Err)
 }
 
-/// With what helps where there are fewer brokers than replicas.
+/// Converts the error, adding advice if there are fewer brokers than replicas.
 fn refusal(config: &Config, new: &NewTopic, brokers: u32, error: LogError) -> TopicsError {
     let factor = new.replication_factor;
     match TopicsError::new(config, error) {
@@ -81,15 +81,14 @@ fn refusal(config: &Config, new: &NewTopic, brokers: u32, error: LogError) -> To
 /// What a repair of one topic would change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairPlan {
-    /// The topic.
     pub topic: String,
-    /// Settings to set, with the value before.
+    /// The name, current value and new value of each setting to change.
     pub settings: Vec<(String, String, String)>,
-    /// New number of partitions, if it grows, with the number before.
+    /// The current and new partition count, if the topic must grow.
     pub partitions: Option<(u32, u32)>,
 }
 
-/// What to change so that these problems of a topic of ours are gone. What cannot be repaired so is left out.
+/// Plans the changes that fix a topic's problems. Skips the problems that hotspare cannot fix.
 #[must_use]
 pub fn plan_repair(topic: &str, problems: &[TopicProblem]) -> RepairPlan {
     let mut plan = RepairPlan { topic: topic.to_owned(), settings: Vec::new(), partitions: None };
@@ -106,10 +105,7 @@ pub fn plan_repair(topic: &str, problems: &[TopicProblem]) -> RepairPlan {
     plan
 }
 
-/// Carries a repair out: the settings first, then the number of partitions.
-///
-/// # Errors
-/// No broker answers, or it refuses.
+/// Applies a repair: first the settings, then the partition count.
 pub fn repair(config: &Config, plan: &RepairPlan) -> Result<(), TopicsError> {
     let admin = admin(config)?;
     let failed = |error| TopicsError::new(config, error);
@@ -120,19 +116,15 @@ pub fn repair(config: &Config, plan: &RepairPlan) -> Result<(), TopicsError> {
     plan.partitions.map_or(Ok(()), |(_, partitions)| admin.grow(&plan.topic, partitions)).map_err(failed)
 }
 
-/// The topics of a node that may start, or what keeps it from starting.
+/// The result of checking the topics.
 #[derive(Clone, Debug)]
-pub struct Ready {
-    /// What is there.
-    pub found: Found,
-    /// Created just now.
-    pub created: Vec<Created>,
-    /// What is wrong.
+pub struct TopicsReport {
+    pub found: ClusterDescription,
+    pub created: Vec<CreatedTopic>,
     pub problems: Vec<TopicProblem>,
 }
 
-impl Ready {
-    /// Whether nothing fatal is wrong.
+impl TopicsReport {
     #[must_use]
     pub fn is_usable(&self) -> bool {
         self.problems.iter().all(|problem| problem.severity != Severity::Fatal)
@@ -145,30 +137,31 @@ impl Ready {
     }
 }
 
-/// Looks at the four topics of a configuration and, with `create_missing`, creates those of ours that are missing.
+/// Checks the four configured topics. With `create_missing`, first creates the missing ones, except the input.
 ///
-/// # Errors
-/// No broker answers, or it refuses something. What is wrong with topics that exist is no error but in the answer.
-pub fn ensure(config: &Config, create_missing: bool) -> Result<Ready, TopicsError> {
+/// Wrong settings are returned in the report, not as an error.
+pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, TopicsError> {
     let admin = admin(config)?;
     let names: Vec<String> = wanted(config, None).into_iter().map(|wanted| wanted.name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let find = || admin.find(&names).map_err(|error| TopicsError::new(config, error));
     let mut found = find()?;
-    let input_partitions = |found: &Found| found.topics.get(&config.input.topic).map(|topic| topic.partitions);
+    let input_partitions =
+        |found: &ClusterDescription| found.topics.get(&config.input.topic).map(|topic| topic.partitions);
     let mut all_wanted = wanted(config, input_partitions(&found));
     let mut created = Vec::new();
     if create_missing {
         created = create(config, &all_wanted, &found, false)?;
-        // Brokers learn of a new topic one after the other.
+        // A new topic reaches the brokers' metadata asynchronously.
         let begun = Instant::now();
-        let is_visible = |found: &Found| created.iter().all(|created| found.topics.contains_key(&created.name));
+        let is_visible =
+            |found: &ClusterDescription| created.iter().all(|created| found.topics.contains_key(&created.name));
         while !is_visible(&found) && begun.elapsed() < config.kafka.operation_timeout.get() {
-            sleep(LOOK_AGAIN_AFTER);
+            sleep(POLL_INTERVAL);
             found = find()?;
         }
         all_wanted = wanted(config, input_partitions(&found));
     }
     let problems = problems(&all_wanted, &found);
-    Ok(Ready { found, created, problems })
+    Ok(TopicsReport { found, created, problems })
 }

@@ -1,20 +1,20 @@
-//! The topics: how they must be set, what is found, and what is wrong with it.
+//! The required topic settings, and the check of existing topics against them.
 //!
-//! Exactness rests on the changelog's settings, so they are checked at the start and every minute. A topic that exists is
-//! never altered by a running node; what is missing of ours is created.
+//! Exact results depend on the changelog's settings, so nodes check them at start-up and every minute. A node creates
+//! missing topics but never alters an existing one.
 
 mod admin;
 mod error;
 
 use std::fmt;
 
-pub use admin::{Created, Ready, RepairPlan, create, ensure, plan_repair, repair};
+pub use admin::{CreatedTopic, RepairPlan, TopicsReport, create, ensure, plan_repair, repair};
 pub use error::TopicsError;
 use hotspare_config::Config;
 use hotspare_config::sections::TopicsSection;
-pub use hotspare_kafka::{Found, FoundTopic};
+pub use hotspare_kafka::{ClusterDescription, TopicDescription};
 
-/// Most that an input topic may let record timestamps be ahead, where windows are closed by log time: one day.
+/// How far in the future the input topic may allow record timestamps when windows close by log time: one day.
 const TIMESTAMP_AHEAD_MAX_MS: u64 = 86_400_000;
 
 /// What a topic is for.
@@ -22,11 +22,8 @@ const TIMESTAMP_AHEAD_MAX_MS: u64 = 86_400_000;
 pub enum Role {
     /// The user's topic with the readings; never created or altered.
     Input,
-    /// State changes.
     Changelog,
-    /// Windows.
     Output,
-    /// Refused records.
     DeadLetters,
 }
 
@@ -41,12 +38,11 @@ impl fmt::Display for Role {
     }
 }
 
-/// How bad a wrong setting is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// State or output would be wrong: a node refuses to work with it.
+    /// State or output would be wrong, so a node refuses to use the topic.
     Fatal,
-    /// Less safe or slower than wanted: reported.
+    /// The topic is less safe or slower than recommended, but usable.
     Warning,
 }
 
@@ -59,87 +55,71 @@ impl fmt::Display for Severity {
     }
 }
 
-/// What values of a setting are right.
+/// How a setting's actual value must compare with the required value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule {
-    /// The wanted one only.
+pub enum Comparison {
     Equal,
-    /// The wanted number or more.
     AtLeast,
-    /// The wanted number or less.
     AtMost,
 }
 
-impl Rule {
-    /// Whether a value found satisfies the wanted one. What is no number satisfies no bound.
+impl Comparison {
+    /// A value that is not a number satisfies neither `AtLeast` nor `AtMost`.
     #[must_use]
     pub fn holds(self, found: &str, wanted: &str) -> bool {
         let numbers = || Some((found.parse::<f64>().ok()?, wanted.parse::<f64>().ok()?));
         match self {
-            Rule::Equal => found == wanted,
-            Rule::AtLeast => numbers().is_some_and(|(found, wanted)| found >= wanted),
-            Rule::AtMost => numbers().is_some_and(|(found, wanted)| found <= wanted),
+            Comparison::Equal => found == wanted,
+            Comparison::AtLeast => numbers().is_some_and(|(found, wanted)| found >= wanted),
+            Comparison::AtMost => numbers().is_some_and(|(found, wanted)| found <= wanted),
         }
     }
 
-    fn words(self) -> &'static str {
+    fn requirement_text(self) -> &'static str {
         match self {
-            Rule::Equal => "it must be ",
-            Rule::AtLeast => "it must be at least ",
-            Rule::AtMost => "it must be at most ",
+            Comparison::Equal => "it must be ",
+            Comparison::AtLeast => "it must be at least ",
+            Comparison::AtMost => "it must be at most ",
         }
     }
 }
 
-/// A setting as it should be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WantedSetting {
-    /// Kafka's name of it.
+pub struct SettingSpec {
     pub name: &'static str,
     /// The value with which the topic is created.
     pub value: String,
-    /// Which other values are right too.
-    pub rule: Rule,
-    /// How bad it is if it is not.
+    pub rule: Comparison,
     pub severity: Severity,
 }
 
-/// A topic as it should be.
+/// The required configuration of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
-    /// What it is for.
+pub struct TopicSpec {
     pub role: Role,
-    /// Its name.
     pub name: String,
-    /// Number of partitions with which it is created; `None`: not known, because the input was not found, or not ours to
-    /// decide.
+    /// The partition count to create the topic with. `None` for the input topic, or if the input does not exist.
     pub partitions: Option<u32>,
-    /// Replicas; `None`: not ours to decide.
+    /// `None` for the input topic, which the user manages.
     pub replication_factor: Option<u32>,
-    /// Its settings.
-    pub settings: Vec<WantedSetting>,
-    /// The input only: record timestamps must be given or bounded by the broker.
+    pub settings: Vec<SettingSpec>,
+    /// Whether the broker must assign or limit record timestamps. Applies only to the input.
     pub timestamps_bounded: bool,
 }
 
 /// One thing that is wrong with a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicProblem {
-    /// What the topic is for.
     pub role: Role,
-    /// Its name.
     pub topic: String,
     /// Kafka's name of the setting, or `exists`, `partitions`, `replication.factor`.
     pub setting: &'static str,
-    /// The value found.
+    /// The actual value.
     pub value: String,
-    /// The value wanted.
     pub wanted: String,
-    /// How the two must compare.
-    pub rule: Rule,
-    /// How bad it is.
+    pub rule: Comparison,
     pub severity: Severity,
-    /// The command or setting that repairs it.
+    /// The command or setting that fixes the problem.
     pub repair: String,
 }
 
@@ -151,16 +131,20 @@ impl fmt::Display for TopicProblem {
             "partitions" => {
                 write!(f, "{role} \"{topic}\" has {value} partitions; it must have {wanted}. Repair: {repair}")
             }
-            _ => write!(f, "{role} \"{topic}\" has {setting}={value}; {}{wanted}. Repair: {repair}", rule.words()),
+            _ => write!(
+                f,
+                "{role} \"{topic}\" has {setting}={value}; {}{wanted}. Repair: {repair}",
+                rule.requirement_text()
+            ),
         }
     }
 }
 
-/// The four topics of a configuration, input first. `input_partitions`: of the input, if it exists.
+/// The specifications of the four configured topics, input first.
 #[must_use]
-pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<Wanted> {
+pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<TopicSpec> {
     let topics = &config.topics;
-    let ours = |role, name: &str, settings| Wanted {
+    let ours = |role, name: &str, settings| TopicSpec {
         role,
         name: name.to_owned(),
         partitions: input_partitions,
@@ -168,14 +152,14 @@ pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<Wanted> {
         settings,
         timestamps_bounded: false,
     };
-    let input = Wanted {
+    let input = TopicSpec {
         role: Role::Input,
         name: config.input.topic.clone(),
         partitions: None,
         replication_factor: None,
         settings: Vec::new(),
-        // Silence is judged by log time, which one record far ahead would push forward for all.
-        timestamps_bounded: config.semantics().judges_silence(),
+        // Silence is measured in log time, which a single far-future record would advance for all series.
+        timestamps_bounded: config.semantics().has_expiry(),
     };
     vec![
         input,
@@ -185,24 +169,24 @@ pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<Wanted> {
     ]
 }
 
-fn setting(name: &'static str, value: impl ToString, rule: Rule, severity: Severity) -> WantedSetting {
-    WantedSetting { name, value: value.to_string(), rule, severity }
+fn setting(name: &'static str, value: impl ToString, rule: Comparison, severity: Severity) -> SettingSpec {
+    SettingSpec { name, value: value.to_string(), rule, severity }
 }
 
-/// What keeps committed records from being lost, and records of a node whose clock is wrong from being refused: the broker
-/// takes none that is an hour ahead of its own clock, unless it gives them their time itself.
-fn safety_settings(topics: &TopicsSection) -> Vec<WantedSetting> {
+/// Settings that prevent the loss of committed records. `LogAppendTime` protects a node with a wrong clock: otherwise
+/// the broker rejects records that are an hour ahead of its own time.
+fn safety_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
     vec![
-        setting("message.timestamp.type", "LogAppendTime", Rule::Equal, Severity::Warning),
-        setting("min.insync.replicas", topics.min_insync_replicas, Rule::AtLeast, Severity::Warning),
-        setting("unclean.leader.election.enable", false, Rule::Equal, Severity::Warning),
+        setting("message.timestamp.type", "LogAppendTime", Comparison::Equal, Severity::Warning),
+        setting("min.insync.replicas", topics.min_insync_replicas, Comparison::AtLeast, Severity::Warning),
+        setting("unclean.leader.election.enable", false, Comparison::Equal, Severity::Warning),
     ]
 }
 
-fn changelog_settings(topics: &TopicsSection) -> Vec<WantedSetting> {
-    let (most, least, warning) = (Rule::AtMost, Rule::AtLeast, Severity::Warning);
+fn changelog_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
+    let (most, least, warning) = (Comparison::AtMost, Comparison::AtLeast, Severity::Warning);
     // "compact,delete" is wrong too: it deletes entries by age.
-    let mut settings = vec![setting("cleanup.policy", "compact", Rule::Equal, Severity::Fatal)];
+    let mut settings = vec![setting("cleanup.policy", "compact", Comparison::Equal, Severity::Fatal)];
     settings.extend(safety_settings(topics));
     settings.extend([
         setting("segment.bytes", topics.changelog_segment_bytes.get(), most, warning),
@@ -214,16 +198,16 @@ fn changelog_settings(topics: &TopicsSection) -> Vec<WantedSetting> {
     settings
 }
 
-fn plain_settings(topics: &TopicsSection) -> Vec<WantedSetting> {
+fn plain_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
     // Keys are devices, so compaction would keep only the last window of each.
-    let mut settings = vec![setting("cleanup.policy", "delete", Rule::Equal, Severity::Warning)];
+    let mut settings = vec![setting("cleanup.policy", "delete", Comparison::Equal, Severity::Warning)];
     settings.extend(safety_settings(topics));
     settings
 }
 
-/// What is wrong, in the order of the topics wanted. Settings that the broker does not tell are passed over.
+/// Compares the existing topics with their specifications. Skips settings that the broker does not report.
 #[must_use]
-pub fn problems(wanted: &[Wanted], found: &Found) -> Vec<TopicProblem> {
+pub fn problems(wanted: &[TopicSpec], found: &ClusterDescription) -> Vec<TopicProblem> {
     let mut problems = Vec::new();
     for wanted in wanted {
         match found.topics.get(&wanted.name) {
@@ -234,7 +218,7 @@ pub fn problems(wanted: &[Wanted], found: &Found) -> Vec<TopicProblem> {
     problems
 }
 
-fn missing(wanted: &Wanted) -> TopicProblem {
+fn missing(wanted: &TopicSpec) -> TopicProblem {
     let repair = match wanted.role {
         Role::Input => {
             format!("correct input.topic, or kafka-topics.sh --create --topic {} --partitions COUNT", wanted.name)
@@ -247,13 +231,13 @@ fn missing(wanted: &Wanted) -> TopicProblem {
         setting: "exists",
         value: "no".to_owned(),
         wanted: "yes".to_owned(),
-        rule: Rule::Equal,
+        rule: Comparison::Equal,
         severity: Severity::Fatal,
         repair,
     }
 }
 
-fn check(wanted: &Wanted, topic: &FoundTopic, problems: &mut Vec<TopicProblem>) {
+fn check(wanted: &TopicSpec, topic: &TopicDescription, problems: &mut Vec<TopicProblem>) {
     let repair = format!("hotspare topics repair {}", wanted.name);
     problems.extend(check_partitions(wanted, topic, &repair));
     let problem = |setting, rule, severity, value: &str, wanted_value: &str, repair: String| TopicProblem {
@@ -270,9 +254,9 @@ fn check(wanted: &Wanted, topic: &FoundTopic, problems: &mut Vec<TopicProblem>) 
         let found = topic.replication_factor.to_string();
         let how = format!("kafka-reassign-partitions.sh, or set topics.replication_factor = {found} if that is meant");
         let setting = "replication.factor";
-        problems.push(problem(setting, Rule::AtLeast, Severity::Warning, &found, &factor.to_string(), how));
+        problems.push(problem(setting, Comparison::AtLeast, Severity::Warning, &found, &factor.to_string(), how));
     }
-    for WantedSetting { name, value, rule, severity } in &wanted.settings {
+    for SettingSpec { name, value, rule, severity } in &wanted.settings {
         if let Some(found) = topic.settings.get(*name).filter(|found| !rule.holds(found, value)) {
             problems.push(problem(name, *rule, *severity, found, value, repair.clone()));
         }
@@ -280,8 +264,8 @@ fn check(wanted: &Wanted, topic: &FoundTopic, problems: &mut Vec<TopicProblem>) 
     problems.extend(check_timestamps(wanted, topic));
 }
 
-/// Where windows are closed by log time, one record far ahead would close them all.
-fn check_timestamps(wanted: &Wanted, topic: &FoundTopic) -> Option<TopicProblem> {
+/// If windows close by log time, one far-future record would close them all, so the broker must limit timestamps.
+fn check_timestamps(wanted: &TopicSpec, topic: &TopicDescription) -> Option<TopicProblem> {
     if !wanted.timestamps_bounded || has_bounded_timestamps(topic) {
         return None;
     }
@@ -292,7 +276,7 @@ fn check_timestamps(wanted: &Wanted, topic: &FoundTopic) -> Option<TopicProblem>
         setting,
         value: topic.settings.get(setting).map_or("?", String::as_str).to_owned(),
         wanted: "LogAppendTime for window.idle_close and window.retention".to_owned(),
-        rule: Rule::Equal,
+        rule: Comparison::Equal,
         severity: Severity::Fatal,
         repair: format!(
             "kafka-configs.sh --alter --topic {} --add-config message.timestamp.type=LogAppendTime, or \
@@ -302,15 +286,16 @@ fn check_timestamps(wanted: &Wanted, topic: &FoundTopic) -> Option<TopicProblem>
     })
 }
 
-/// A reading's state is in the changelog partition of the same number; output and dead letters need no such thing.
-fn check_partitions(wanted: &Wanted, topic: &FoundTopic, repair: &str) -> Option<TopicProblem> {
+/// Only the changelog must have as many partitions as the input, because changelog partition p holds the state of input
+/// partition p.
+fn check_partitions(wanted: &TopicSpec, topic: &TopicDescription, repair: &str) -> Option<TopicProblem> {
     let partitions = wanted.partitions.filter(|_| wanted.role == Role::Changelog)?;
     if partitions == topic.partitions {
         return None;
     }
     let too_many =
         "choose another topic with topics.changelog; its state is built anew from the input's retained records";
-    // Alone they would only hide that nobody reads those which the input has got since.
+    // Growing a changelog that is in use would only hide that the new input partitions are not consumed.
     let too_few = format!("{repair}, if nothing was written to it yet; else hotspare adopt-partitions");
     Some(TopicProblem {
         role: wanted.role,
@@ -318,13 +303,13 @@ fn check_partitions(wanted: &Wanted, topic: &FoundTopic, repair: &str) -> Option
         setting: "partitions",
         value: topic.partitions.to_string(),
         wanted: partitions.to_string(),
-        rule: Rule::Equal,
+        rule: Comparison::Equal,
         severity: Severity::Fatal,
         repair: if topic.partitions < partitions { too_few } else { too_many.to_owned() },
     })
 }
 
-fn has_bounded_timestamps(topic: &FoundTopic) -> bool {
+fn has_bounded_timestamps(topic: &TopicDescription) -> bool {
     let get = |name: &str| topic.settings.get(name).map(String::as_str);
     get("message.timestamp.type") == Some("LogAppendTime")
         || get("message.timestamp.after.max.ms")

@@ -11,29 +11,29 @@ fn config(sets: &[&str]) -> Config {
     hotspare_config::load(None, std::iter::empty(), &sets).unwrap()
 }
 
-/// Topics exactly as wanted, for an input of 6 partitions.
-fn found_as_wanted(config: &Config) -> Found {
-    let to_found = |wanted: &Wanted| FoundTopic {
+/// Correctly configured topics for an input with 6 partitions.
+fn found_as_wanted(config: &Config) -> ClusterDescription {
+    let to_found = |wanted: &TopicSpec| TopicDescription {
         id: wanted.name.clone(),
         partitions: 6,
         replication_factor: 3,
         settings: wanted.settings.iter().map(|setting| (setting.name.to_owned(), setting.value.clone())).collect(),
     };
-    Found {
+    ClusterDescription {
         kafka_cluster_id: Some("k".to_owned()),
         brokers: 3,
         topics: wanted(config, Some(6)).iter().map(|wanted| (wanted.name.clone(), to_found(wanted))).collect(),
     }
 }
 
-/// The problems after a change of what was found.
-fn problems_after(config: &Config, change: impl FnOnce(&mut Found)) -> Vec<TopicProblem> {
+/// Applies `change` to correctly configured topics and returns the resulting problems.
+fn problems_after(config: &Config, change: impl FnOnce(&mut ClusterDescription)) -> Vec<TopicProblem> {
     let mut found = found_as_wanted(config);
     change(&mut found);
     problems(&wanted(config, found.topics.get("iot").map(|topic| topic.partitions)), &found)
 }
 
-fn set(found: &mut Found, topic: &str, name: &str, value: &str) {
+fn set(found: &mut ClusterDescription, topic: &str, name: &str, value: &str) {
     found.topics.get_mut(topic).unwrap().settings.insert(name.to_owned(), value.to_owned());
 }
 
@@ -152,9 +152,11 @@ fn a_missing_topic_is_named_with_how_to_get_it() {
 
 #[test]
 fn a_value_that_is_no_number_satisfies_no_bound() {
-    assert!(!Rule::AtLeast.holds("many", "2"));
-    assert!(!Rule::AtMost.holds("", "2"));
-    assert!(Rule::AtMost.holds("2", "2") && Rule::AtLeast.holds("2", "2") && Rule::Equal.holds("a", "a"));
+    assert!(!Comparison::AtLeast.holds("many", "2"));
+    assert!(!Comparison::AtMost.holds("", "2"));
+    assert!(
+        Comparison::AtMost.holds("2", "2") && Comparison::AtLeast.holds("2", "2") && Comparison::Equal.holds("a", "a")
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use opentelemetry::trace::SpanId;
 use opentelemetry_sdk::trace::SpanData;
 
-use super::Teller;
+use super::SpanBuilder;
 
 fn event() -> HistoryEvent {
     let node = |number| NodeRef { slot: Slot(format!("n-{number}")), node_id: NodeId(number) };
@@ -46,7 +46,7 @@ fn event() -> HistoryEvent {
 }
 
 fn spans(slot: &str, is_leader: bool, event: &HistoryEvent) -> Vec<SpanData> {
-    Teller { cluster_id: "c".to_owned(), slot: slot.to_owned(), is_leader }.spans(event)
+    SpanBuilder { cluster_id: "c".to_owned(), slot: slot.to_owned(), is_leader }.spans(event)
 }
 
 fn names(spans: &[SpanData]) -> Vec<&str> {
@@ -64,7 +64,7 @@ fn leader_and_successor_send_their_phases_as_one_trace() {
         assert_eq!(span.span_context.trace_id(), whole.span_context.trace_id());
         assert_eq!(span.parent_span_id, whole.span_context.span_id());
     }
-    // One after the other, and inside of the whole.
+    // The phase spans are contiguous and lie inside the root span.
     let phases: Vec<_> = leader.iter().chain(&successor[..3]).collect();
     for pair in phases.windows(2) {
         assert_eq!(pair[0].end_time, pair[1].start_time, "{} {}", pair[0].name, pair[1].name);

@@ -1,59 +1,60 @@
-//! How an active commits: one transaction, tried until the broker takes it or refuses the writer. Where more input waits, the next batch
-//! is read meanwhile.
+//! Commits a batch, retrying until the broker accepts the transaction or fences the writer. If more input is waiting,
+//! the active reads the next batch during the commit.
 
 use std::sync::Arc;
 use std::sync::mpsc::TryRecvError;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{CommitError, Committed, Log, Topic, Writer};
+use hotspare_kafka::{CommitError, CommitResult, Log, Topic, Writer};
 use hotspare_system::mpsc::{Receiver, channel};
 use hotspare_system::{thread, wall_clock_ms};
 use hotspare_types::PartitionId;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
 
 use super::recovery::check;
-use super::{End, RETRY_AFTER, Running};
+use super::{ActiveLoop, RETRY_AFTER, TenureEnd};
 use crate::audit::{Auditor, Expectation};
-use crate::control::Control;
+use crate::control::TenureControl;
 use crate::status::Statuses;
 use crate::transaction::Transaction;
 
-/// A transaction that is on its way.
-pub(super) type Underway = Receiver<Done>;
+/// Receives the result of a commit that runs on another thread.
+pub(super) type InFlightCommit = Receiver<CommitOutcome>;
 
-/// What became of a transaction.
-pub(super) struct Done {
+/// The result of a commit, which also returns the writer to the active.
+pub(super) struct CommitOutcome {
     writer: Box<dyn Writer>,
     transaction: Transaction,
-    result: Result<Committed, End>,
+    result: Result<CommitResult, TenureEnd>,
 }
 
-/// All that it takes to commit a transaction, on whichever thread.
-struct Commit {
+/// A self-contained commit that can run on any thread.
+struct CommitJob {
     partition: PartitionId,
     writer: Box<dyn Writer>,
     transaction: Transaction,
     log: Arc<dyn Log>,
-    /// For the commit before this one.
+    /// What the topics must contain if Kafka has kept the previous commit.
     expected: Expectation,
     entries: usize,
-    /// Timestamp of its oldest record.
+    /// The timestamp of the oldest input record in the batch.
     oldest_ms: Option<i64>,
     begin: Instant,
     transaction_timeout: Duration,
-    control: Arc<Control>,
+    control: Arc<TenureControl>,
     statuses: Statuses,
 }
 
-impl Commit {
-    fn run(mut self) -> Done {
-        self.statuses.update(self.partition, |status| status.calls_kafka = true);
-        let result = self.insist();
-        self.statuses.update(self.partition, |status| (status.calls_kafka, status.turned_at) = (false, Instant::now()));
-        Done { writer: self.writer, transaction: self.transaction, result }
+impl CommitJob {
+    fn run(mut self) -> CommitOutcome {
+        self.statuses.update(self.partition, |status| status.in_kafka_call = true);
+        let result = self.commit_with_retries();
+        self.statuses
+            .update(self.partition, |status| (status.in_kafka_call, status.looped_at) = (false, Instant::now()));
+        CommitOutcome { writer: self.writer, transaction: self.transaction, result }
     }
 
-    fn insist(&mut self) -> Result<Committed, End> {
+    fn commit_with_retries(&mut self) -> Result<CommitResult, TenureEnd> {
         let meters = self.statuses.meters().clone();
         let committed = loop {
             self.transaction.seal(&*self.writer);
@@ -63,26 +64,26 @@ impl Commit {
                     tracing::warn!(partition = %self.partition, bytes, "dead letter is too large, its value is left out");
                 }
                 Err(error @ (CommitError::TooLarge { .. } | CommitError::Aborted(_))) => {
-                    let error = self.named(&error);
+                    let error = self.describe(&error);
                     tracing::warn!(partition = %self.partition, error, "transaction not committed, trying again");
                     meters.count(&COMMITS, &["aborted"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "abort"]);
                     self.statuses.update(self.partition, |status| status.problem = Some(error));
                     if self.control.ending() {
-                        return Err(End::Stopped);
+                        return Err(TenureEnd::Stopped);
                     }
                     thread::sleep(RETRY_AFTER);
                 }
                 Err(error @ CommitError::Fatal(_)) => {
                     meters.count(&COMMITS, &["aborted"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "fatal"]);
-                    return Err(End::Interrupted(error.to_string()));
+                    return Err(TenureEnd::Interrupted(error.to_string()));
                 }
                 Err(error @ CommitError::Fenced(_)) => {
                     meters.count(&COMMITS, &["fenced"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "fatal"]);
                     let timed_out = self.begin.elapsed() >= self.transaction_timeout;
-                    return Err(End::Fenced { reason: error.to_string(), timed_out });
+                    return Err(TenureEnd::Fenced { reason: error.to_string(), timed_out });
                 }
             }
             check(Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer }, &self.expected)?;
@@ -97,26 +98,27 @@ impl Commit {
         Ok(committed)
     }
 
-    /// For the operator: of a message that is too large also what it is.
-    fn named(&self, error: &CommitError) -> String {
+    /// Formats an error for the operator. For an oversized record, names the topic and the repair.
+    fn describe(&self, error: &CommitError) -> String {
         let CommitError::TooLarge { index, bytes } = error else { return error.to_string() };
         let topic = self.transaction.messages().get(*index).map_or(Topic::Changelog, |message| message.topic);
         format!("a record of {bytes} bytes is larger than the {topic} topic takes. Repair: raise its max.message.bytes")
     }
 }
 
-impl Running {
-    /// Commits what was read, after the commit before. Unless `at_once`, it may still be on its way when this returns.
-    pub(super) fn commit(&mut self, at_once: bool) -> Result<(), End> {
+impl ActiveLoop {
+    /// Waits for the previous commit, then commits the open batch. Unless `at_once` is set, the commit may still be in
+    /// flight on return.
+    pub(super) fn commit(&mut self, at_once: bool) -> Result<(), TenureEnd> {
         self.await_commit()?;
-        // A checkpoint is that of a commit, without anything that was read since.
+        // Commit synchronously if a checkpoint is due, because a checkpoint must not include the next batch.
         let takes_checkpoint = self.tenure.control.takes_checkpoints() && self.owned.1.is_due(&self.owned.0);
         self.owned.1.take_too_early(&self.owned.0);
-        let Some(writer) = self.writer.take() else { return Err(lost()) };
+        let Some(writer) = self.writer.take() else { return Err(commit_thread_died()) };
         let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch, self.next_input);
         self.committed_at = Instant::now();
-        self.begun_ms = self.begun_ms.or(self.oldest_ms);
-        let mut commit = Commit {
+        self.first_record_ms = self.first_record_ms.or(self.oldest_ms);
+        let mut commit = CommitJob {
             partition,
             writer,
             log: Arc::clone(&self.tenure.log),
@@ -133,52 +135,55 @@ impl Running {
         commit.transaction.origin.format_level = self.tenure.statuses.format_level();
         self.batch_begin = next_input;
         if at_once || takes_checkpoint || self.quiet.is_at_end() {
-            return self.hear(commit.run());
+            return self.complete_commit(commit.run());
         }
         let (tell, underway) = channel();
-        // Who gave the order waits for the answer.
+        // The send cannot fail, because the active always waits for the result.
         let run = move || drop(tell.send(commit.run()));
         let spawned = thread::Builder::new().name(format!("commit-{partition}")).spawn(run);
-        spawned.map_err(|error| End::Failed(format!("no thread for a commit: {error}")))?;
-        self.underway = Some(underway);
+        spawned.map_err(|error| TenureEnd::Failed(format!("no thread for a commit: {error}")))?;
+        self.in_flight = Some(underway);
         Ok(())
     }
 
-    /// Waits for the transaction that is on its way, if there is one.
-    pub(super) fn await_commit(&mut self) -> Result<(), End> {
-        let Some(underway) = self.underway.take() else { return Ok(()) };
-        self.hear(underway.recv().map_err(|_| lost())?)
+    /// Waits for the in-flight commit, if any.
+    pub(super) fn await_commit(&mut self) -> Result<(), TenureEnd> {
+        let Some(underway) = self.in_flight.take() else { return Ok(()) };
+        self.complete_commit(underway.recv().map_err(|_| commit_thread_died())?)
     }
 
-    /// Takes notice if the transaction that was on its way is committed.
-    pub(super) fn look_at_commit(&mut self) -> Result<(), End> {
-        let Some(underway) = &self.underway else { return Ok(()) };
+    /// Handles the result of the in-flight commit if it has finished. Does not block.
+    pub(super) fn poll_commit(&mut self) -> Result<(), TenureEnd> {
+        let Some(underway) = &self.in_flight else { return Ok(()) };
         match underway.try_recv() {
             Err(TryRecvError::Empty) => Ok(()),
-            Err(TryRecvError::Disconnected) => Err(lost()),
+            Err(TryRecvError::Disconnected) => Err(commit_thread_died()),
             Ok(done) => {
-                self.underway = None;
-                self.hear(done)
+                self.in_flight = None;
+                self.complete_commit(done)
             }
         }
     }
 
-    fn hear(&mut self, Done { writer, transaction, result }: Done) -> Result<(), End> {
+    fn complete_commit(
+        &mut self,
+        CommitOutcome { writer, transaction, result }: CommitOutcome,
+    ) -> Result<(), TenureEnd> {
         let topics = self.owned.0.publisher.readable_topics().chain([Topic::Changelog]);
         self.watch.ends = topics.map(|topic| (topic, writer.end(topic))).collect();
         self.writer = Some(writer);
         self.owned.0.committed(&transaction, result?);
         self.committed_input = transaction.next_input();
-        // Where one transaction follows the other, only now the state is that of a commit.
-        self.tenure.statuses.queries().answer(&self.owned.0);
+        // Under load, this is the only moment without an in-flight commit, so serve queries now.
+        self.tenure.statuses.queries().serve(&self.owned.0);
         let (replica, _) = &self.owned;
         let is_waiting = !replica.pending().is_empty();
         self.tenure.statuses.update(self.tenure.partition, |status| {
             status.observe(replica);
             status.lso = status.applied;
-            status.level_at = Some(Instant::now());
-            status.waits_no_more();
-            // What was read meanwhile.
+            status.caught_up_at = Some(Instant::now());
+            status.end_wait();
+            // Input that was read during the commit is still waiting.
             status.waiting_since = is_waiting.then_some(self.committed_at);
             (status.problem, status.failure) = (None, None);
         });
@@ -186,17 +191,17 @@ impl Running {
         Ok(())
     }
 
-    /// Where no standby does, and the state is that of a commit.
+    /// Takes a checkpoint if one is due, no standby takes checkpoints, and all changes are committed.
     pub(super) fn take_checkpoint(&self) {
         let (replica, checkpoints) = &self.owned;
-        let is_committed = self.underway.is_none() && !replica.store().has_changes();
+        let is_committed = self.in_flight.is_none() && !replica.store().has_changes();
         if is_committed && self.tenure.control.takes_checkpoints() {
             checkpoints.take_if_due(replica);
         }
     }
 }
 
-/// The thread of a commit panicked.
-fn lost() -> End {
-    End::Failed("a commit ended without a result".to_owned())
+/// The error for a commit thread that panicked.
+fn commit_thread_died() -> TenureEnd {
+    TenureEnd::Failed("a commit ended without a result".to_owned())
 }

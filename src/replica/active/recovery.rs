@@ -12,13 +12,13 @@ use hotspare_system::thread;
 use hotspare_types::{IncidentKind, Offset, Role};
 use hotspare_windows::changelog::Origin;
 
-use super::{End, Running, Tenure};
+use super::{ActiveLoop, Tenure, TenureEnd};
 use crate::audit::{Auditor, Expectation};
 use crate::machine::Replica;
 use crate::newest::highest_epoch;
 use crate::reseed::{Limits, ReseedError, reseed};
-use crate::standby::Owned;
-use crate::status::Bar;
+use crate::standby::OwnedReplica;
+use crate::status::PromotionBar;
 
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
@@ -28,33 +28,33 @@ const PROBE_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct EndWatch {
     /// The writer's ends after its last commit.
     pub(super) ends: Vec<(Topic, Offset)>,
-    /// The same at the last check. Their markers have had time to arrive by the next check.
+    /// The end offsets at the previous check. Their transaction markers have had time to arrive since.
     earlier: Vec<(Topic, Offset)>,
     is_suspicious: Arc<AtomicBool>,
 }
 
 /// Ends the tenure unless Kafka has kept the last commit.
-pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), End> {
+pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), TenureEnd> {
     let find = || auditor.find_damage(expected).unwrap_or_else(|error| Some(error.to_string()));
-    // Look twice: the coordinator sends markers after its response.
+    // Check twice, because the coordinator writes the markers after it responds.
     let damage = find().and_then(|_| {
         thread::sleep(PROBE_EVERY);
         find()
     });
-    damage.map_or(Ok(()), |damage| Err(End::Interrupted(damage)))
+    damage.map_or(Ok(()), |damage| Err(TenureEnd::Interrupted(damage)))
 }
 
 impl Tenure {
     /// Reads back after the fence. Reseeds the changelog if it lacks the state, and plans the repair of the other topics.
-    pub(super) fn recover(&self, owned: &mut Owned, writer: &mut dyn Writer) -> Result<(), End> {
+    pub(super) fn recover(&self, owned: &mut OwnedReplica, writer: &mut dyn Writer) -> Result<(), TenureEnd> {
         let (replica, checkpoints) = &mut *owned;
         if replica.progress().is_none() && (self.had_state || checkpoints.had_state()) {
             let why = "the changelog is empty, but this partition had state: its open windows would be lost. Repair: hotspare state \
                        reseed writes a checkpoint to the changelog, and hotspare state import a backup; hotspare state discard \
                        starts empty";
-            return Err(End::Barred(Bar { why: why.to_owned(), origin: None, next_input: None }));
+            return Err(TenureEnd::Barred(PromotionBar { why: why.to_owned(), origin: None, next_input: None }));
         }
-        let interrupted = |error: LogError| End::Interrupted(error.to_string());
+        let interrupted = |error: LogError| TenureEnd::Interrupted(error.to_string());
         let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
         replica.publisher.start(receipts, writer);
         let expected = Expectation::of(replica);
@@ -64,7 +64,7 @@ impl Tenure {
         if !replica.is_detached() && !auditor.has_last_commit(&expected, changelog).map_err(interrupted)? {
             // The standby thread finds out whether the changelog holds a newer state.
             replica.detach();
-            return Err(End::Interrupted("the changelog does not end with this replica's commit".to_owned()));
+            return Err(TenureEnd::Interrupted("the changelog does not end with this replica's commit".to_owned()));
         }
         let (is_detached, format) = (replica.is_detached(), replica.semantics().output().format);
         let findings = replica.publisher.recover(auditor, chunks, is_detached, format).map_err(interrupted)?;
@@ -74,7 +74,7 @@ impl Tenure {
         {
             // A replay from the changelog's state computes the lost outputs again. Only a new epoch supersedes the retained states.
             if replica.epoch_seen() >= self.epoch {
-                return Err(End::Overtaken(replica.epoch_seen()));
+                return Err(TenureEnd::Overtaken(replica.epoch_seen()));
             }
             checkpoints.save_aside(replica);
             checkpoints.changelog_changed(&topic_id);
@@ -89,7 +89,7 @@ impl Tenure {
             self.statuses.update(self.partition, |status| (status.role, status.reseeding) = (Role::Promoting, true));
             let result = self.reseed(owned, writer, &topic_id);
             self.statuses.update(self.partition, |status| status.reseeding = false);
-            result.map_err(|error| End::Failed(format!("the changelog was not reseeded: {error}")))?;
+            result.map_err(|error| TenureEnd::Failed(format!("the changelog was not reseeded: {error}")))?;
         }
         findings.into_iter().for_each(|(kind, detail)| self.statuses.report_incident(self.partition, kind, detail));
         Ok(())
@@ -114,7 +114,7 @@ impl Tenure {
 
     fn reseed(
         &self,
-        (replica, checkpoints): &mut Owned,
+        (replica, checkpoints): &mut OwnedReplica,
         writer: &mut dyn Writer,
         topic_id: &str,
     ) -> Result<(), ReseedError> {
@@ -142,33 +142,33 @@ impl Tenure {
     }
 
     /// Waits until all topics are available again, so that the replica with the journal stays the active through an outage of Kafka.
-    pub(super) fn await_kafka(&self, reason: String) -> End {
+    pub(super) fn await_kafka(&self, reason: String) -> TenureEnd {
         let partition = self.partition;
         tracing::warn!(%partition, epoch = %self.epoch, reason, "interrupted, reading back when kafka is available");
         self.statuses.update(partition, |status| {
-            (status.calls_kafka, status.problem) = (true, Some(reason.clone()));
+            (status.in_kafka_call, status.problem) = (true, Some(reason.clone()));
             status.waiting_since.get_or_insert_with(Instant::now);
         });
         let end = loop {
             if self.control.ending() {
-                break End::Stopped;
+                break TenureEnd::Stopped;
             }
             let available = [Topic::Output, Topic::DeadLetters]
                 .into_iter()
                 .try_for_each(|it| self.log.bounds(it, partition).map(drop));
             match available.and_then(|()| highest_epoch(&*self.log, partition)) {
-                Ok(epoch) if epoch > self.epoch => break End::Fenced { reason, timed_out: false },
-                Ok(_) => break End::Interrupted(reason),
+                Ok(epoch) if epoch > self.epoch => break TenureEnd::Fenced { reason, timed_out: false },
+                Ok(_) => break TenureEnd::Interrupted(reason),
                 Err(error) => self.statuses.update(partition, |status| status.problem = Some(error.to_string())),
             }
             thread::sleep(PROBE_EVERY);
         };
-        self.statuses.update(partition, |status| (status.calls_kafka, status.turned_at) = (false, Instant::now()));
+        self.statuses.update(partition, |status| (status.in_kafka_call, status.looped_at) = (false, Instant::now()));
         end
     }
 }
 
-impl Running {
+impl ActiveLoop {
     /// A job for another thread: compare the bounds of the topics with what the writer has written.
     pub(super) fn watch_ends(&mut self) -> impl FnOnce(&dyn Log) + Send + use<> {
         let (partition, is_suspicious) = (self.tenure.partition, Arc::clone(&self.watch.is_suspicious));
@@ -183,8 +183,8 @@ impl Running {
         }
     }
 
-    /// Reads back if the periodic check has found something.
-    pub(super) fn check_if_suspicious(&mut self) -> Result<(), End> {
+    /// Audits the last commit if the periodic check found an unexpected offset.
+    pub(super) fn check_if_suspicious(&mut self) -> Result<(), TenureEnd> {
         if !self.watch.is_suspicious.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
@@ -194,14 +194,14 @@ impl Running {
         };
         let (auditor, expected) =
             (Auditor { log: &**log, partition: *partition, writer: &**writer }, Expectation::of(&self.owned.0));
-        statuses.update(*partition, |status| status.calls_kafka = true);
+        statuses.update(*partition, |status| status.in_kafka_call = true);
         let result = check(auditor, &expected);
-        statuses.update(*partition, |status| (status.calls_kafka, status.turned_at) = (false, Instant::now()));
+        statuses.update(*partition, |status| (status.in_kafka_call, status.looped_at) = (false, Instant::now()));
         result
     }
 
     /// Resumes the input at the offset from which it has lost records. The readings that were already consumed stay in the state.
-    pub(super) fn resume_truncated_input(&mut self, offset: Offset) -> Result<(), End> {
+    pub(super) fn resume_truncated_input(&mut self, offset: Offset) -> Result<(), TenureEnd> {
         self.commit(true)?;
         let (partition, consumed) = (self.tenure.partition, self.next_input);
         self.seek(offset.min(consumed))?;

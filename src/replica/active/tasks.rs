@@ -2,37 +2,37 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::Act;
+use hotspare_cluster::OperationKind;
 use hotspare_windows::settings::Semantics;
 
-use super::{End, Running};
-use crate::control::TenureNews;
+use super::{ActiveLoop, TenureEnd};
+use crate::control::TenureEvent;
 
-impl Running {
+impl ActiveLoop {
     /// Does what an operation asks, between two commits, and tells what came of it.
-    pub(super) fn do_task(&mut self, tell: &impl Fn(TenureNews)) -> Result<(), End> {
+    pub(super) fn do_task(&mut self, tell: &impl Fn(TenureEvent)) -> Result<(), TenureEnd> {
         if self.tenure.control.take_rules_check() && self.replica().semantics().has_rules_upgrade() {
             self.upgrade_rules()?;
         }
         let Some(task) = self.tenure.control.take_task() else { return Ok(()) };
         let result = match task.act {
-            Act::Configure { settings, before } => self.configure(&settings, before.as_deref())?,
+            OperationKind::Configure { settings, before } => self.configure(&settings, before.as_deref())?,
             _ => Err("it reads its input, and lacks nothing of it".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
-        tell(TenureNews::TaskEnded(task.operation, result));
+        tell(TenureEvent::TaskEnded(task.operation, result));
         Ok(())
     }
 
     /// All that was read follows the old settings, and what comes next the new ones: with a commit of their own, which tells the standbys.
-    fn configure(&mut self, wanted: &str, before: Option<&str>) -> Result<Result<String, String>, End> {
+    fn configure(&mut self, wanted: &str, before: Option<&str>) -> Result<Result<String, String>, TenureEnd> {
         let Some(wanted) = serde_json::from_str(wanted).ok().and_then(|tables| Semantics::from_json(tables).ok())
         else {
             return Ok(Err("the active does not know such settings: it has another version than who asked".to_owned()));
         };
         if self.replica().store().has_changes() { self.commit(true) } else { self.await_commit() }?;
         let own = Arc::clone(self.replica().semantics());
-        let told = |settings: &Semantics| match settings.before() {
+        let told = |settings: &Semantics| match settings.predecessor() {
             Some(before) => format!("from input offset {} on", before.change.offset),
             None => "from the beginning".to_owned(),
         };
@@ -44,7 +44,7 @@ impl Running {
             return Ok(Err("the settings were changed since they were looked at: hotspare config diff".to_owned()));
         }
         let offset = self.next_input;
-        let next = match self.replica().store().changed_rules(&wanted, offset) {
+        let next = match self.replica().store().plan_reconfiguration(&wanted, offset) {
             Ok(next) => next,
             Err(refusal) => return Ok(Err(refusal.to_string())),
         };
@@ -60,7 +60,7 @@ impl Running {
     }
 
     /// Switches to this program's rules at the next input offset.
-    fn upgrade_rules(&mut self) -> Result<(), End> {
+    fn upgrade_rules(&mut self) -> Result<(), TenureEnd> {
         if self.replica().store().has_changes() { self.commit(true) } else { self.await_commit() }?;
         let (partition, offset) = (self.tenure.partition, self.next_input);
         let store = self.replica().store();
@@ -74,7 +74,7 @@ impl Running {
         Ok(())
     }
 
-    fn commit_settings(&mut self, next: Arc<Semantics>) -> Result<(), End> {
+    fn commit_settings(&mut self, next: Arc<Semantics>) -> Result<(), TenureEnd> {
         self.replica().change_settings(next);
         fail::fail_point!("before_settings_commit");
         self.commit(true)?;

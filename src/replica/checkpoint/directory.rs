@@ -15,120 +15,102 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::error::CheckpointError;
 use super::format::Header;
 use super::read::{read_header, scan};
-use super::refusal::{Expect, Reason, Refused};
+use super::refusal::{RefusalReason, RefusedCheckpoint, Requirements};
 use super::set_aside;
 use super::write::{EntryError, EntrySink, FileWriter, Snapshot, collect};
 
 const SUFFIX: &str = ".ckpt";
 const READ_BUFFER_BYTES: usize = 256 * 1024;
 
-/// How a folder's checkpoints are written and kept.
+/// Options for writing and retaining checkpoint files.
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    /// Checkpoints kept, at least 1.
+pub struct DirectoryOptions {
+    /// The number of checkpoints to keep, at least 1.
     pub keep: usize,
-    /// Average rate of writing; 0: no limit.
+    /// The limit on the average write rate, or 0 for no limit.
     pub bytes_per_s_max: u64,
-    /// Read each file back from the device and check it before it gets its name.
+    /// Whether to read each file back from disk and verify it before the final rename.
     pub read_back: bool,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings { keep: 2, bytes_per_s_max: 50 * 1024 * 1024, read_back: true }
+impl Default for DirectoryOptions {
+    fn default() -> DirectoryOptions {
+        DirectoryOptions { keep: 2, bytes_per_s_max: 50 * 1024 * 1024, read_back: true }
     }
 }
 
-/// A checkpoint file by its name; nothing of it was read.
+/// A directory entry of a checkpoint. The fields are parsed from the file name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    /// The file.
+pub struct ListedFile {
     pub path: PathBuf,
-    /// Changelog offset in the name.
     pub changelog_offset: Offset,
-    /// Time in the name, in milliseconds since 1970.
     pub created_at_ms: i64,
 }
 
-impl Listed {
+impl ListedFile {
     /// The header, or `None` if it cannot be read. The entries are not checked.
     #[must_use]
     pub fn header(&self) -> Option<Header> {
-        Loaded::open_header(&self.path).ok().map(|loaded| loaded.header)
+        CheckpointFile::open_header(&self.path).ok().map(|loaded| loaded.header)
     }
 }
 
-/// A checkpoint that was written.
 #[derive(Clone, Debug)]
-pub struct Written {
-    /// The file.
+pub struct WrittenFile {
     pub path: PathBuf,
-    /// Its size.
     pub bytes: u64,
-    /// Older ones that were deleted for it.
+    /// Older checkpoints that were pruned after this write.
     pub removed: Vec<PathBuf>,
 }
 
 /// A checkpoint whose header was checked. The file stays readable even if it is deleted meanwhile.
 #[derive(Debug)]
-pub struct Loaded {
-    /// What it says about itself.
+pub struct CheckpointFile {
     pub header: Header,
-    /// The file.
     pub path: PathBuf,
-    /// Its size.
     pub bytes: u64,
     file: File,
 }
 
-impl Loaded {
-    /// Opens a checkpoint and checks every byte of it, but not whom it belongs to.
-    ///
-    /// # Errors
-    /// The file cannot be read or is not a sound checkpoint.
-    pub fn open(path: &Path) -> Result<Loaded, Refused> {
-        Loaded::open_header(path)?.check()
+impl CheckpointFile {
+    /// Opens a checkpoint and verifies its contents. Does not check which cluster or partition owns the file.
+    pub fn open(path: &Path) -> Result<CheckpointFile, RefusedCheckpoint> {
+        CheckpointFile::open_header(path)?.check()
     }
 
-    /// Opens a checkpoint and checks only its header.
-    ///
-    /// # Errors
-    /// The file cannot be read, or its header is damaged.
-    pub fn open_header(path: &Path) -> Result<Loaded, Refused> {
-        Loaded::open_if(path, |_| Ok(()))
+    /// Opens a checkpoint and verifies only its header.
+    pub fn open_header(path: &Path) -> Result<CheckpointFile, RefusedCheckpoint> {
+        CheckpointFile::open_if(path, |_| Ok(()))
     }
 
-    /// Only the header is read: a foreign file of many gigabytes is refused at once.
-    fn open_if(path: &Path, fits: impl FnOnce(&Header) -> Result<(), Reason>) -> Result<Loaded, Refused> {
-        let refused = |reason| Refused { path: path.to_path_buf(), reason };
+    /// Reads only the header, so that a large file of another cluster is refused quickly.
+    fn open_if(
+        path: &Path,
+        fits: impl FnOnce(&Header) -> Result<(), RefusalReason>,
+    ) -> Result<CheckpointFile, RefusedCheckpoint> {
+        let refused = |reason| RefusedCheckpoint { path: path.to_path_buf(), reason };
         let open = || -> io::Result<(File, u64)> {
             let file = File::open(path)?;
             let bytes = file.metadata()?.len();
             Ok((file, bytes))
         };
-        let (file, bytes) = open().map_err(|error| refused(Reason::Io { error: error.to_string() }))?;
+        let (file, bytes) = open().map_err(|error| refused(RefusalReason::Io { error: error.to_string() }))?;
         let header = read_header(&file, bytes).map_err(refused)?;
         fits(&header).map_err(refused)?;
-        Ok(Loaded { header, path: path.to_path_buf(), bytes, file })
+        Ok(CheckpointFile { header, path: path.to_path_buf(), bytes, file })
     }
 
-    /// Checks every byte of it.
-    ///
-    /// # Errors
-    /// It is not sound.
-    pub fn check(mut self) -> Result<Loaded, Refused> {
+    /// Verifies all checksums and the digest of the entries.
+    pub fn check(mut self) -> Result<CheckpointFile, RefusedCheckpoint> {
         let mut digest = 0_u128;
         self.scan(|entry, _| digest = digest.wrapping_add(xxh3_128(entry)))?;
         self.check_digest(digest)?;
         Ok(self)
     }
 
-    /// Hands out all entries and checks every byte, but not that they have the digest of the header: see
-    /// [`Loaded::check_digest`].
-    ///
-    /// # Errors
-    /// It is not sound. The caller throws away what it has built from the entries.
-    pub fn for_each_entry(&mut self, mut entry: impl FnMut(&[u8], &[u8])) -> Result<(), Refused> {
+    /// Visits all entries and verifies the checksums. The caller must also call [`Self::check_digest`], and must
+    /// discard the entries after an error.
+    pub fn for_each_entry(&mut self, mut entry: impl FnMut(&[u8], &[u8])) -> Result<(), RefusedCheckpoint> {
         let half = self.header.entries / 2;
         let mut seen = 0_u64;
         self.scan(|both, key_bytes| {
@@ -141,33 +123,26 @@ impl Loaded {
         })
     }
 
-    /// Whether the digest of what was built from the entries is that of the state that was written.
-    ///
-    /// # Errors
-    /// It is not.
-    pub fn check_digest(&self, found: u128) -> Result<(), Refused> {
+    /// Compares the digest of the restored state with the digest in the header.
+    pub fn check_digest(&self, found: u128) -> Result<(), RefusedCheckpoint> {
         let wanted = self.header.digest;
-        if found == wanted { Ok(()) } else { Err(self.refused(Reason::Digest { found, wanted })) }
+        if found == wanted { Ok(()) } else { Err(self.refused(RefusalReason::Digest { found, wanted })) }
     }
 
-    /// The progress record of its commit.
-    ///
-    /// # Errors
-    /// This version cannot decode the record.
-    pub fn progress(&self) -> Result<Progress, Refused> {
+    /// Decodes the progress record in the header.
+    pub fn progress(&self) -> Result<Progress, RefusedCheckpoint> {
         Progress::decode(&self.header.progress).map_err(|error| self.refused(error.into()))
     }
 
-    /// This one, for a reason.
     #[must_use]
-    pub fn refused(&self, reason: Reason) -> Refused {
-        Refused { path: self.path.clone(), reason }
+    pub fn refused(&self, reason: RefusalReason) -> RefusedCheckpoint {
+        RefusedCheckpoint { path: self.path.clone(), reason }
     }
 
-    fn scan(&mut self, entry: impl FnMut(&[u8], usize)) -> Result<(), Refused> {
+    fn scan(&mut self, entry: impl FnMut(&[u8], usize)) -> Result<(), RefusedCheckpoint> {
         let read = match self.file.rewind() {
             Ok(()) => scan(BufReader::with_capacity(READ_BUFFER_BYTES, &self.file), self.bytes, entry).map(|_| ()),
-            Err(error) => Err(Reason::Io { error: error.to_string() }),
+            Err(error) => Err(RefusalReason::Io { error: error.to_string() }),
         };
         read.map_err(|reason| self.refused(reason))
     }
@@ -177,22 +152,19 @@ impl Loaded {
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    settings: Settings,
+    settings: DirectoryOptions,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Files found damaged. They never take the place of a sound file.
+    /// Files known to be damaged. They do not count towards `keep`, so they never displace a valid file.
     damaged: BTreeSet<PathBuf>,
 }
 
 impl Directory {
-    /// Opens the folder for writing; makes it if it is missing, and removes what a crash left of an unfinished write.
-    ///
-    /// # Errors
-    /// The folder cannot be made, read or changed.
-    pub fn open(path: impl Into<PathBuf>, settings: Settings) -> Result<Directory, CheckpointError> {
+    /// Opens the folder for writing. Creates the folder if necessary and removes temporary files left by a crash.
+    pub fn open(path: impl Into<PathBuf>, settings: DirectoryOptions) -> Result<Directory, CheckpointError> {
         let path = path.into();
         let prepare = || {
             fs::create_dir_all(&path)?;
@@ -210,55 +182,48 @@ impl Directory {
         Ok(Directory { path, settings, state: Mutex::default() })
     }
 
-    /// Opens the folder to look at it while a node may be using it; changes nothing.
+    /// Opens the folder read-only, which is safe while a node is using it.
     #[must_use]
     pub fn open_to_read(path: impl Into<PathBuf>) -> Directory {
-        Directory { path: path.into(), settings: Settings::default(), state: Mutex::default() }
+        Directory { path: path.into(), settings: DirectoryOptions::default(), state: Mutex::default() }
     }
 
-    /// The folder.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// All checkpoint files, that of the highest changelog offset first. Other files are passed over.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
-    pub fn list(&self) -> io::Result<Vec<Listed>> {
+    /// Lists the checkpoint files by descending changelog offset.
+    pub fn list(&self) -> io::Result<Vec<ListedFile>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let path = entry?.path();
             if let Some((changelog_offset, created_at_ms)) = parse_name(&path) {
-                found.push(Listed { path, changelog_offset, created_at_ms });
+                found.push(ListedFile { path, changelog_offset, created_at_ms });
             }
         }
-        // By offset, not by time: clocks jump, and offsets of one topic only grow.
+        // Sort by offset, because clocks can jump but the offsets of a topic only grow.
         found.sort_by_key(|listed| std::cmp::Reverse((listed.changelog_offset, listed.created_at_ms)));
         Ok(found)
     }
 
     /// All checkpoint files, including those that were set aside. A folder that cannot be read counts as empty.
     #[must_use]
-    pub fn list_with_set_aside(&self) -> Vec<Listed> {
+    pub fn list_with_set_aside(&self) -> Vec<ListedFile> {
         let aside = Directory::open_to_read(set_aside::folder(&self.path));
         [self.list(), aside.list()].into_iter().flatten().flatten().collect()
     }
 
-    /// What could be loaded from the checkpoint with the highest changelog offset that is sound and fits, and those passed over
-    /// before it was found. `load` finds out whether one is sound: each is read once.
-    ///
-    /// # Errors
-    /// The folder cannot be read. Anything wrong with single files is in the list.
+    /// Loads the newest checkpoint that matches `expect` and that `load` accepts. Also returns the newer files that
+    /// were refused. Fails only if the folder cannot be read.
     pub fn newest_valid<T>(
         &self,
-        expect: &Expect,
-        mut load: impl FnMut(Loaded) -> Result<T, Refused>,
-    ) -> io::Result<(Option<T>, Vec<Refused>)> {
+        expect: &Requirements,
+        mut load: impl FnMut(CheckpointFile) -> Result<T, RefusedCheckpoint>,
+    ) -> io::Result<(Option<T>, Vec<RefusedCheckpoint>)> {
         let mut refused = Vec::new();
         for listed in self.list()? {
-            match Loaded::open_if(&listed.path, |header| expect.check(header)).and_then(&mut load) {
+            match CheckpointFile::open_if(&listed.path, |header| expect.check(header)).and_then(&mut load) {
                 Ok(loaded) => return Ok((Some(loaded), refused)),
                 Err(this) => {
                     if this.reason.is_damage() {
@@ -271,20 +236,20 @@ impl Directory {
         Ok((None, refused))
     }
 
-    /// Writes a checkpoint from a walk over the state, then deletes the oldest beyond `keep`. Blocks as long as it takes
-    /// at the allowed rate; see [`Snapshot`] for a state that must not stand still meanwhile.
+    /// Writes a checkpoint and prunes old ones. A failed write leaves the folder unchanged.
     ///
-    /// # Errors
-    /// See [`CheckpointError`]; the checkpoints before it are untouched and nothing of this one is left.
-    pub fn write(&self, header: &Header, fill: impl FnOnce(&mut EntrySink<'_>)) -> Result<Written, CheckpointError> {
+    /// The call blocks for as long as the rate limit requires. Use a [`Snapshot`] if the state must keep changing
+    /// meanwhile.
+    pub fn write(
+        &self,
+        header: &Header,
+        fill: impl FnOnce(&mut EntrySink<'_>),
+    ) -> Result<WrittenFile, CheckpointError> {
         self.write_blocks(header, |write_block| collect(fill, write_block))
     }
 
-    /// As [`Directory::write`], from a copy of the state.
-    ///
-    /// # Errors
-    /// As [`Directory::write`].
-    pub fn write_snapshot(&self, header: &Header, snapshot: Snapshot) -> Result<Written, CheckpointError> {
+    /// Like [`Directory::write`], but writes an in-memory copy of the state.
+    pub fn write_snapshot(&self, header: &Header, snapshot: Snapshot) -> Result<WrittenFile, CheckpointError> {
         self.write_blocks(header, |write_block| snapshot.drain(write_block))
     }
 
@@ -292,13 +257,13 @@ impl Directory {
         &self,
         header: &Header,
         blocks: impl FnOnce(&mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> Result<(u64, u128), EntryError>,
-    ) -> Result<Written, CheckpointError> {
-        // One writer at a time, for two would share a temporary file.
+    ) -> Result<WrittenFile, CheckpointError> {
+        // Hold the lock, because concurrent writers would share a temporary file.
         let mut state = self.state();
         let (path, bytes) = self.write_file(header, blocks)?;
         state.damaged.remove(&path);
         let removed = self.prune(&mut state, &path, header);
-        Ok(Written { path, bytes, removed })
+        Ok(WrittenFile { path, bytes, removed })
     }
 
     fn write_file(
@@ -332,17 +297,15 @@ impl Directory {
         Ok((path, bytes))
     }
 
-    /// Writes a checkpoint among the set-aside files, without a rate limit.
-    ///
-    /// # Errors
-    /// As [`Directory::write`].
+    /// Writes a checkpoint to the set-aside folder, without a rate limit.
     pub fn write_aside(
         &self,
         header: &Header,
         fill: impl FnOnce(&mut EntrySink<'_>),
     ) -> Result<PathBuf, CheckpointError> {
         let _one_at_a_time = self.state();
-        let aside = Directory::open(set_aside::folder(&self.path), Settings { bytes_per_s_max: 0, ..self.settings })?;
+        let aside =
+            Directory::open(set_aside::folder(&self.path), DirectoryOptions { bytes_per_s_max: 0, ..self.settings })?;
         let (path, _) = aside.write_file(header, |write_block| collect(fill, write_block))?;
         set_aside::prune(aside.path());
         Ok(path)
@@ -371,7 +334,8 @@ impl Directory {
         }
     }
 
-    /// Deletes the oldest predecessors of the checkpoint just written, and sets aside the files that are no predecessors.
+    /// Deletes the oldest checkpoints beyond `keep`, and sets aside files that are damaged or belong to another
+    /// history.
     fn prune(&self, state: &mut State, written: &Path, newest: &Header) -> Vec<PathBuf> {
         let precedes =
             |header: Header| header.same_history(newest) && header.changelog_offset <= newest.changelog_offset;
@@ -390,7 +354,7 @@ impl Directory {
         removed
     }
 
-    pub(super) fn list_or_log(&self) -> Vec<Listed> {
+    pub(super) fn list_or_log(&self) -> Vec<ListedFile> {
         self.list().unwrap_or_else(|error| {
             tracing::warn!(path = %self.path.display(), %error, "checkpoints cannot be listed");
             Vec::new()
@@ -408,12 +372,12 @@ impl Directory {
     }
 }
 
-/// Checks the temporary file; from the device where the system permits, not from the page cache.
-fn read_back(file: &mut AtomicFile) -> Result<(), Reason> {
-    let path = file.sync().map_err(|error| Reason::Io { error: error.to_string() })?;
+/// Verifies the temporary file, bypassing the page cache where the system permits.
+fn read_back(file: &mut AtomicFile) -> Result<(), RefusalReason> {
+    let path = file.sync().map_err(|error| RefusalReason::Io { error: error.to_string() })?;
     let check = || {
-        let loaded = Loaded::open_header(path)?;
-        // Only advice: without it the check still finds a wrong writer, if not a wrong disk.
+        let loaded = CheckpointFile::open_header(path)?;
+        // If the kernel ignores this hint, the check still detects encoding bugs, but not disk faults.
         let _ = rustix::fs::fadvise(&loaded.file, 0, None, rustix::fs::Advice::DontNeed);
         loaded.check()
     };

@@ -16,49 +16,45 @@ pub(super) const END_MAGIC: [u8; 8] = *b"hsckend\n";
 pub(super) const KIND_BLOCK: u32 = 0x6b6c_6200;
 pub(super) const KIND_TRAILER: u32 = 0x646e_6500;
 
-/// Magic, format, header length.
+/// The size of the magic, the format version and the header length.
 pub(super) const PREFIX_BYTES: usize = 16;
-/// Kind, payload length, number of entries or blocks: head of a block and of the trailer.
+/// The size of the prefix of a block or trailer: kind, payload length and item count.
 pub(super) const FRAME_HEAD_BYTES: usize = 12;
-/// Entries and whole checksum: payload of the trailer.
+/// The trailer payload holds the entry count and the checksum of the whole file.
 pub(super) const TRAILER_PAYLOAD_BYTES: usize = 24;
-/// Longest header accepted, so that a damaged length asks for no memory.
+/// Limits the allocation that a corrupt header length can cause.
 pub(super) const HEADER_BYTES_MAX: usize = 1024 * 1024;
 /// A block is closed when its payload has reached this size.
 pub(super) const BLOCK_BYTES: usize = 256 * 1024;
 /// Longest payload of a block; one entry, with its 8 bytes of lengths, must fit.
 pub(super) const BLOCK_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a checkpoint says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     /// Name of the hotspare cluster.
     pub cluster: String,
     /// Id of the Kafka cluster; empty if it was not known.
     pub kafka_cluster_id: String,
-    /// Id of the changelog topic, which a re-created topic does not keep; empty if it was not known.
+    /// The id of the changelog topic, or empty if unknown. A recreated topic has a new id.
     pub changelog_topic_id: String,
-    /// Partition of input and changelog.
     pub partition: PartitionId,
-    /// Hash of `input`, `window` and `output` under which the state was made.
+    /// The hash of the settings with which the state was computed.
     pub semantics_hash: u64,
     /// Changelog offset to read next: everything before it is in the entries.
     pub changelog_offset: Offset,
     /// The last progress record, as encoded in the changelog; may be empty.
     pub progress: Vec<u8>,
-    /// Number of entries that follow.
     pub entries: u64,
     /// 128-bit wrapping sum of `xxh3_128(key ++ value)` over the entries.
     pub digest: u128,
-    /// When the state was last known to be complete up to the end of the changelog, in milliseconds since 1970. The age
-    /// is counted from here, because tombstones after that moment may be gone before they were read: a replica that lags
-    /// gives the time at which it was last level, not the time of writing.
+    /// When the replica was last caught up with the changelog, in Unix milliseconds. For a lagging replica this is
+    /// earlier than the write. The checkpoint's age counts from here, because any later tombstone may expire unread.
     pub created_at_ms: i64,
     /// The origin of the commit: settings, input topic id and receipts. `None` in format 1.
     pub origin: Option<Origin>,
 }
 
-/// The header on disk: numbers beyond 2^53 and bytes as hexadecimal text, so that any JSON reader shows them right.
+/// The on-disk header. Hashes and bytes are hex strings, because many JSON readers round numbers above 2^53.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct HeaderJson {
@@ -123,7 +119,7 @@ impl Header {
         })
     }
 
-    /// `None` if these bytes are not the header of this format.
+    /// Returns `None` if the bytes are not a valid header.
     pub(super) fn from_json(bytes: &[u8]) -> Option<Header> {
         let json: HeaderJson = serde_json::from_slice(bytes).ok()?;
         Some(Header {
@@ -141,7 +137,7 @@ impl Header {
         })
     }
 
-    /// Whether two checkpoints are of one history, so that the one with the higher offset is the newer.
+    /// Whether both checkpoints belong to the same changelog partition, so that their offsets are comparable.
     pub(super) fn same_history(&self, other: &Header) -> bool {
         self.cluster == other.cluster
             && self.kafka_cluster_id == other.kafka_cluster_id
@@ -159,7 +155,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect()
 }
 
-/// Magic, format, length, header and its checksum.
+/// Encodes the magic, the format version, the header length, the header and a checksum.
 pub(super) fn encode_start(format: u32, header_json: &[u8]) -> Vec<u8> {
     let length = u32::try_from(header_json.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + header_json.len() + 4);
@@ -200,7 +196,7 @@ pub(super) struct BlockBuilder {
 }
 
 impl BlockBuilder {
-    /// Adds an entry; gives the finished block when it is full. `Err` is the size of an entry that is too large.
+    /// Adds an entry and returns the block if it is now full. Fails with the entry's size if the entry is too large.
     pub(super) fn push(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, usize> {
         let size = key.len().saturating_add(value.len()).saturating_add(8);
         let (Ok(key_len), Ok(value_len)) = (u32::try_from(key.len()), u32::try_from(value.len())) else {
@@ -209,7 +205,7 @@ impl BlockBuilder {
         if size > BLOCK_BYTES_MAX {
             return Err(size);
         }
-        // Small blocks never grow beyond the limit: one that an entry would push over it is closed before.
+        // Close the current block first if this entry would push it over the limit.
         let full = if self.payload_bytes() + size > BLOCK_BYTES_MAX { self.finish() } else { None };
         if self.bytes.is_empty() {
             self.bytes.reserve(FRAME_HEAD_BYTES + BLOCK_BYTES + size.min(BLOCK_BYTES) + 4);
@@ -229,7 +225,7 @@ impl BlockBuilder {
         Ok(full)
     }
 
-    /// The block begun, if it has entries.
+    /// Closes and returns the current block, unless it is empty.
     pub(super) fn finish(&mut self) -> Option<Vec<u8>> {
         if self.entries_in_block == 0 {
             return None;

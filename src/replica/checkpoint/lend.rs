@@ -1,4 +1,4 @@
-//! Sending checkpoints to peers, piece by piece, at a bounded rate.
+//! Serves checkpoints to peers in chunks, with a rate limit.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,44 +8,42 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::{Offset, PIECE_BYTES_MAX, PartitionId, Piece, PieceAsk};
+use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, Offset, PartitionId};
 
 use super::directory::{Directory, parse_name};
 
-/// A file that was asked for is kept open for so long, so that it can be sent to its end though it was deleted meanwhile.
+/// How long a requested file stays open, so that a transfer can finish even if the file is pruned.
 const KEPT_OPEN: Duration = Duration::from_secs(60);
-/// A peer that would have to wait longer for its piece is told nothing, and asks again.
+/// If the rate limit would delay a chunk for longer, the peer gets an empty response and retries.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The checkpoints of a node, for its peers.
+/// Serves this node's checkpoints to its peers.
 #[derive(Debug)]
-pub struct Lender {
-    /// With a folder for each partition.
+pub struct CheckpointServer {
     folder: PathBuf,
-    /// 0: no limit.
     bytes_per_s_max: u64,
-    open: Mutex<BTreeMap<(PartitionId, String), Opened>>,
+    open: Mutex<BTreeMap<(PartitionId, String), OpenFile>>,
     free_at: Mutex<Instant>,
 }
 
 #[derive(Debug)]
-struct Opened {
+struct OpenFile {
     file: File,
     bytes: u64,
     used_at: Instant,
 }
 
-impl Lender {
-    /// Lends from the folder with a folder for each partition, at this rate for all peers together; 0: no limit.
+impl CheckpointServer {
+    /// `folder` has one subfolder per partition. All peers share the rate limit; 0 disables it.
     #[must_use]
     pub fn new(folder: PathBuf, bytes_per_s_max: u64) -> Self {
         Self { folder, bytes_per_s_max, open: Mutex::default(), free_at: Mutex::new(Instant::now()) }
     }
 
-    /// A piece, or none if there is no such file. Waits as the rate asks for.
+    /// Reads a chunk, blocking for the rate limit. Returns `None` if the file is missing or the server is overloaded.
     #[must_use]
-    pub fn piece(&self, ask: &PieceAsk) -> Option<Piece> {
-        match self.try_piece(ask) {
+    pub fn chunk(&self, ask: &ChunkRequest) -> Option<CheckpointChunk> {
+        match self.try_chunk(ask) {
             Ok(piece) => piece,
             Err(error) => {
                 tracing::warn!(partition = %ask.partition, file = ask.file, %error, "checkpoint cannot be lent");
@@ -54,7 +52,7 @@ impl Lender {
         }
     }
 
-    fn try_piece(&self, ask: &PieceAsk) -> io::Result<Option<Piece>> {
+    fn try_chunk(&self, ask: &ChunkRequest) -> io::Result<Option<CheckpointChunk>> {
         let folder = self.folder.join(ask.partition.to_string());
         let name = match &ask.file {
             Some(name) => name.clone(),
@@ -67,13 +65,14 @@ impl Lender {
                 Err(error) => return Err(error),
             },
         };
-        // A name is that of a checkpoint and nothing else: no way out of the folder.
+        // Accept only plain checkpoint names, to prevent path traversal.
         let path = folder.join(&name);
         let Some((changelog_offset, _)) = parse_name(&path).filter(|_| !name.contains(['/', '\\'])) else {
             return Ok(None);
         };
-        let wanted = u64::from(ask.bytes_max.min(PIECE_BYTES_MAX));
-        let mut piece = Piece { file: name.clone(), changelog_offset, total: 0, at: ask.at, bytes: Vec::new() };
+        let wanted = u64::from(ask.bytes_max.min(CHUNK_BYTES_MAX));
+        let mut piece =
+            CheckpointChunk { file: name.clone(), changelog_offset, total: 0, at: ask.at, bytes: Vec::new() };
         {
             let mut open = self.opened();
             open.retain(|_, opened| opened.used_at.elapsed() < KEPT_OPEN);
@@ -85,7 +84,7 @@ impl Lender {
                     Err(error) => return Err(error),
                 };
                 let bytes = file.metadata()?.len();
-                open.insert(key.clone(), Opened { file, bytes, used_at: Instant::now() });
+                open.insert(key.clone(), OpenFile { file, bytes, used_at: Instant::now() });
             }
             if let Some(opened) = open.get_mut(&key) {
                 opened.used_at = Instant::now();
@@ -95,11 +94,11 @@ impl Lender {
                 opened.file.read_exact_at(&mut piece.bytes, ask.at)?;
             }
         }
-        Ok(self.wait_for(piece.bytes.len()).then_some(piece))
+        Ok(self.throttle(piece.bytes.len()).then_some(piece))
     }
 
-    /// Waits until so many bytes may be sent; not if that would take too long.
-    fn wait_for(&self, bytes: usize) -> bool {
+    /// Blocks until the rate limit allows `bytes`. Returns false if the wait would exceed `WAIT_MAX`.
+    fn throttle(&self, bytes: usize) -> bool {
         if self.bytes_per_s_max == 0 || bytes == 0 {
             return true;
         }
@@ -118,12 +117,12 @@ impl Lender {
         true
     }
 
-    fn opened(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, String), Opened>> {
+    fn opened(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, String), OpenFile>> {
         self.open.lock()
     }
 }
 
-/// Whether this is the name of a checkpoint, at this offset.
-pub(crate) fn names(file: &str, changelog_offset: Offset) -> bool {
+/// Whether `file` is a valid checkpoint file name for this offset.
+pub(crate) fn is_file_name(file: &str, changelog_offset: Offset) -> bool {
     !file.contains(['/', '\\']) && parse_name(std::path::Path::new(file)).is_some_and(|(at, _)| at == changelog_offset)
 }

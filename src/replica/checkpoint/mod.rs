@@ -1,7 +1,7 @@
 //! Checkpoints: snapshot files of one partition's state together with the changelog offset they belong to.
 //!
-//! This room works on bytes: it knows keys and values, no store. A file is refused, with a reason, if it is truncated at
-//! any byte, if any bit differs, or if it belongs to another cluster, topic, partition, configuration or time.
+//! This module treats keys and values as opaque bytes. It refuses a file that is truncated, corrupt or too old, or that
+//! belongs to another cluster, topic, partition or configuration.
 //!
 //! Numbers are little-endian. Format 2 differs from format 1 only in the header, which also holds the origin of the commit.
 //!
@@ -13,9 +13,9 @@
 //!           | crc32 of the trailer so far u32 | end magic 8
 //! ```
 //!
-//! The digest in the header is the 128-bit wrapping sum of `xxh3_128(key ++ value)` over all entries. Writer and reader
-//! both compute it from the entries and hold it against the header, so a checkpoint cannot differ from the state whose
-//! digest the active and the standbys agreed on.
+//! The digest in the header is the 128-bit wrapping sum of `xxh3_128(key ++ value)` over all entries. The writer and
+//! the reader both recompute it, so a checkpoint cannot differ from the state on which the active and the standbys
+//! agreed.
 
 mod directory;
 mod error;
@@ -29,10 +29,10 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use directory::{Directory, Listed, Loaded, Settings, Written};
+pub use directory::{CheckpointFile, Directory, DirectoryOptions, ListedFile, WrittenFile};
 pub use error::CheckpointError;
 pub use format::{FORMAT, Header};
-pub use lend::Lender;
-pub(crate) use lend::names;
-pub use refusal::{Expect, FUTURE_TOLERANCE_MS, Reason, Refused};
+pub use lend::CheckpointServer;
+pub(crate) use lend::is_file_name;
+pub use refusal::{FUTURE_TOLERANCE_MS, RefusalReason, RefusedCheckpoint, Requirements};
 pub use write::{EntrySink, Snapshot};

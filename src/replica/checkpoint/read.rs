@@ -1,4 +1,4 @@
-//! Reading a checkpoint file and checking every byte of it.
+//! Reads and verifies checkpoint files.
 
 use std::io::Read;
 
@@ -8,9 +8,9 @@ use super::format::{
     BLOCK_BYTES_MAX, END_MAGIC, FORMAT, FORMAT_OLDEST, FRAME_HEAD_BYTES, HEADER_BYTES_MAX, Header, KIND_BLOCK,
     KIND_TRAILER, MAGIC, PREFIX_BYTES, TRAILER_PAYLOAD_BYTES,
 };
-use super::refusal::Reason;
+use super::refusal::RefusalReason;
 
-/// A file being read: knows its position and length and sums up the whole.
+/// A reader that tracks its position and the checksum of the whole file.
 struct Source<R> {
     inner: R,
     position: u64,
@@ -23,9 +23,10 @@ impl<R: Read> Source<R> {
         Source { inner, position: 0, length, whole: Xxh3::new() }
     }
 
-    /// Fills `buffer`, or says in the middle of which part the file ended. No memory is asked for what is not there.
-    fn fill(&mut self, buffer: &mut Vec<u8>, bytes: usize, part: impl Fn() -> String) -> Result<(), Reason> {
-        let truncated = |length| Reason::Truncated { length, part: part() };
+    /// Reads `bytes` bytes into `buffer`. Checks the file length before allocating. `part` names the file section in
+    /// errors.
+    fn fill(&mut self, buffer: &mut Vec<u8>, bytes: usize, part: impl Fn() -> String) -> Result<(), RefusalReason> {
+        let truncated = |length| RefusalReason::Truncated { length, part: part() };
         if self.length.saturating_sub(self.position) < bytes as u64 {
             return Err(truncated(self.length));
         }
@@ -36,7 +37,7 @@ impl<R: Read> Source<R> {
                 return Err(truncated(self.position));
             }
             Err(error) => {
-                return Err(Reason::Io { error: error.to_string() });
+                return Err(RefusalReason::Io { error: error.to_string() });
             }
         }
         self.position += bytes as u64;
@@ -44,16 +45,20 @@ impl<R: Read> Source<R> {
     }
 }
 
-/// Reads and checks the beginning of a file only: enough to know what it is, not whether its entries are sound.
-pub(super) fn read_header(inner: impl Read, length: u64) -> Result<Header, Reason> {
+/// Reads and verifies only the header.
+pub(super) fn read_header(inner: impl Read, length: u64) -> Result<Header, RefusalReason> {
     header(&mut Source::new(inner, length))
 }
 
-/// Reads a whole file, hands out the entries of each block whose checksum is right, and checks everything but their digest. An
-/// entry is its key and, from that length on, its value.
+/// Reads a whole file and verifies everything except the state digest. Calls `entry` with the concatenated key and
+/// value, and the key length.
 ///
-/// After an `Err` the caller must throw away what it was given: the error may be behind the entries.
-pub(super) fn scan(inner: impl Read, length: u64, mut entry: impl FnMut(&[u8], usize)) -> Result<Header, Reason> {
+/// After an error, the caller must discard all entries that it has received.
+pub(super) fn scan(
+    inner: impl Read,
+    length: u64,
+    mut entry: impl FnMut(&[u8], usize),
+) -> Result<Header, RefusalReason> {
     let mut source = Source::new(inner, length);
     let header = header(&mut source)?;
     let (mut blocks, mut entries) = (0_u32, 0_u64);
@@ -75,38 +80,44 @@ pub(super) fn scan(inner: impl Read, length: u64, mut entry: impl FnMut(&[u8], u
             KIND_TRAILER if payload_bytes == TRAILER_PAYLOAD_BYTES => {
                 trailer(&mut source, &mut frame, at_byte, (blocks, entries), count)?;
                 if entries != header.entries {
-                    return Err(Reason::Entries { found: entries, wanted: header.entries });
+                    return Err(RefusalReason::Entries { found: entries, wanted: header.entries });
                 }
                 return Ok(header);
             }
             KIND_BLOCK | KIND_TRAILER => {
-                return Err(Reason::Malformed {
+                return Err(RefusalReason::Malformed {
                     at_byte: at_byte + 4,
                     what: format!("a length of {payload_bytes} bytes"),
                 });
             }
             _ => {
-                return Err(Reason::Malformed { at_byte, what: format!("a part of the unknown kind {kind:08x}") });
+                return Err(RefusalReason::Malformed {
+                    at_byte,
+                    what: format!("a part of the unknown kind {kind:08x}"),
+                });
             }
         }
     }
 }
 
-fn header<R: Read>(source: &mut Source<R>) -> Result<Header, Reason> {
+fn header<R: Read>(source: &mut Source<R>) -> Result<Header, RefusalReason> {
     let part = || "the header".to_owned();
     let mut prefix = Vec::new();
     source.fill(&mut prefix, PREFIX_BYTES, part)?;
     if prefix[..MAGIC.len()] != MAGIC {
-        return Err(Reason::Malformed { at_byte: 0, what: "the file does not begin as a checkpoint does".to_owned() });
+        return Err(RefusalReason::Malformed {
+            at_byte: 0,
+            what: "the file does not begin as a checkpoint does".to_owned(),
+        });
     }
     let format = u32_at(&prefix, 8);
-    // Before the checksum, for another format may have it elsewhere.
+    // Check the version first, because another format may store the checksum elsewhere.
     if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
-        return Err(Reason::Format { found: format, supported: FORMAT });
+        return Err(RefusalReason::Format { found: format, supported: FORMAT });
     }
     let header_bytes = u32_at(&prefix, 12) as usize;
     if header_bytes > HEADER_BYTES_MAX {
-        return Err(Reason::Malformed { at_byte: 12, what: format!("a header of {header_bytes} bytes") });
+        return Err(RefusalReason::Malformed { at_byte: 12, what: format!("a header of {header_bytes} bytes") });
     }
     let mut rest = Vec::new();
     source.fill(&mut rest, header_bytes + 4, part)?;
@@ -115,17 +126,17 @@ fn header<R: Read>(source: &mut Source<R>) -> Result<Header, Reason> {
     crc.update(&prefix);
     crc.update(json);
     if crc.finalize() != u32_at(stored, 0) {
-        return Err(Reason::Checksum { at_byte: 0, part: part() });
+        return Err(RefusalReason::Checksum { at_byte: 0, part: part() });
     }
     source.whole.update(&prefix);
     source.whole.update(&rest);
-    Header::from_json(json).ok_or_else(|| Reason::Malformed {
+    Header::from_json(json).ok_or_else(|| RefusalReason::Malformed {
         at_byte: PREFIX_BYTES as u64,
         what: "the header is not one of this format".to_owned(),
     })
 }
 
-/// Payload and checksum that follow a frame's head.
+/// Reads the payload of a frame and verifies its checksum.
 fn rest_of_frame<R: Read>(
     source: &mut Source<R>,
     head: &mut [u8],
@@ -133,35 +144,35 @@ fn rest_of_frame<R: Read>(
     payload_bytes: usize,
     at_byte: u64,
     part: impl Fn() -> String,
-) -> Result<(), Reason> {
+) -> Result<(), RefusalReason> {
     source.fill(payload, payload_bytes + 4, &part)?;
     let mut crc = crc32fast::Hasher::new();
     crc.update(head);
     crc.update(&payload[..payload_bytes]);
     if crc.finalize() != u32_at(payload, payload_bytes) {
-        return Err(Reason::Checksum { at_byte, part: part() });
+        return Err(RefusalReason::Checksum { at_byte, part: part() });
     }
     Ok(())
 }
 
-/// Checks the trailer, the checksum of the whole, and that nothing follows.
+/// Verifies the trailer and the file checksum, and that no bytes follow.
 fn trailer<R: Read>(
     source: &mut Source<R>,
     head: &mut [u8],
     at_byte: u64,
     seen: (u32, u64),
     blocks: u32,
-) -> Result<(), Reason> {
+) -> Result<(), RefusalReason> {
     let part = || "the trailer".to_owned();
     let mut payload = Vec::new();
     rest_of_frame(source, head, &mut payload, TRAILER_PAYLOAD_BYTES, at_byte, part)?;
     let entries = u64_at(&payload, 0);
     let whole = u128::from(u64_at(&payload, 8)) | u128::from(u64_at(&payload, 16)) << 64;
     if whole != source.whole.digest128() {
-        return Err(Reason::Checksum { at_byte: 0, part: "the whole file".to_owned() });
+        return Err(RefusalReason::Checksum { at_byte: 0, part: "the whole file".to_owned() });
     }
     if (blocks, entries) != seen {
-        return Err(Reason::Malformed {
+        return Err(RefusalReason::Malformed {
             at_byte,
             what: format!(
                 "the trailer counts {blocks} blocks and {entries} entries, the file has {} and {}",
@@ -173,10 +184,10 @@ fn trailer<R: Read>(
     let mut end = Vec::new();
     source.fill(&mut end, END_MAGIC.len(), part)?;
     if end != END_MAGIC {
-        return Err(Reason::Checksum { at_byte: end_at, part: "the end mark".to_owned() });
+        return Err(RefusalReason::Checksum { at_byte: end_at, part: "the end mark".to_owned() });
     }
     if source.position != source.length {
-        return Err(Reason::Malformed {
+        return Err(RefusalReason::Malformed {
             at_byte: source.position,
             what: format!("{} bytes follow the end", source.length - source.position),
         });
@@ -184,10 +195,12 @@ fn trailer<R: Read>(
     Ok(())
 }
 
-/// Hands out the entries of a block whose checksum is right.
-fn walk(payload: &[u8], count: u32, at_byte: u64, entry: &mut impl FnMut(&[u8], usize)) -> Result<(), Reason> {
-    let malformed =
-        || Reason::Malformed { at_byte, what: format!("the lengths of this block's {count} entries do not fit") };
+/// Visits the entries of a verified block.
+fn walk(payload: &[u8], count: u32, at_byte: u64, entry: &mut impl FnMut(&[u8], usize)) -> Result<(), RefusalReason> {
+    let malformed = || RefusalReason::Malformed {
+        at_byte,
+        what: format!("the lengths of this block's {count} entries do not fit"),
+    };
     let mut rest = payload;
     for _ in 0..count {
         let (lengths, after) = rest.split_at_checked(8).ok_or_else(malformed)?;

@@ -7,7 +7,7 @@ use std::{fs, io};
 use hotspare_system::atomic_file;
 use hotspare_windows::changelog::Progress;
 
-use super::directory::{Directory, Listed};
+use super::directory::{Directory, ListedFile};
 
 /// The last damaged file is kept under this name, for diagnosis.
 const DAMAGED: &str = "damaged";
@@ -49,13 +49,13 @@ pub(super) fn prune(folder: &Path) {
 
 /// A set-aside file. The numbers are 0 if its header cannot be read.
 struct Candidate {
-    listed: Listed,
+    listed: ListedFile,
     commit: u64,
     records: u64,
 }
 
 impl Candidate {
-    fn read(listed: Listed) -> Self {
+    fn read(listed: ListedFile) -> Self {
         let progress = listed.header().and_then(|header| Progress::decode(&header.progress).ok());
         let (commit, records) = progress.map_or((0, 0), |progress| (progress.commit, progress.counters.records));
         Self { listed, commit, records }

@@ -43,8 +43,8 @@ fn header_of(entries: &Entries, offset: i64) -> Header {
     }
 }
 
-fn expect() -> Expect {
-    Expect {
+fn expect() -> Requirements {
+    Requirements {
         cluster: "plant".to_owned(),
         kafka_cluster_id: "kafka-a".to_owned(),
         changelog_topic_id: "topic-a".to_owned(),
@@ -57,11 +57,11 @@ fn expect() -> Expect {
     }
 }
 
-fn write(directory: &Directory, header: &Header, entries: &Entries) -> Result<Written, CheckpointError> {
+fn write(directory: &Directory, header: &Header, entries: &Entries) -> Result<WrittenFile, CheckpointError> {
     directory.write(header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)))
 }
 
-fn read(loaded: &mut Loaded) -> Entries {
+fn read(loaded: &mut CheckpointFile) -> Entries {
     let mut entries = Entries::new();
     loaded
         .for_each_entry(|key, value| assert!(entries.insert(key.to_vec(), value.to_vec()).is_none(), "a key twice"))
@@ -70,7 +70,7 @@ fn read(loaded: &mut Loaded) -> Entries {
 }
 
 fn open(folder: &Path) -> Directory {
-    Directory::open(folder.join("3"), Settings { bytes_per_s_max: 0, ..Settings::default() }).unwrap()
+    Directory::open(folder.join("3"), DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() }).unwrap()
 }
 
 fn offsets(directory: &Directory) -> Vec<i64> {
@@ -94,9 +94,9 @@ fn one_small_checkpoint(folder: &Path) -> (Directory, PathBuf, Vec<u8>) {
 }
 
 #[test]
-fn what_was_written_is_read_again_entry_for_entry() {
+fn entries_round_trip() {
     let folder = tempfile::tempdir().unwrap();
-    // None, one block, several blocks, entries larger than a block.
+    // Cases: no entries, one block, several blocks, and entries larger than a block.
     for (offset, entries) in
         [some_entries(0, 0), some_entries(7, 20), some_entries(5000, 300), some_entries(3, 2 * BLOCK_BYTES)]
             .into_iter()
@@ -106,7 +106,7 @@ fn what_was_written_is_read_again_entry_for_entry() {
         let header = header_of(&entries, offset as i64);
         let written = write(&directory, &header, &entries).unwrap();
         assert_eq!(written.bytes, fs::metadata(&written.path).unwrap().len());
-        let (loaded, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+        let (loaded, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
         let mut loaded = loaded.unwrap();
         assert_eq!(refused, []);
         assert_eq!(loaded.header, header);
@@ -116,7 +116,7 @@ fn what_was_written_is_read_again_entry_for_entry() {
 }
 
 #[test]
-fn a_copy_of_the_state_gives_the_same_file_as_a_walk_over_it() {
+fn a_snapshot_and_a_direct_write_produce_the_same_file() {
     let folder = tempfile::tempdir().unwrap();
     let entries = some_entries(3000, 200);
     let header = header_of(&entries, 5);
@@ -130,7 +130,7 @@ fn a_copy_of_the_state_gives_the_same_file_as_a_walk_over_it() {
 }
 
 #[test]
-fn the_name_tells_offset_and_time() {
+fn the_file_name_contains_offset_and_time() {
     let folder = tempfile::tempdir().unwrap();
     let (_, path, _) = one_small_checkpoint(folder.path());
     assert!(path.ends_with("3/00000000000000000010-1700000000010.ckpt"), "{path:?}");
@@ -146,7 +146,7 @@ fn two_are_kept_and_the_newest_is_used() {
     }
     assert_eq!(offsets(&directory), [40, 30]);
     assert_eq!(
-        directory.newest_valid(&expect(), Loaded::check).unwrap().0.unwrap().header.changelog_offset,
+        directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.unwrap().header.changelog_offset,
         Offset(40)
     );
 }
@@ -165,22 +165,22 @@ fn leftovers_of_a_crash_are_removed_when_the_folder_is_opened_for_writing_only()
 }
 
 #[test]
-fn one_that_is_deleted_while_in_use_can_still_be_read() {
+fn an_open_checkpoint_stays_readable_after_deletion() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, ..) = one_small_checkpoint(folder.path());
-    let mut loaded = directory.newest_valid(&expect(), Loaded::check).unwrap().0.unwrap();
+    let mut loaded = directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.unwrap();
     fs::remove_file(&loaded.path).unwrap();
     assert_eq!(read(&mut loaded), some_entries(3, 5));
 }
 
-/// Bytes of format 1, for ever: a later version must read them.
+/// Every future version must be able to read these bytes.
 #[test]
 fn golden_bytes_of_format_1_are_written_and_read() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, path, bytes) = one_small_checkpoint(folder.path());
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, include_str!("golden-format-1.hex").trim());
-    assert_eq!(Loaded::open(&path).unwrap().header, header_of(&some_entries(3, 5), 10));
+    assert_eq!(CheckpointFile::open(&path).unwrap().header, header_of(&some_entries(3, 5), 10));
     drop(directory);
 }
 
@@ -192,5 +192,5 @@ fn a_checkpoint_with_an_origin_has_format_2() {
     let header = Header { origin: Some(origin), ..header_of(&entries, 10) };
     let path = write(&open(folder.path()), &header, &entries).unwrap().path;
     assert_eq!(fs::read(&path).unwrap()[8..12], [2, 0, 0, 0]);
-    assert_eq!(Loaded::open(&path).unwrap().header, header);
+    assert_eq!(CheckpointFile::open(&path).unwrap().header, header);
 }

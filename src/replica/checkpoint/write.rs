@@ -1,4 +1,4 @@
-//! Writing a checkpoint file: from a running walk over the state, or from a copy taken before.
+//! Writes checkpoint files, either directly from the state or from an in-memory snapshot.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::format::{BLOCK_BYTES_MAX, BlockBuilder, Header, encode_start, encode_trailer};
 
-/// What can be wrong while entries are written, without the file's name.
+/// A write error to which the caller adds the file name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EntryError {
     #[error("{0}")]
@@ -19,10 +19,10 @@ pub(super) enum EntryError {
     TooLarge { bytes: usize },
 }
 
-/// Takes the entries of a checkpoint that is being written.
+/// Receives the entries of a checkpoint.
 ///
-/// It never fails to its caller's face, so that it fits a plain walk over the state: after the first error it ignores
-/// what follows, and [`super::Directory::write`] returns that error.
+/// Adding an entry is infallible. After the first error the sink ignores further entries, and
+/// [`super::Directory::write`] returns the error.
 pub struct EntrySink<'a> {
     builder: BlockBuilder,
     write_block: &'a mut dyn FnMut(Vec<u8>) -> io::Result<()>,
@@ -30,7 +30,7 @@ pub struct EntrySink<'a> {
 }
 
 impl EntrySink<'_> {
-    /// Adds one entry. Order does not matter; a key must come once only.
+    /// Adds an entry. Keys must be unique and may come in any order.
     pub fn entry(&mut self, key: &[u8], value: &[u8]) {
         if self.error.is_some() {
             return;
@@ -59,10 +59,9 @@ pub(super) fn collect(
     Ok((sink.builder.entries, sink.builder.digest))
 }
 
-/// A copy of a state's entries in memory, already in blocks.
+/// An in-memory copy of a state, encoded as blocks and as large as the file.
 ///
-/// A replica takes it at memory speed between two changes and gives it to another thread, which writes it at the speed
-/// that is allowed. It needs as much memory as the file has bytes.
+/// A replica takes the snapshot between two commits. A background thread then writes it at the limited rate.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     builder: BlockBuilder,
@@ -72,13 +71,12 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// An empty one.
     #[must_use]
     pub fn new() -> Snapshot {
         Snapshot::default()
     }
 
-    /// Adds one entry. Order does not matter; a key must come once only.
+    /// Adds an entry. Keys must be unique and may come in any order.
     pub fn entry(&mut self, key: &[u8], value: &[u8]) {
         match self.builder.push(key, value) {
             Ok(None) => {}
@@ -87,13 +85,11 @@ impl Snapshot {
         }
     }
 
-    /// Number of entries so far.
     #[must_use]
     pub fn entries(&self) -> u64 {
         self.builder.entries
     }
 
-    /// Their digest so far.
     #[must_use]
     pub fn digest(&self) -> u128 {
         self.builder.digest
@@ -110,7 +106,7 @@ impl Snapshot {
         self.blocks.push(block);
     }
 
-    /// Hands out the blocks, each freed when it is written.
+    /// Passes the blocks to `write_block`, freeing each one after it is written.
     pub(super) fn drain(
         mut self,
         write_block: &mut dyn FnMut(Vec<u8>) -> io::Result<()>,
@@ -128,7 +124,7 @@ impl Snapshot {
     }
 }
 
-/// A checkpoint file on its way to disk.
+/// Writes one checkpoint to a temporary file.
 pub(super) struct FileWriter {
     file: AtomicFile,
     whole: Xxh3,
@@ -162,7 +158,7 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Writes the trailer and brings everything to the device. The file has no name yet.
+    /// Writes the trailer and syncs. The file still has its temporary name.
     pub(super) fn finish(mut self, entries: u64) -> io::Result<(AtomicFile, u64)> {
         let trailer = encode_trailer(self.blocks, entries, self.whole.digest128());
         self.put(&trailer)?;
@@ -179,14 +175,14 @@ impl FileWriter {
     }
 }
 
-/// Keeps an average rate of writing, so that a checkpoint does not take the disk from the Raft log.
+/// Limits the average write rate, so that checkpoints do not starve the Raft log of disk bandwidth.
 struct Throttle {
     bytes_per_s_max: u64,
     begun: Instant,
 }
 
 impl Throttle {
-    /// A rate of 0 means none.
+    /// A rate of 0 disables the limit.
     fn new(bytes_per_s_max: u64) -> Throttle {
         Throttle { bytes_per_s_max, begun: Instant::now() }
     }
@@ -196,7 +192,7 @@ impl Throttle {
     }
 }
 
-/// How long to wait when so many bytes were written in this time; at most a second, for the next block asks again.
+/// The delay that keeps the write within the rate limit, capped at one second per block.
 fn pause(bytes: u64, bytes_per_s_max: u64, elapsed: Duration) -> Duration {
     if bytes_per_s_max == 0 {
         return Duration::ZERO;
@@ -210,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writing_is_held_back_to_the_rate_and_not_below_it() {
+    fn writes_are_throttled_to_the_rate_limit() {
         assert_eq!(pause(50, 100, Duration::from_millis(200)), Duration::from_millis(300));
         assert_eq!(pause(50, 100, Duration::from_millis(500)), Duration::ZERO);
         assert_eq!(pause(50, 100, Duration::from_secs(9)), Duration::ZERO);

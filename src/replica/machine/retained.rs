@@ -6,7 +6,7 @@ use hotspare_types::Offset;
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::store::{Backing, Store};
 
-use super::{Checks, Replica};
+use super::{DigestChecks, Replica};
 use crate::reseed::ReseedCommit;
 
 impl Replica {
@@ -26,7 +26,7 @@ impl Replica {
     /// Whether the state is complete and has the digest of its commit.
     #[must_use]
     pub fn is_proven(&self) -> bool {
-        self.digest_equal() == Some(true) && !self.is_amid && !self.is_reseeding
+        self.digest_equal() == Some(true) && !self.is_mid_commit && !self.is_reseeding
     }
 
     /// Whether the changelog lacks this state, so that the replica must reseed before it commits.
@@ -75,7 +75,7 @@ impl Replica {
     /// An empty replica of the same partition that follows the changelog from its start offset.
     #[must_use]
     pub fn empty_copy(&self, start: Offset) -> Self {
-        let store = Store::backed(Arc::clone(self.semantics()), self.partition(), &self.backing);
+        let store = Store::with_backing(Arc::clone(self.semantics()), self.partition(), &self.backing);
         Self::from_store(store, start).restored(&self.backing, self.reseeded_at)
     }
 
@@ -84,7 +84,7 @@ impl Replica {
     pub fn supersedes(&self, other: &Self) -> bool {
         let rank = |replica: &Self| replica.progress().map(|progress| (progress.epoch, progress.commit));
         let is_foreign =
-            self.origin().zip(other.origin()).is_some_and(|(own, it)| own.foreign(&it.cluster_id).is_some());
+            self.origin().zip(other.origin()).is_some_and(|(own, it)| own.cluster_mismatch(&it.cluster_id).is_some());
         self.is_proven() && (is_foreign || rank(self) >= rank(other))
     }
 
@@ -92,7 +92,7 @@ impl Replica {
     pub fn replace(&mut self, other: Self) {
         self.epoch_seen = self.epoch_seen.max(other.epoch_seen);
         // A difference during a rebuild shows what the changelog lacked. It is no divergence.
-        self.checks = Checks { equal: self.checks.equal + other.checks.equal, ..other.checks };
+        self.checks = DigestChecks { equal: self.checks.equal + other.checks.equal, ..other.checks };
         let devices = other.devices.clone();
         // Dropping a replica unregisters the partition's devices.
         drop(other);
@@ -104,12 +104,12 @@ impl Replica {
         let applied = self.store.apply_changelog(Progress::key(), Some(&commit.progress.encode()));
         debug_assert!(applied.is_ok(), "a progress record of this store: {applied:?}");
         (self.is_detached, self.reseeded_at) = (false, commit.progress.commit);
-        self.wrote(commit.progress.epoch, commit.origin, commit.committed);
+        self.advance_to_own_commit(commit.progress.epoch, commit.origin, commit.committed);
     }
 
-    /// Why the changelog cannot give the state, if a reseed is the repair.
+    /// Describes why the changelog is incomplete, if a reseed would repair it.
     pub(super) fn incompleteness(&self) -> Option<String> {
-        let cause = match (self.is_reseeding, self.is_trimmed && self.doubt.is_some()) {
+        let cause = match (self.is_reseeding, self.is_trimmed && self.mismatch.is_some()) {
             (true, _) => "a reseed of the changelog is unfinished",
             (false, true) => "the start of the changelog was deleted",
             (false, false) => return None,

@@ -2,7 +2,7 @@ use hotspare_kafka::{Message, Topic};
 
 use super::*;
 
-/// A progress record as an active of this epoch writes it, of a state without entries.
+/// The progress record of an empty state.
 fn progress(semantics: &Semantics, epoch: u64, commit: u64, next_input: i64) -> Progress {
     Progress {
         format: hotspare_windows::changelog::VERSION,
@@ -17,7 +17,7 @@ fn progress(semantics: &Semantics, epoch: u64, commit: u64, next_input: i64) -> 
     }
 }
 
-/// A replica that follows these epochs, commits and input offsets, one a changelog offset.
+/// A replica that has applied one progress record for each (epoch, commit, input offset).
 fn follows(records: &[(u64, u64, i64)]) -> Replica {
     let semantics = Arc::new(Semantics::from_toml("[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\n").unwrap());
     let mut replica = Replica::from_store(Store::new(Arc::clone(&semantics), PartitionId(0)), Offset(0));
@@ -66,10 +66,10 @@ fn a_tenure_below_the_changelog_is_noticed_before_it_writes() {
 #[test]
 fn a_tenure_begins_above_the_changelog_or_is_a_renewed_one() {
     let replica = follows(&[(1, 1, 10), (5, 2, 20)]);
-    assert_eq!(replica.may_begin(Epoch(6), false), Eligible::Yes);
-    assert_eq!(replica.may_begin(Epoch(5), true), Eligible::Yes);
+    assert_eq!(replica.may_begin(Epoch(6), false), Eligibility::Yes);
+    assert_eq!(replica.may_begin(Epoch(5), true), Eligibility::Yes);
     for (epoch, renewed) in [(5, false), (4, false), (4, true)] {
-        assert_eq!(replica.may_begin(Epoch(epoch), renewed), Eligible::Overtaken(Epoch(5)));
+        assert_eq!(replica.may_begin(Epoch(epoch), renewed), Eligibility::Overtaken(Epoch(5)));
     }
 }
 
@@ -92,40 +92,40 @@ fn read(active: &mut Replica, offset: i64, second: i64) {
         value: Some(value.as_bytes()),
         headers: Vec::new(),
     };
-    active.read(&record, Offset(offset)).unwrap();
+    active.apply(&record, Offset(offset)).unwrap();
 }
 
-/// Has a standby follow the changelog records of a transaction from this place of them on.
-fn follow(standby: &mut Replica, transaction: &Transaction, from: usize) -> Result<bool, OtherSemantics> {
+/// Applies the changelog records of a transaction to a standby, skipping the first `from` records.
+fn follow(standby: &mut Replica, transaction: &Transaction, from: usize) -> Result<bool, SettingsMismatch> {
     let mut is_commit = Ok(false);
     for Message { key, value, headers, .. } in
         transaction.messages().into_iter().filter(|message| message.topic == Topic::Changelog).skip(from)
     {
         if !headers.is_empty() {
             let headers: Vec<_> = headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
-            standby.note_origin(Origin::of(&headers));
+            standby.set_origin(Origin::from_headers(&headers));
         }
         is_commit = standby.follow(standby.next(), key, value);
     }
     is_commit
 }
 
-/// Commits with the new settings what was read, and gives what that wrote.
+/// Commits the open batch and returns the transaction.
 fn commit(active: &mut Replica, next_input: i64) -> Transaction {
     let transaction = active.transaction(Epoch(1), Offset(next_input));
-    active.committed(&transaction, Committed { changelog_next: Offset(active.next().0 + 10) });
+    active.committed(&transaction, CommitResult { changelog_next: Offset(active.next().0 + 10) });
     transaction
 }
 
 fn change(active: &mut Replica, more: &str, offset: i64) {
-    let next = active.store().changed_rules(&semantics(more), Offset(offset)).unwrap();
+    let next = active.store().plan_reconfiguration(&semantics(more), Offset(offset)).unwrap();
     active.change_settings(next);
 }
 
 #[test]
-fn standbys_go_on_by_other_settings_where_the_active_does_and_a_change_that_kafka_refused_is_taken_back() {
+fn standbys_adopt_new_settings_and_an_uncommitted_change_is_rolled_back() {
     let (mut active, mut standby) = (replica(), replica());
-    active.write_as(Origin::default());
+    active.set_tenure_origin(Origin::default());
     read(&mut active, 0, 1);
     assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
     change(&mut active, "idle_close = \"5s\"\n", 1);
@@ -142,13 +142,13 @@ fn standbys_go_on_by_other_settings_where_the_active_does_and_a_change_that_kafk
 }
 
 #[test]
-fn records_that_came_before_anything_told_of_their_settings_have_the_replica_built_again() {
+fn records_that_precede_their_settings_force_a_rebuild() {
     let (mut active, mut standby) = (replica(), replica());
-    active.write_as(Origin::default());
+    active.set_tenure_origin(Origin::default());
     read(&mut active, 0, 1);
     assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
     change(&mut active, "idle_close = \"5s\"\n", 1);
-    // Compaction has removed the commit that changed them.
+    // Compaction has removed the commit that changed the settings.
     let _gone = commit(&mut active, 1);
     read(&mut active, 1, 2);
     let next = commit(&mut active, 2);

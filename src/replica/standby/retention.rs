@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use hotspare_types::{Offset, PartitionId, Role};
 
-use super::{Command, Owned, Trouble, Worker};
-use crate::machine::{Replica, Worth};
+use super::{Command, FollowError, OwnedReplica, Worker};
+use crate::machine::{Replica, SyncState};
 
 /// Whether a replica is proven, and newer than the retained one.
 pub(super) fn is_best_copy(replica: &Replica, retained: Option<&Replica>) -> bool {
@@ -17,13 +17,14 @@ pub(super) fn is_best_copy(replica: &Replica, retained: Option<&Replica>) -> boo
 
 /// The role and the problem of a standby at the end of the changelog. Drops the retained replica if it is obsolete.
 pub(super) fn judge(
-    worth: Worth,
-    (replica, checkpoints): &mut Owned,
+    worth: SyncState,
+    (replica, checkpoints): &mut OwnedReplica,
     retained: &mut BTreeMap<PartitionId, Box<Replica>>,
     changelog_topic_id: &str,
-) -> Result<(Role, Option<String>), Trouble> {
+) -> Result<(Role, Option<String>), FollowError> {
     let partition = replica.partition();
-    if let Some(copy) = retained.get(&partition).filter(|copy| worth != Worth::Level || !replica.supersedes(copy)) {
+    if let Some(copy) = retained.get(&partition).filter(|copy| worth != SyncState::InSync || !replica.supersedes(copy))
+    {
         let commit = copy.progress().map_or(0, |progress| progress.commit);
         let problem = format!(
             "the changelog lacks the state of commit {commit}, which this replica retains. Keep this node running: the active or its \
@@ -37,13 +38,13 @@ pub(super) fn judge(
     }
     match worth {
         // The changelog has lost the commit that changed the settings.
-        Worth::Level if replica.progress().is_some_and(|it| it.semantics_hash != replica.semantics().hash()) => {
-            Err(Trouble::OtherSettings)
+        SyncState::InSync if replica.progress().is_some_and(|it| it.semantics_hash != replica.semantics().hash()) => {
+            Err(FollowError::OutdatedSettings)
         }
-        Worth::Level => Ok((Role::Standby, replica.warning())),
-        Worth::Lacking(problem) => Ok((Role::Divergent, Some(problem))),
-        Worth::Unreadable(problem) => Err(Trouble::Unreadable(problem)),
-        Worth::Diverged(found) => Err(Trouble::Diverged(found)),
+        SyncState::InSync => Ok((Role::Standby, replica.warning())),
+        SyncState::Incomplete(problem) => Ok((Role::Divergent, Some(problem))),
+        SyncState::Unreadable(problem) => Err(FollowError::Unreadable(problem)),
+        SyncState::Diverged(found) => Err(FollowError::Diverged(found)),
     }
 }
 
@@ -68,7 +69,7 @@ impl Worker {
             self.retained.insert(partition, replica);
         }
         self.statuses.update(partition, |status| status.reseeding = true);
-        self.obey(Command::Follow((empty, checkpoints)));
+        self.handle(Command::Follow((empty, checkpoints)));
         true
     }
 }

@@ -1,4 +1,4 @@
-//! What goes wrong in a simulation, when, and how it ends: drawn from a seed.
+//! Generates a fault schedule from a seed.
 
 use std::time::Duration;
 
@@ -7,39 +7,35 @@ use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 
 use super::{Crash, Cut, HostId};
 
-/// A change for the worse or the better.
+/// The start or end of a fault. A `bool` is true at the start and false at the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// A process ends.
     Crash(HostId, Crash),
-    /// It is started again; its disk is empty if it was lost.
+    /// Restarts a crashed process.
     Start {
-        /// Where.
         host: HostId,
-        /// Whether its disk is empty.
         without_disk: bool,
     },
-    /// A process stops to run, or goes on.
+    /// SIGSTOP and SIGCONT.
     Frozen(HostId, bool),
-    /// No message goes from one host to the other, or does again.
+    /// Drops all messages in one direction between two hosts.
     Cut(Cut, bool),
-    /// Messages take up to so long.
+    /// Sets the maximum network delay.
     Delay(Duration),
-    /// A wall clock is off by so many milliseconds.
+    /// Sets the offset of a wall clock, in milliseconds.
     Clock(HostId, i64),
-    /// A host does not reach Kafka, or does again.
     KafkaCut(HostId, bool),
-    /// The connection by which a host's standbys follow stalls, or goes on; its others work.
+    /// Stalls only the connection over which a host's standbys read the changelog.
     KafkaStall(HostId, bool),
-    /// Nobody gets an answer of Kafka, or all do again.
+    /// Kafka responds to no host.
     KafkaSilent(bool),
-    /// Of 1000 choices that Kafka leaves to chance, so many are unpleasant.
+    /// Sets the fault rate of the Kafka model, per thousand choices.
     KafkaTrouble(u32),
-    /// A producer has a transaction of the input open, or ends it.
+    /// A producer keeps a transaction open in the input topic.
     InputHeld(bool),
-    /// Kafka forgets the transactional ids that are in no transaction.
+    /// Kafka expires all idle transactional ids.
     IdsExpired,
-    /// A host's disk takes so long for each write.
+    /// Sets the duration of each disk sync on a host.
     SlowDisk(HostId, Duration),
 }
 
@@ -48,7 +44,7 @@ pub enum Fault {
 pub struct Dice(ChaCha8Rng);
 
 impl Dice {
-    /// The same for the same seed and purpose.
+    /// Each purpose gets an independent random stream from the same seed.
     #[must_use]
     pub fn new(seed: u64, purpose: u64) -> Self {
         let mut dice = ChaCha8Rng::seed_from_u64(seed);
@@ -56,7 +52,7 @@ impl Dice {
         Self(dice)
     }
 
-    /// A number below `bound`; 0 if that is 0.
+    /// A number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0.next_u64().checked_rem(bound).unwrap_or(0)
     }
@@ -66,39 +62,33 @@ impl Dice {
         self.below(1000) < permille
     }
 
-    /// A time from `least` on and below `most`.
+    /// A duration in `min..max`.
     pub fn time(&mut self, least: Duration, most: Duration) -> Duration {
         let range_ms = u64::try_from(most.saturating_sub(least).as_millis()).unwrap_or(u64::MAX);
         least + Duration::from_millis(self.below(range_ms))
     }
 
-    /// One of the items.
-    ///
-    /// # Panics
-    /// There are none.
+    /// Panics if `items` is empty.
     pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
         let index = usize::try_from(self.below(items.len() as u64)).unwrap_or(0);
         *items.get(index).expect("something to pick from")
     }
 }
 
-/// Where a storm goes.
+/// The parameters of a fault schedule.
 #[derive(Debug, Clone, Copy)]
-pub struct Storm {
-    /// Number of hosts.
+pub struct FaultSchedule {
     pub hosts: usize,
-    /// First moment.
     pub begin: Duration,
-    /// From here on nothing new goes wrong; all has ended.
+    /// All faults have ended by this time.
     pub end: Duration,
-    /// How many faults.
     pub faults: usize,
-    /// Whether there is a Kafka that can suffer too.
+    /// Whether to include Kafka faults.
     pub with_kafka: bool,
 }
 
-impl Storm {
-    /// Faults and their ends, in the order of time.
+impl FaultSchedule {
+    /// The start and end of each fault, in chronological order.
     #[must_use]
     pub fn draw(&self, seed: u64) -> Vec<(Duration, Fault)> {
         let mut dice = Dice::new(seed, 1);
@@ -124,7 +114,8 @@ impl Storm {
         match dice.below(if self.with_kafka { 20 } else { 12 }) {
             0..4 => {
                 let how = dice.pick(&[Crash::Process, Crash::Process, Crash::Power]);
-                // More than one lost disk of three may be a lost majority, of which nobody promises anything.
+                // Lose at most one disk: a second loss could destroy the Raft majority, which is outside the
+                // guarantees.
                 let without_disk = !*disk_lost && dice.chance(150);
                 *disk_lost |= without_disk;
                 (vec![Fault::Crash(host, how)], vec![Fault::Start { host, without_disk }])

@@ -1,4 +1,4 @@
-//! libc's clocks and random numbers, replaced in a thread that simulates.
+//! Overrides libc's clocks and random numbers in the simulation thread.
 #![allow(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
@@ -8,20 +8,20 @@ use std::time::Duration;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 
-/// Where simulated clocks begin: 2026-01-01.
+/// Simulated wall clocks start at 2026-01-01.
 const WALL_BEGIN: Duration = Duration::from_secs(1_767_225_600);
-/// A monotonic clock does not begin at 0: ages of things before the begin are computed from it.
+/// The monotonic clock starts above 0, so that subtracting a duration from an `Instant` cannot underflow.
 const MONOTONIC_BEGIN: Duration = Duration::from_secs(1_000_000);
 
 thread_local! {
-    /// Time since the begin of the simulation; none in other threads.
+    /// The elapsed simulated time; `None` outside the simulation thread.
     static NOW: Cell<Option<Duration>> = const { Cell::new(None) };
-    /// By how much the wall clock of the host that runs is off.
+    /// The wall-clock offset of the running host.
     static WALL_OFFSET_MS: Cell<i64> = const { Cell::new(0) };
     static ENTROPY: RefCell<Option<ChaCha8Rng>> = const { RefCell::new(None) };
 }
 
-/// From here on this thread has the simulation's clock and its random numbers.
+/// Switches this thread to the simulated clock and seeded randomness.
 pub(super) fn begin(seed: u64) {
     let (clock, random) = (clock_gettime as *const (), getrandom as *const ());
     std::hint::black_box((clock, random)); // or the linker would take libc's
@@ -38,11 +38,11 @@ pub(super) fn set_wall_offset_ms(offset_ms: i64) {
 }
 
 /// # Safety
-/// As POSIX has it: `to` is to be written to.
+/// `to` must be valid for writes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: c_int, to: *mut libc::timespec) -> c_int {
     let Some(now) = NOW.get() else {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that `to` is writable.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, c_long::from(clock), to) } as c_int;
     };
     let time = match clock {
@@ -54,24 +54,24 @@ unsafe extern "C" fn clock_gettime(clock: c_int, to: *mut libc::timespec) -> c_i
         _ => MONOTONIC_BEGIN + now,
     };
     let time = libc::timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that `to` is writable.
     unsafe { to.write(time) };
     0
 }
 
 /// # Safety
-/// As Linux has it: `length` bytes from `buffer` on are to be written to.
+/// `buffer` must be valid for writes of `length` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
     ENTROPY.with_borrow_mut(|entropy| match entropy {
         Some(_) if length == 0 => 0,
         Some(entropy) => {
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller guarantees that the buffer is writable.
             let bytes = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
             entropy.fill_bytes(bytes);
             length.cast_signed()
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that the buffer is writable.
         None => unsafe { libc::syscall(libc::SYS_getrandom, buffer, length, flags) as isize },
     })
 }

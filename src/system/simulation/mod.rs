@@ -1,12 +1,11 @@
-//! A deterministic simulation of hosts: one operating-system thread runs everything, by a virtual clock and in an order that is
-//! drawn from a seed.
+//! A deterministic simulation of hosts. One OS thread runs everything on a virtual clock, in an order derived from a
+//! seed.
 //!
-//! A host runs one process: an async runtime of its own, whose time is stepped, and threads, which are coroutines that give
-//! control back wherever they sleep, wait for a channel or wait for a request. Nothing runs at the same time as anything
-//! else, so the same seed gives the same course, whose [`Simulation::trace`] is a hash of all steps. A process that crashes is
-//! forgotten in the middle of what it does, without unwinding, as SIGKILL does it; a frozen one is not run for a while.
+//! Each host runs one process with its own tokio runtime. Its threads are coroutines that yield whenever they would
+//! block. Nothing runs concurrently, so the same seed gives the same [`Simulation::trace`]. A crashed process is
+//! dropped without unwinding, as by SIGKILL.
 //!
-//! One operating-system process runs one simulation, for tokio and the standard library number things over a whole process.
+//! An OS process runs only one simulation, because tokio and std assign process-wide ids.
 
 mod interpose;
 mod network;
@@ -24,17 +23,17 @@ use std::{fmt, io};
 pub use network::Cut;
 pub use scheduler::{Crash, HostId, Simulation, kill_here};
 
-/// An id of a simulated thread, process or connection: they are numbered as they are made.
+/// The sequential id of a simulated thread, process or connection.
 type Number = u64;
 
-/// Runs at once what blocks only on the disk.
+/// Runs the closure immediately. It must block only on the disk.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> std::future::Ready<Result<T, Never>> {
     std::future::ready(Ok(work()))
 }
 
-/// The error of work that was run at once: there is none.
+/// The error type of [`spawn_blocking`], which cannot fail.
 #[derive(Debug, Clone, Copy)]
 pub enum Never {}
 

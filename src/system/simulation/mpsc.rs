@@ -1,4 +1,4 @@
-//! Channels between simulated threads, by the names of `std::sync::mpsc`.
+//! `std::sync::mpsc` for simulated threads.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -11,9 +11,9 @@ use crate::sync::{Mutex, MutexGuard};
 
 struct Queue<T> {
     items: VecDeque<T>,
-    /// Items that may wait; none for any number.
+    /// The capacity; `None` if unbounded.
     bound: Option<usize>,
-    /// Somebody waits to receive: only then a channel without room takes an item.
+    /// Whether a receiver is waiting. Only then does a rendezvous channel accept an item.
     awaited: bool,
     senders: usize,
     has_receiver: bool,
@@ -29,28 +29,21 @@ fn make<T>(bound: Option<usize>) -> Shared<T> {
     Arc::new(Mutex::new(Queue { items: VecDeque::new(), bound, awaited: false, senders: 1, has_receiver: true }))
 }
 
-/// See [`std::sync::mpsc::channel`].
 #[must_use]
 pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let queue = make(None);
     (Sender(Arc::clone(&queue)), Receiver(queue))
 }
 
-/// See [`std::sync::mpsc::sync_channel`].
 #[must_use]
 pub fn sync_channel<T>(bound: usize) -> (SyncSender<T>, Receiver<T>) {
     let queue = make(Some(bound));
     (SyncSender(Arc::clone(&queue)), Receiver(queue))
 }
 
-/// See [`std::sync::mpsc::Sender`].
 pub struct Sender<T>(Shared<T>);
 
 impl<T> Sender<T> {
-    /// Puts an item in.
-    ///
-    /// # Errors
-    /// The receiver is gone.
     pub fn send(&self, item: T) -> Result<(), SendError<T>> {
         let mut queue = lock(&self.0);
         if !queue.has_receiver {
@@ -61,17 +54,10 @@ impl<T> Sender<T> {
     }
 }
 
-/// See [`std::sync::mpsc::SyncSender`].
 pub struct SyncSender<T>(Shared<T>);
 
 impl<T> SyncSender<T> {
-    /// Puts an item in as soon as there is room.
-    ///
-    /// # Errors
-    /// The receiver is gone.
-    ///
-    /// # Panics
-    /// When there is no room and who calls is no simulated thread.
+    /// Blocks while the channel is full, which panics outside a simulated thread.
     pub fn send(&self, item: T) -> Result<(), SendError<T>> {
         loop {
             let mut queue = lock(&self.0);
@@ -84,19 +70,14 @@ impl<T> SyncSender<T> {
                 return Ok(());
             }
             drop(queue);
-            scheduler::give_way();
+            scheduler::yield_now();
         }
     }
 }
 
-/// See [`std::sync::mpsc::Receiver`].
 pub struct Receiver<T>(Shared<T>);
 
 impl<T> Receiver<T> {
-    /// Takes an item if there is one.
-    ///
-    /// # Errors
-    /// There is none, now or ever.
     pub fn try_recv(&self) -> Result<T, TryRecvError> {
         let mut queue = lock(&self.0);
         match queue.items.pop_front() {
@@ -106,18 +87,10 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits for an item.
-    ///
-    /// # Errors
-    /// There is none and there will be none.
     pub fn recv(&self) -> Result<T, RecvError> {
         self.recv_timeout(Duration::MAX).map_err(|_| RecvError)
     }
 
-    /// Waits for an item for at most so long.
-    ///
-    /// # Errors
-    /// None came, or there will be none.
     pub fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         let until = scheduler::with(|shared| shared.now()).saturating_add(timeout);
         let result = loop {
@@ -130,7 +103,7 @@ impl<T> Receiver<T> {
                 Err(TryRecvError::Empty) => {}
             }
             lock(&self.0).awaited = true;
-            scheduler::give_way();
+            scheduler::yield_now();
         };
         lock(&self.0).awaited = false;
         result

@@ -1,4 +1,4 @@
-//! Sockets of simulated processes, by the names of `tokio::net`.
+//! `tokio::net` for simulated processes.
 
 use std::future::poll_fn;
 use std::io;
@@ -9,29 +9,21 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Number;
-use super::network::{EndId, Ended};
+use super::network::{CloseReason, SocketId};
 use super::scheduler::with;
 
-/// See [`tokio::net::TcpListener`]. Addresses are the name of a host, a colon and a port.
+/// Addresses have the form `host:port`, with the name of a simulated host.
 #[derive(Debug)]
 pub struct TcpListener {
     address: String,
 }
 
 impl TcpListener {
-    /// Begins to listen.
-    ///
-    /// # Errors
-    /// The address is in use.
     pub async fn bind(address: &str) -> io::Result<Self> {
         let address = address.to_owned();
         if with(|shared| shared.listen(&address)) { Ok(Self { address }) } else { Err(io::ErrorKind::AddrInUse.into()) }
     }
 
-    /// The next connection, and nothing to tell of who dialled.
-    ///
-    /// # Errors
-    /// Never.
     pub async fn accept(&self) -> io::Result<(TcpStream, ())> {
         let end = poll_fn(|context| {
             let next = with(|shared| shared.accept(&self.address, context.waker()));
@@ -55,7 +47,6 @@ impl Drop for Dial {
     }
 }
 
-/// See [`tokio::net::TcpStream`].
 #[derive(Debug)]
 pub struct TcpStream {
     reading: OwnedReadHalf,
@@ -63,15 +54,12 @@ pub struct TcpStream {
 }
 
 impl TcpStream {
-    fn new(id: EndId) -> Self {
+    fn new(id: SocketId) -> Self {
         let (reading, writing) = (Half(id), Half(id));
         Self { reading: OwnedReadHalf(Arc::new(reading)), writing: OwnedWriteHalf(Arc::new(writing)) }
     }
 
-    /// Connects.
-    ///
-    /// # Errors
-    /// Nobody listens there, or no host has this name. Where there is no way to the host, it waits for ever.
+    /// Never completes if the host is unreachable.
     pub async fn connect(address: &str) -> io::Result<Self> {
         let number = with(|shared| shared.dial(address)).ok_or(io::ErrorKind::NotFound)?;
         let dial = Dial(number);
@@ -81,15 +69,10 @@ impl TcpStream {
         outcome.await.map(Self::new).map_err(|()| io::ErrorKind::ConnectionRefused.into())
     }
 
-    /// Nothing waits to be sent here anyway.
-    ///
-    /// # Errors
-    /// Never.
     pub fn set_nodelay(&self, _: bool) -> io::Result<()> {
         Ok(())
     }
 
-    /// The two directions.
     #[must_use]
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         (self.reading, self.writing)
@@ -120,9 +103,9 @@ impl AsyncWrite for TcpStream {
     }
 }
 
-/// A share of one end, which is closed with the last.
+/// One half of a socket. The socket closes when both halves are dropped.
 #[derive(Debug)]
-struct Half(EndId);
+struct Half(SocketId);
 
 impl Drop for Half {
     fn drop(&mut self) {
@@ -130,11 +113,9 @@ impl Drop for Half {
     }
 }
 
-/// See [`tokio::net::tcp::OwnedReadHalf`].
 #[derive(Debug)]
 pub struct OwnedReadHalf(Arc<Half>);
 
-/// See [`tokio::net::tcp::OwnedWriteHalf`].
 #[derive(Debug)]
 pub struct OwnedWriteHalf(Arc<Half>);
 
@@ -144,7 +125,7 @@ impl AsyncRead for OwnedReadHalf {
             let Some(end) = shared.end(self.0.0) else {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             };
-            if end.ended == Some(Ended::Reset) {
+            if end.ended == Some(CloseReason::Reset) {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
             if end.received.is_empty() && end.ended.is_none() {
@@ -163,7 +144,7 @@ impl AsyncRead for OwnedReadHalf {
 impl AsyncWrite for OwnedWriteHalf {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         with(|shared| {
-            if shared.end(self.0.0).is_none_or(|end| end.ended == Some(Ended::Reset)) {
+            if shared.end(self.0.0).is_none_or(|end| end.ended == Some(CloseReason::Reset)) {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }
             shared.write(self.0.0, bytes, context.waker()).map_or(Poll::Pending, |sent| Poll::Ready(Ok(sent)))
@@ -180,7 +161,6 @@ impl AsyncWrite for OwnedWriteHalf {
     }
 }
 
-/// By its name in `tokio::net::tcp`.
 pub mod tcp {
     pub use super::{OwnedReadHalf, OwnedWriteHalf};
 }

@@ -1,4 +1,4 @@
-//! The network between simulated hosts: connections as TCP gives them, with delays, cuts, resets and refusals.
+//! Simulated TCP between hosts, with delays, partitions, resets and refused connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -8,28 +8,26 @@ use std::time::Duration;
 use super::Number;
 use super::scheduler::{HostId, Shared};
 
-/// Most time until a segment that found no way is sent again.
+/// The maximum delay before a lost segment is retransmitted.
 const RESEND_MAX: Duration = Duration::from_millis(200);
-/// Bytes on the way of one direction; more have to wait.
+/// The maximum bytes in flight in one direction. Further writes block.
 pub(super) const WINDOW_BYTES: usize = 256 * 1024;
 
 /// One direction between two hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cut {
-    /// Who sends.
     pub from: HostId,
-    /// Who does not receive.
     pub to: HostId,
 }
 
-/// One end of a connection: its number and which of the two it is.
+/// Identifies one of the two sockets of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct EndId {
+pub(super) struct SocketId {
     connection: Number,
     is_dialler: bool,
 }
 
-impl EndId {
+impl SocketId {
     fn other(self) -> Self {
         Self { is_dialler: !self.is_dialler, ..self }
     }
@@ -42,31 +40,29 @@ enum Segment {
     Reset,
 }
 
-/// How the incoming direction of an end has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum CloseReason {
     Finished,
     Reset,
 }
 
-/// An end of a connection, with what comes to it.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct Socket {
     host: HostId,
     peer: HostId,
     on_the_way: VecDeque<(Duration, Segment)>,
     bytes_on_the_way: usize,
     pub(super) received: VecDeque<u8>,
-    pub(super) ended: Option<Ended>,
-    /// Halves that the process still holds.
+    pub(super) ended: Option<CloseReason>,
+    /// The number of read and write halves that the process still holds.
     halves: u8,
-    /// Its host knows nothing of it any more.
+    /// The host has closed the socket or lost it in a crash.
     is_gone: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
 }
 
-impl End {
+impl Socket {
     fn new(host: HostId, peer: HostId) -> Self {
         Self {
             host,
@@ -88,9 +84,9 @@ impl End {
 }
 
 #[derive(Debug)]
-struct Listening {
+struct Listener {
     host: HostId,
-    backlog: VecDeque<EndId>,
+    backlog: VecDeque<SocketId>,
     waker: Option<Waker>,
 }
 
@@ -100,19 +96,18 @@ struct Dial {
     to: HostId,
     address: String,
     arrives_at: Duration,
-    outcome: Option<Result<EndId, ()>>,
+    outcome: Option<Result<SocketId, ()>>,
     waker: Option<Waker>,
 }
 
-/// All hosts' sockets.
 pub(super) struct Network {
     names: Vec<String>,
     powered: BTreeSet<HostId>,
     cuts: BTreeSet<Cut>,
     pub(super) delay_max: Duration,
-    ends: BTreeMap<EndId, End>,
+    ends: BTreeMap<SocketId, Socket>,
     connections_made: Number,
-    listening: BTreeMap<String, Listening>,
+    listening: BTreeMap<String, Listener>,
     dials: BTreeMap<Number, Dial>,
     dials_made: Number,
 }
@@ -148,7 +143,7 @@ impl Network {
         self.powered.contains(&from) && self.powered.contains(&to) && !self.cuts.contains(&Cut { from, to })
     }
 
-    /// The sockets of a host's process are gone.
+    /// Drops all sockets of a crashed process.
     pub(super) fn crash(&mut self, host: HostId, loses_power: bool, now: Duration) {
         self.listening.retain(|_, listening| listening.host != host);
         self.dials.retain(|_, dial| dial.from != host);
@@ -165,7 +160,7 @@ impl Network {
         }
     }
 
-    fn forget(&mut self, id: EndId) {
+    fn forget(&mut self, id: SocketId) {
         if let Some(end) = self.ends.get_mut(&id) {
             end.is_gone = true;
             end.halves = 0;
@@ -178,8 +173,7 @@ impl Network {
         }
     }
 
-    /// Sends a segment from an end to the other one.
-    fn send(&mut self, from: EndId, segment: Segment, arrives_at: Duration) {
+    fn send(&mut self, from: SocketId, segment: Segment, arrives_at: Duration) {
         let Some(end) = self.ends.get_mut(&from.other()).filter(|end| !end.is_gone) else { return };
         let after = end.on_the_way.back().map_or(Duration::ZERO, |(at, _)| *at);
         if let Segment::Data(bytes) = &segment {
@@ -188,7 +182,7 @@ impl Network {
         end.on_the_way.push_back((arrives_at.max(after), segment));
     }
 
-    /// Lets arrive what is due.
+    /// Delivers the segments that are due.
     pub(super) fn deliver(shared: &mut Shared) {
         let ids: Vec<_> =
             shared.network.ends.iter().filter(|(_, e)| !e.on_the_way.is_empty()).map(|(id, _)| *id).collect();
@@ -197,11 +191,11 @@ impl Network {
         }
         let dials: Vec<_> = shared.network.dials.keys().copied().collect();
         for number in dials {
-            Self::answer(shared, number);
+            Self::complete_dial(shared, number);
         }
     }
 
-    fn deliver_to(shared: &mut Shared, id: EndId) {
+    fn deliver_to(shared: &mut Shared, id: SocketId) {
         loop {
             let (now, resend) = (shared.now(), shared.draw(RESEND_MAX.as_millis() as u64));
             let network = &mut shared.network;
@@ -210,7 +204,7 @@ impl Network {
             if end.on_the_way.front().is_none_or(|(at, _)| *at > now) {
                 return;
             }
-            // What a host sent before it lost its power is on the way.
+            // Segments still arrive if the sender has lost power since sending them.
             let passes = network.powered.contains(&host) && !network.cuts.contains(&Cut { from: peer, to: host });
             let Some(end) = network.ends.get_mut(&id) else { return };
             if !passes {
@@ -231,9 +225,9 @@ impl Network {
                     end.bytes_on_the_way -= bytes.len();
                     end.received.extend(bytes);
                 }
-                Segment::Finish if is_open => end.ended = Some(Ended::Finished),
+                Segment::Finish if is_open => end.ended = Some(CloseReason::Finished),
                 Segment::Reset => {
-                    end.ended = Some(Ended::Reset);
+                    end.ended = Some(CloseReason::Reset);
                     end.on_the_way.clear();
                 }
                 Segment::Finish => {}
@@ -246,8 +240,8 @@ impl Network {
         }
     }
 
-    /// A host that knows nothing of the connection answers with a reset.
-    fn answer(shared: &mut Shared, number: Number) {
+    /// Accepts or refuses a connection attempt.
+    fn complete_dial(shared: &mut Shared, number: Number) {
         let now = shared.now();
         let network = &mut shared.network;
         let Some(dial) = network.dials.get(&number) else { return };
@@ -256,13 +250,14 @@ impl Network {
             return;
         }
         let connection = network.connections_made + 1;
-        let (dialler, listener) = (EndId { connection, is_dialler: true }, EndId { connection, is_dialler: false });
+        let (dialler, listener) =
+            (SocketId { connection, is_dialler: true }, SocketId { connection, is_dialler: false });
         let outcome = match network.listening.get_mut(&dial.address) {
             None => Err(()),
             Some(listening) => {
                 network.connections_made = connection;
-                network.ends.insert(dialler, End::new(from, to));
-                network.ends.insert(listener, End::new(to, from));
+                network.ends.insert(dialler, Socket::new(from, to));
+                network.ends.insert(listener, Socket::new(to, from));
                 listening.backlog.push_back(listener);
                 listening.waker.take().into_iter().for_each(Waker::wake);
                 Ok(dialler)
@@ -276,7 +271,6 @@ impl Network {
     }
 }
 
-/// What the sockets of a process do.
 impl Shared {
     fn delay(&mut self) -> Duration {
         let max_us = u64::try_from(self.network.delay_max.as_micros()).unwrap_or(u64::MAX);
@@ -288,11 +282,11 @@ impl Shared {
         if self.network.listening.contains_key(address) {
             return false;
         }
-        self.network.listening.insert(address.to_owned(), Listening { host, backlog: VecDeque::new(), waker: None });
+        self.network.listening.insert(address.to_owned(), Listener { host, backlog: VecDeque::new(), waker: None });
         true
     }
 
-    pub(super) fn accept(&mut self, address: &str, waker: &Waker) -> Option<EndId> {
+    pub(super) fn accept(&mut self, address: &str, waker: &Waker) -> Option<SocketId> {
         let listening = self.network.listening.get_mut(address)?;
         let next = listening.backlog.pop_front();
         if next.is_none() {
@@ -302,7 +296,7 @@ impl Shared {
     }
 
     pub(super) fn stop_listening(&mut self, address: &str) {
-        let own = |listening: &Listening| Some(listening.host) == self.current;
+        let own = |listening: &Listener| Some(listening.host) == self.current;
         if self.network.listening.get(address).is_some_and(own) {
             let left = self.network.listening.remove(address).map(|listening| listening.backlog).unwrap_or_default();
             for end in left {
@@ -312,13 +306,13 @@ impl Shared {
         }
     }
 
-    /// Begins to connect; none if no host has this name.
+    /// Starts a connection attempt. Returns `None` if the host name is unknown.
     pub(super) fn dial(&mut self, address: &str) -> Option<Number> {
         let from = self.current?;
         let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
         let to = HostId(self.network.names.iter().position(|known| known == name)?);
         let arrives_at = self.delay();
-        // A first segment that finds no way is not sent again before who dials has given up.
+        // A lost SYN is not retransmitted, because the caller times out first.
         let passes = self.network.passes(from, to) && self.network.passes(to, from);
         let arrives_at = if passes { arrives_at } else { Duration::MAX };
         self.network.dials_made += 1;
@@ -328,7 +322,7 @@ impl Shared {
         Some(number)
     }
 
-    pub(super) fn dialled(&mut self, number: Number, waker: &Waker) -> Option<Result<EndId, ()>> {
+    pub(super) fn dialled(&mut self, number: Number, waker: &Waker) -> Option<Result<SocketId, ()>> {
         let dial = self.network.dials.get_mut(&number)?;
         let outcome = dial.outcome.take();
         if outcome.is_none() {
@@ -344,12 +338,12 @@ impl Shared {
         }
     }
 
-    pub(super) fn end(&mut self, id: EndId) -> Option<&mut End> {
+    pub(super) fn end(&mut self, id: SocketId) -> Option<&mut Socket> {
         self.network.ends.get_mut(&id).filter(|end| !end.is_gone)
     }
 
-    /// Sends bytes; gives how many, none if there is no room now.
-    pub(super) fn write(&mut self, id: EndId, bytes: &[u8], waker: &Waker) -> Option<usize> {
+    /// Returns the number of bytes sent, or `None` if the window is full.
+    pub(super) fn write(&mut self, id: SocketId, bytes: &[u8], waker: &Waker) -> Option<usize> {
         let arrives_at = self.delay();
         let on_the_way = self.network.ends.get(&id.other()).map_or(0, |other| other.bytes_on_the_way);
         let room = WINDOW_BYTES.saturating_sub(on_the_way);
@@ -359,7 +353,7 @@ impl Shared {
         }
         let sent = bytes.get(..room.min(bytes.len())).unwrap_or(bytes);
         if self.network.ends.get(&id.other()).is_none_or(|other| other.is_gone) {
-            // Nobody there knows of it: the answer is a reset, if one can come.
+            // The peer's socket is gone, so its host responds with a reset if it is reachable.
             self.reset_from_peer(id, arrives_at);
         } else {
             self.network.send(id, Segment::Data(sent.to_vec()), arrives_at);
@@ -367,20 +361,19 @@ impl Shared {
         Some(sent.len())
     }
 
-    fn reset_from_peer(&mut self, id: EndId, arrives_at: Duration) {
+    fn reset_from_peer(&mut self, id: SocketId, arrives_at: Duration) {
         let Some(end) = self.end(id) else { return };
         if end.on_the_way.is_empty() {
             end.on_the_way.push_back((arrives_at, Segment::Reset));
         }
     }
 
-    pub(super) fn finish(&mut self, id: EndId) {
+    pub(super) fn finish(&mut self, id: SocketId) {
         let arrives_at = self.delay();
         self.network.send(id, Segment::Finish, arrives_at);
     }
 
-    /// One half of a connection is dropped by its process.
-    pub(super) fn close_half(&mut self, id: EndId) {
+    pub(super) fn close_half(&mut self, id: SocketId) {
         let arrives_at = self.delay();
         let Some(end) = self.end(id) else { return };
         end.halves = end.halves.saturating_sub(1);

@@ -1,4 +1,4 @@
-//! Who runs next, and what the time is.
+//! Schedules simulated threads and advances the virtual clock.
 #![allow(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
@@ -19,26 +19,24 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::network::{Cut, Network};
 use super::{Number, interpose};
 
-/// How far time goes with each step.
 const STEP: Duration = Duration::from_millis(1);
 const STACK_BYTES: usize = 1 << 20;
-/// A thread that is run so often while another one waits for its end does not end.
+/// A joined thread that has not finished after this many turns is considered stuck.
 const JOIN_TURNS_MAX: usize = 100_000;
 
 /// A host, numbered from 0 as they were added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(pub usize);
 
-/// How a process ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
-    /// It is killed; the kernel resets its connections and refuses new ones.
+    /// The process is killed. The kernel resets its connections and refuses new ones.
     Process,
-    /// The power fails: its peers hear nothing any more.
+    /// The host loses power, and its peers receive no reset.
     Power,
 }
 
-/// What all parts of a simulation share. Never borrowed while anything simulated runs.
+/// The global state of a simulation. It is never borrowed while simulated code runs.
 pub(super) struct Shared {
     pub(super) random: ChaCha8Rng,
     pub(super) network: Network,
@@ -57,7 +55,7 @@ struct Host {
     disk_delay: Duration,
     is_running: bool,
     is_frozen: bool,
-    /// It has ended itself; nothing of it runs any more.
+    /// The process has killed itself and is no longer scheduled.
     is_killed: bool,
 }
 
@@ -65,26 +63,23 @@ struct Thread {
     host: HostId,
     name: String,
     wake_at: Duration,
-    /// None while it runs.
+    /// `None` while the thread is running.
     coroutine: Option<Coroutine<(), Duration, ()>>,
 }
 
 thread_local! {
     static SHARED: RefCell<Option<Shared>> = const { RefCell::new(None) };
-    /// The way back of the simulated thread that runs.
+    /// The yielder of the running coroutine.
     static YIELDER: Cell<Option<*const Yielder<(), Duration>>> = const { Cell::new(None) };
 }
 
-/// Gives access to what is shared.
-///
-/// # Panics
-/// Outside of a simulation.
+/// Borrows the global state. Panics outside a simulation.
 pub(super) fn with<T>(action: impl FnOnce(&mut Shared) -> T) -> T {
     SHARED.with_borrow_mut(|shared| action(shared.as_mut().expect("no simulation runs in this thread")))
 }
 
 impl Shared {
-    /// Notes a step of the course.
+    /// Adds an event to the trace hash.
     pub(super) fn note(&mut self, what: &str, numbers: &[u64]) {
         self.trace.update(what.as_bytes());
         for number in numbers {
@@ -109,28 +104,24 @@ impl Shared {
     }
 }
 
-/// Gives control back until a time; returns when the scheduler comes back.
-///
-/// # Panics
-/// In code that does not run in a simulated thread: there it would block a whole host.
+/// Yields to the scheduler until the given time. Panics outside a simulated thread, where blocking would stall the
+/// whole host.
 pub(super) fn suspend(until: Duration) {
     let yielder = YIELDER.get().expect("a call that blocks, outside of a simulated thread");
-    // SAFETY: it was set by the coroutine that runs just now, on whose stack it lives.
+    // SAFETY: the running coroutine set this pointer, and the yielder lives on that coroutine's stack.
     unsafe { (*yielder).suspend(until) };
     YIELDER.set(Some(yielder));
 }
 
-/// Waits for so long.
 pub(super) fn pause(time: Duration) {
     suspend(with(|shared| shared.now) + time);
 }
 
-/// Lets everybody else run, once.
-pub(super) fn give_way() {
+pub(super) fn yield_now() {
     suspend(Duration::ZERO);
 }
 
-/// Waits as long as a write takes on the disk of the host that runs. What is no thread does not wait: it would block the host.
+/// Sleeps for the disk delay of the running host. Async tasks skip the delay, because they would block the whole host.
 pub(super) fn wait_for_disk() {
     let delay = with(|shared| {
         let host = shared.current.and_then(|HostId(index)| shared.hosts.get(index));
@@ -141,7 +132,7 @@ pub(super) fn wait_for_disk() {
     }
 }
 
-/// Makes a thread of the host that runs.
+/// Spawns a thread on the running host.
 pub(super) fn spawn(name: String, body: impl FnOnce() + 'static) -> Number {
     with(|shared| {
         let host = shared.current.expect("a thread belongs to a host");
@@ -161,7 +152,7 @@ pub(super) fn spawn(name: String, body: impl FnOnce() + 'static) -> Number {
     })
 }
 
-/// Runs a thread until it gives control back; false if there is no such thread any more.
+/// Runs a thread until it yields. Returns false if the thread no longer exists.
 fn resume(number: Number) -> bool {
     let taken = with(|shared| {
         let Shared { threads, hosts, .. } = shared;
@@ -189,13 +180,13 @@ fn resume(number: Number) -> bool {
             shared.threads.remove(&number);
             shared.stacks.push(coroutine.into_stack());
         }
-        // The panic hook has told.
+        // The panic hook has already recorded the failure.
         Err(_) => drop(shared.threads.remove(&number)),
     });
     true
 }
 
-/// Runs another thread to its end, for code that is no simulated thread and must wait for it.
+/// Runs a thread to completion, for callers that cannot yield.
 pub(super) fn finish(number: Number) {
     for _ in 0..JOIN_TURNS_MAX {
         if !resume(number) {
@@ -205,8 +196,8 @@ pub(super) fn finish(number: Number) {
     panic!("a thread that is waited for does not end");
 }
 
-/// Ends the process that calls it, as if by SIGKILL: its thread does not go on from here, and nobody else of it runs. An async
-/// task goes on to its next wait.
+/// Kills the calling process, like SIGKILL. A thread never returns from this call; an async task runs until its next
+/// await.
 pub fn kill_here() {
     with(|shared| {
         let Some(HostId(index)) = shared.current else { return };
@@ -220,7 +211,7 @@ pub fn kill_here() {
     }
 }
 
-/// Whose code runs from here on; gives who was before.
+/// Sets the running host and returns the previous one.
 fn enter(host: Option<HostId>) -> Option<HostId> {
     with(|shared| {
         let offset_ms = host.and_then(|HostId(index)| shared.hosts.get(index)).map_or(0, |host| host.wall_offset_ms);
@@ -229,24 +220,20 @@ fn enter(host: Option<HostId>) -> Option<HostId> {
     })
 }
 
-/// A process that runs on a host.
 struct Process {
     runtime: Runtime,
     main: JoinHandle<()>,
-    /// Up to when its runtime was stepped.
+    /// The time to which the tokio clock has been advanced.
     stepped_to: Duration,
 }
 
-/// The simulation of this thread. It ends with the thread.
 pub struct Simulation {
     processes: BTreeMap<HostId, Process>,
 }
 
 impl Simulation {
-    /// Begins a simulation; from here on this thread has its clock and its random numbers.
-    ///
-    /// # Panics
-    /// When there is one in this thread already.
+    /// Switches this thread to the simulated clock and seeded randomness. Panics if the thread already runs a
+    /// simulation.
     #[must_use]
     pub fn new(seed: u64, host_names: &[&str]) -> Self {
         interpose::begin(seed);
@@ -266,7 +253,7 @@ impl Simulation {
         Self { processes: BTreeMap::new() }
     }
 
-    /// Time since the begin.
+    /// The elapsed simulated time.
     #[must_use]
     pub fn now(&self) -> Duration {
         with(|shared| shared.now)
@@ -278,15 +265,12 @@ impl Simulation {
         with(|shared| shared.trace.digest())
     }
 
-    /// Adds something that was seen to the trace.
+    /// Adds an observation to the trace hash.
     pub fn note(&self, what: &str) {
         with(|shared| shared.note(what, &[]));
     }
 
-    /// Starts a process on a host, which runs `main`.
-    ///
-    /// # Panics
-    /// When one runs there already, or tokio makes no runtime.
+    /// Starts a process that runs `main`. Panics if the host already runs a process.
     pub fn start<F: Future<Output = ()> + Send + 'static>(&mut self, host: HostId, main: F) {
         assert!(!self.is_running(host), "a host runs one process");
         with(|shared| {
@@ -304,7 +288,7 @@ impl Simulation {
         self.processes.insert(host, Process { runtime, main, stepped_to: self.now() });
     }
 
-    /// Ends a process in the middle of what it does.
+    /// Stops a process without any cleanup.
     pub fn crash(&mut self, host: HostId, how: Crash) {
         let Some(process) = self.processes.remove(&host) else { return };
         let threads = with(|shared| {
@@ -319,14 +303,14 @@ impl Simulation {
             let gone: BTreeMap<Number, Thread> = gone;
             gone
         });
-        // Their destructors do not run.
+        // A killed process runs no destructors.
         threads.into_values().filter_map(|thread| thread.coroutine).for_each(mem::forget);
         let before = enter(Some(host));
         drop(process.runtime);
         enter(before);
     }
 
-    /// Runs a task in the process of a host, beside what that does; nothing where none runs.
+    /// Spawns a task in the host's process, if one is running.
     pub fn run_on(&self, host: HostId, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = self.processes.get(&host) {
             let before = enter(Some(host));
@@ -335,25 +319,25 @@ impl Simulation {
         }
     }
 
-    /// Whether the process there has killed itself by [`kill_here`]. It is to be crashed.
+    /// Whether the process has called [`kill_here`]. The scenario must then crash it.
     #[must_use]
     pub fn is_killed(&self, host: HostId) -> bool {
         with(|shared| shared.hosts.get(host.0).is_some_and(|host| host.is_killed)) && self.is_running(host)
     }
 
-    /// Whether a process runs there, frozen or not.
+    /// A frozen process counts as running.
     #[must_use]
     pub fn is_running(&self, host: HostId) -> bool {
         self.processes.contains_key(&host)
     }
 
-    /// Whether what was started there has come to its own end.
+    /// Whether the main task of the process has returned.
     #[must_use]
     pub fn has_ended(&self, host: HostId) -> bool {
         self.processes.get(&host).is_some_and(|process| process.main.is_finished())
     }
 
-    /// Freezes a process, or lets it go on: SIGSTOP and SIGCONT.
+    /// Simulates SIGSTOP and SIGCONT.
     pub fn set_frozen(&mut self, host: HostId, is_frozen: bool) {
         with(|shared| {
             if let Some(host) = shared.hosts.get_mut(host.0) {
@@ -362,7 +346,6 @@ impl Simulation {
         });
     }
 
-    /// Puts the wall clock of a host off by so much.
     pub fn set_wall_offset_ms(&mut self, host: HostId, offset_ms: i64) {
         with(|shared| {
             if let Some(host) = shared.hosts.get_mut(host.0) {
@@ -371,7 +354,6 @@ impl Simulation {
         });
     }
 
-    /// Lets each write to the disk of a host take so long.
     pub fn set_disk_delay(&mut self, host: HostId, delay: Duration) {
         with(|shared| {
             if let Some(host) = shared.hosts.get_mut(host.0) {
@@ -380,17 +362,15 @@ impl Simulation {
         });
     }
 
-    /// Cuts or mends the way from one host to another.
     pub fn set_cut(&mut self, cut: Cut, is_cut: bool) {
         with(|shared| shared.network.set_cut(cut, is_cut));
     }
 
-    /// Most time that a message takes on the way.
     pub fn set_delay_max(&mut self, delay: Duration) {
         with(|shared| shared.network.delay_max = delay);
     }
 
-    /// Lets the time go on by a step.
+    /// Advances the clock by one step and runs everything that is due.
     pub fn step(&mut self) {
         let mut hosts: Vec<_> = self.processes.keys().copied().collect();
         let now = with(|shared| {

@@ -1,4 +1,4 @@
-//! Runs a scenario for many seeds, each in a process of its own, and sums up.
+//! Runs a scenario for many seeds, each in its own process, and prints a summary.
 
 use std::collections::VecDeque;
 use std::process::{Command, ExitCode, Stdio};
@@ -8,75 +8,73 @@ use clap::Parser;
 
 use crate::sync::Mutex;
 
-/// A seed takes seconds of computing; one that takes more than this does not end.
-const SEED_COMPUTING_MAX: Duration = Duration::from_secs(120);
-/// One that does not end in this time waits for something. A busy machine, or who stops all for a while, must not be taken for that.
+/// A seed needs seconds of CPU time. Beyond this limit it is considered to loop forever.
+const SEED_CPU_TIME_MAX: Duration = Duration::from_secs(120);
+/// The wall-clock limit that detects a deadlock. It is generous, so that a busy or suspended machine does not trigger
+/// it.
 const SEED_TIME_MAX: Duration = Duration::from_mins(60);
-/// Marks the line of a process that tells how its seed ended.
+/// The prefix of the line in which a child process reports its result.
 const MARK: &str = "seed-ended ";
 
-/// One seed's course.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Course {
+pub struct SeedResult {
     /// Hash of all steps.
     pub trace: u64,
-    /// What did not hold.
     pub failure: Option<String>,
 }
 
-/// What a program that simulates is asked for.
 #[derive(Debug, Parser)]
 pub struct Arguments {
-    /// How many seeds.
+    /// The number of seeds.
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
-    /// The first one.
+    /// The first seed.
     #[arg(long, default_value_t = 1)]
     pub first_seed: u64,
-    /// No new seed is begun after so many minutes.
+    /// Start no new seed after this many minutes.
     #[arg(long)]
     pub minutes: Option<f64>,
-    /// Seeds at a time; as many as there are processors, if not given.
+    /// The number of seeds to run in parallel. Default: the number of CPUs.
     #[arg(long)]
     pub jobs: Option<usize>,
     /// Runs this seed alone, in this process.
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Puts back each mistake that the scenario knows, and tells how many seeds find it.
+    /// Plant each known bug and report how many seeds it takes to find it.
     #[arg(long)]
     pub bugs: bool,
-    /// A mistake to be put back, by its name.
+    /// The name of a bug to plant.
     #[arg(long)]
     pub bug: Option<String>,
-    /// Another scenario than the usual one, by its name.
+    /// The name of a scenario to run instead of the default one.
     #[arg(long)]
     pub scenario: Option<String>,
 }
 
-/// What panicked. In tasks and threads nobody else would hear of it.
+/// Collects panic messages, which would otherwise be lost in tasks and threads.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// The scenario's own thread has as much as a main thread.
+/// The scenario thread gets the stack size of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Runs one seed in this process and tells how it ended. Whatever panics is a failure.
-pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> Course + Send) -> ExitCode {
+/// Runs one seed in this process and prints the result. Any panic is a failure.
+pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> ExitCode {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         PANICS.lock().push(panic.to_string());
         print(panic);
     }));
-    // The standard library draws the keys of a thread's hash maps once, the first time that it needs some: they are the simulation's
-    // own only in a thread that did nothing before, as this one's reading of its environment.
+    // std seeds the hash maps of a thread on first use. The scenario needs a fresh thread, so that this seed comes from
+    // the simulation.
     let course = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
         thread.spawn_scoped(scope, || scenario(seed)).map(|thread| thread.join())
     });
     let mut course = match course {
         Ok(Ok(course)) => course,
-        // The panic is in the list.
-        Ok(Err(_)) => Course { trace: 0, failure: None },
-        Err(error) => Course { trace: 0, failure: Some(format!("no thread: {error}")) },
+        // The panic hook has already recorded the failure.
+        Ok(Err(_)) => SeedResult { trace: 0, failure: None },
+        Err(error) => SeedResult { trace: 0, failure: Some(format!("no thread: {error}")) },
     };
     let panics = PANICS.lock();
     if !panics.is_empty() {
@@ -87,10 +85,10 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> Course + Send) -> ExitC
     if course.failure.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-/// Runs one seed in a process of its own, with this mistake or that which the arguments name.
+/// Runs one seed in a child process. `bug` overrides the planted bug of the arguments.
 #[must_use]
-pub fn run_apart(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Course {
-    let failed = |why: String| Course { trace: 0, failure: Some(why) };
+pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> SeedResult {
+    let failed = |why: String| SeedResult { trace: 0, failure: Some(why) };
     let Ok(program) = std::env::current_exe() else { return failed("this program does not know its own path".into()) };
     let mut command = Command::new(program);
     let bug = bug.or(arguments.bug.as_deref());
@@ -107,11 +105,11 @@ pub fn run_apart(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Course 
     let begin = Instant::now();
     loop {
         match child.try_wait() {
-            Ok(None) if begin.elapsed() < SEED_TIME_MAX && computed(child.id()) < SEED_COMPUTING_MAX => {
+            Ok(None) if begin.elapsed() < SEED_TIME_MAX && cpu_time(child.id()) < SEED_CPU_TIME_MAX => {
                 std::thread::sleep(Duration::from_millis(2));
             }
             Ok(None) => {
-                let computed = computed(child.id()).as_secs();
+                let computed = cpu_time(child.id()).as_secs();
                 let _killed = child.kill().and_then(|()| child.wait());
                 return failed(format!(
                     "does not end: {} s, {computed} s of them computing",
@@ -128,11 +126,11 @@ pub fn run_apart(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Course 
     };
     let (trace, failure) = line.split_once(' ').unwrap_or((line, ""));
     let trace = u64::from_str_radix(trace, 16).unwrap_or(0);
-    Course { trace, failure: Some(failure.to_owned()).filter(|failure| !failure.is_empty()) }
+    SeedResult { trace, failure: Some(failure.to_owned()).filter(|failure| !failure.is_empty()) }
 }
 
-/// How long a process has computed; 0 where the system does not tell.
-fn computed(process: u32) -> Duration {
+/// The CPU time of a process, or 0 if it is unavailable.
+fn cpu_time(process: u32) -> Duration {
     let threads = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let nanoseconds = threads.filter_map(|thread| {
         let told = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
@@ -144,17 +142,16 @@ fn computed(process: u32) -> Duration {
 fn read(from: Option<impl std::io::Read>) -> String {
     let mut bytes = Vec::new();
     if let Some(mut from) = from {
-        // What came until then is enough to tell.
+        // Partial output is enough for the report.
         let _cut_off = from.read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Of so many seeds one is run twice.
+/// Every nth seed runs twice, to check determinism.
 const TWICE_EVERY: u64 = 20;
 
-/// Runs the seeds that are asked for, some of them twice, the first among them, and sums up. `replay` is the command by which a seed is
-/// run alone, without the seed.
+/// Runs the requested seeds and prints a summary. `replay` is the command prefix that reruns a failed seed.
 #[must_use]
 pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
     let begin = Instant::now();
@@ -169,7 +166,8 @@ pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
                 while until.is_none_or(|until| Instant::now() < until) {
                     let next = left.lock().pop_front();
                     let Some(seed) = next else { return };
-                    let failure = judge(seed, arguments, (seed - arguments.first_seed).is_multiple_of(TWICE_EVERY));
+                    let failure =
+                        check_seed(seed, arguments, (seed - arguments.first_seed).is_multiple_of(TWICE_EVERY));
                     if let Some(failure) = &failure {
                         let scenario = arguments.scenario.as_ref().map(|name| format!(" --scenario {name}"));
                         let replay = format!("{replay}{} --seed {seed}", scenario.unwrap_or_default());
@@ -189,10 +187,10 @@ pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
     if failed.is_empty() && !ended.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn judge(seed: u64, arguments: &Arguments, twice: bool) -> Option<String> {
-    let course = run_apart(seed, arguments, None);
+fn check_seed(seed: u64, arguments: &Arguments, twice: bool) -> Option<String> {
+    let course = run_in_child(seed, arguments, None);
     if twice {
-        let again = run_apart(seed, arguments, None);
+        let again = run_in_child(seed, arguments, None);
         if again != course {
             return Some(format!("runs differently the second time: {course:?}, then {again:?}"));
         }
@@ -200,7 +198,6 @@ fn judge(seed: u64, arguments: &Arguments, twice: bool) -> Option<String> {
     course.failure
 }
 
-/// Writes a line for who started the program.
 #[expect(clippy::print_stdout, reason = "this is a program's output")]
 pub fn say(line: &str) {
     println!("{line}");

@@ -1,4 +1,4 @@
-//! Threads of simulated processes, by the names of `std::thread`.
+//! `std::thread` for simulated processes.
 
 use std::any::Any;
 use std::io;
@@ -8,29 +8,22 @@ use std::time::Duration;
 use super::{Number, scheduler};
 use crate::sync::Mutex;
 
-/// See [`std::thread::Builder`].
 #[derive(Debug, Default)]
 pub struct Builder {
     name: String,
 }
 
 impl Builder {
-    /// A thread without a name.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Names it.
     #[must_use]
     pub fn name(self, name: String) -> Self {
         Self { name }
     }
 
-    /// Starts it.
-    ///
-    /// # Errors
-    /// Never.
     pub fn spawn<T: Send + 'static>(self, body: impl FnOnce() -> T + Send + 'static) -> io::Result<JoinHandle<T>> {
         let result = Arc::new(Mutex::new(None));
         let told = Arc::clone(&result);
@@ -42,20 +35,14 @@ impl Builder {
     }
 }
 
-/// See [`std::thread::spawn`].
-///
-/// # Panics
-/// Outside of a simulated process.
 pub fn spawn<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     Builder::new().spawn(body).expect("a simulated thread always starts")
 }
 
-/// See [`std::thread::sleep`].
 pub fn sleep(time: Duration) {
     scheduler::pause(time);
 }
 
-/// See [`std::thread::JoinHandle`].
 #[derive(Debug)]
 pub struct JoinHandle<T> {
     number: Number,
@@ -63,10 +50,7 @@ pub struct JoinHandle<T> {
 }
 
 impl<T> JoinHandle<T> {
-    /// Waits for its end; runs it itself if who waits is no simulated thread.
-    ///
-    /// # Errors
-    /// It panicked.
+    /// Waits for the thread. A caller that cannot yield runs the thread to completion instead.
     pub fn join(self) -> Result<T, Box<dyn Any + Send>> {
         scheduler::finish(self.number);
         let result = self.result.lock().take();

@@ -1,58 +1,50 @@
-//! The list of all metrics, from which registration, `docs/METRICS.md` and the tests come.
+//! The list of all metrics. The exporter, the reference page and the tests are derived from it.
 
 use Kind::{Counter, Gauge, GaugeSum, Histogram};
 use Source::{History, Leader, Node, Progress};
 
 use super::{PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
 
-/// How a metric behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
-    /// May go up and down; of a node's partitions the maximum, where they are not shown one by one.
+    /// A gauge that takes the maximum over partitions when per-partition series are off.
     Gauge,
-    /// The same, but the sum.
+    /// A gauge that takes the sum over partitions when per-partition series are off.
     GaugeSum,
-    /// Only goes up.
     Counter,
-    /// Counts by these upper bounds.
+    /// A histogram with these upper bucket bounds.
     Histogram(&'static [f64]),
 }
 
-/// Where the values come from, so how they are to be queried.
+/// Where a metric's values come from, which determines how to query it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// From the replicated history: every survivor exports the same, and a restart does not reset it. Absent until the
-    /// node has applied the log up to the commit index that it learnt first.
+    /// From the replicated history: all nodes export the same value, and a restart does not reset it. Absent until the
+    /// node has caught up with the Raft log.
     History,
-    /// From progress records: active and standbys export the same. Absent while the replica restores.
+    /// From progress records: the active and its standbys export the same value. Absent while the replica restores.
     Progress,
-    /// Exported by the Raft leader alone, while its last quorum answer is under 1 s old.
+    /// Exported only by the Raft leader, while a quorum has responded within the last second.
     Leader,
-    /// The node's own.
+    /// Local to the node.
     Node,
 }
 
-/// A label; `values` are all that there can be, none where that is not known beforehand.
+/// A label with all its possible values; `values` is empty if they are not known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Label {
-    /// Its name.
     pub name: &'static str,
-    /// All values.
     pub values: &'static [&'static str],
 }
 
-/// A metric, without the prefix `hotspare_` and the labels `cluster` and `slot` that stand on every series.
+/// A metric definition. The exporter adds the prefix `hotspare_` and the labels `cluster` and `slot`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Metric {
-    /// Its name.
     pub name: &'static str,
-    /// How it behaves.
     pub kind: Kind,
-    /// Where its values come from.
     pub source: Source,
-    /// Its labels in the order in which values are given.
+    /// Callers pass label values in this order.
     pub labels: &'static [Label],
-    /// What it means.
     pub help: &'static str,
 }
 
@@ -68,16 +60,14 @@ macro_rules! catalogue {
                 help: $help,
             };
         )*
-        /// All of them, in the order of the page.
+        /// All metrics, in the order of the reference page.
         pub const ALL: &[&Metric] = &[$(&$id),*];
     };
 }
 
 const KINDS: [&str; 2] = ["failover", "switchover"];
-/// Reasons of failovers.
 pub const FAILOVER_REASONS: [&str; 7] =
     ["process_dead", "silent", "stuck", "stalled", "operator", "promotion_failed", "epoch_jump"];
-/// Reasons of switchovers.
 pub const SWITCHOVER_REASONS: [&str; 4] = ["operator", "drain", "shutdown", "rebalance"];
 const REASONS: [&str; 10] = [
     "process_dead",

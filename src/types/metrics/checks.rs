@@ -1,6 +1,6 @@
-//! Which test checks what each metric says, beyond that it is exported with its labels. The page shows it.
+//! Lists the tests that check each metric's values.
 
-/// Metrics, and a test that compares their values with what they must be: its file and name.
+/// Metric names, with the file and name of a test that checks their values.
 pub(super) const CHECKS: &[(&str, &str, &str)] = &[
     (
         "build_info node_info config_info active_claims changelog_applied_offset changelog_lso_offset checkpoint_bytes \

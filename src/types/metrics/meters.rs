@@ -1,4 +1,4 @@
-//! What the threads of a node count for metrics. Nothing here is called per reading.
+//! The registry in which a node's threads record metrics. It takes a lock, so never call it per reading.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,19 +8,18 @@ use parking_lot::Mutex;
 
 use super::{Histogram, Kind, Metric};
 
-/// Values of the labels, in the order of the catalogue.
+/// Label values, in the order of the catalogue.
 type Values = Vec<String>;
 
-/// Counters and histograms of a process; a cheap handle.
+/// A cheaply cloneable handle to the process's counters, gauges and histograms.
 #[derive(Clone, Debug, Default)]
-pub struct Meters(Arc<Mutex<Tally>>);
+pub struct Meters(Arc<Mutex<MetricValues>>);
 
-/// All that was counted, by the metric's name and the values of its labels.
+/// All recorded values, keyed by metric name and label values.
 #[derive(Clone, Debug, Default)]
-pub struct Tally {
+pub struct MetricValues {
     /// Counters and gauges.
     pub values: BTreeMap<&'static str, BTreeMap<Values, f64>>,
-    /// Histograms.
     pub histograms: BTreeMap<&'static str, BTreeMap<Values, Histogram>>,
 }
 
@@ -35,7 +34,7 @@ impl Meters {
         self.change(metric, labels, |value| *value = to);
     }
 
-    /// Sets all series of a gauge that has one label; others that it had are gone.
+    /// Replaces all series of a gauge that has one label.
     pub fn replace<'a>(&self, metric: &Metric, all: impl Iterator<Item = (&'a str, f64)>) {
         let all = all.map(|(label, value)| (owned(&[label]), value)).collect();
         self.0.lock().values.insert(metric.name, all);
@@ -46,12 +45,12 @@ impl Meters {
         change(tally.values.entry(metric.name).or_default().entry(owned(labels)).or_default());
     }
 
-    /// Counts a time in a histogram.
+    /// Records a duration in a histogram.
     pub fn time(&self, metric: &Metric, labels: &[&str], time: Duration) {
         self.observe(metric, labels, time.as_secs_f64());
     }
 
-    /// Counts a value in a histogram.
+    /// Records a value in a histogram.
     pub fn observe(&self, metric: &Metric, labels: &[&str], value: f64) {
         let Kind::Histogram(bounds) = metric.kind else { return };
         let mut tally = self.0.lock();
@@ -59,9 +58,8 @@ impl Meters {
         histogram.observe(bounds, value);
     }
 
-    /// A copy of all.
     #[must_use]
-    pub fn tally(&self) -> Tally {
+    pub fn snapshot(&self) -> MetricValues {
         self.0.lock().clone()
     }
 }

@@ -1,4 +1,4 @@
-//! All metrics: the one list of them, and what threads count. How they are shown is in `http/metrics`.
+//! The metric catalogue and the registry in which threads record values.
 
 pub mod catalogue;
 mod checks;
@@ -8,15 +8,15 @@ mod page;
 
 pub use catalogue::{Kind, Label, Metric, Source};
 pub use histogram::{Histogram, PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
-pub use meters::{Meters, Tally};
+pub use meters::{Meters, MetricValues};
 pub use page::markdown;
 
-/// Series that a node exports at most whatever the size of the cluster, without `process_*`, HTTP, and more brokers or topic
-/// settings than one.
+/// The maximum number of series that do not depend on cluster size. Excludes `process_*` and HTTP series, and counts
+/// one broker and one topic setting.
 pub const SERIES_FIXED: usize = 780;
-/// More for each replica, and on the Raft leader for each partition.
+/// Additional series per replica (on the Raft leader, per partition).
 pub const SERIES_OF_PARTITION: usize = 57;
-/// More for each other node.
+/// Additional series per peer.
 pub const SERIES_OF_PEER: usize = 17;
-/// More for each HTTP route and code that occurred.
+/// Additional series per combination of HTTP route and status code.
 pub const SERIES_OF_ROUTE_AND_CODE: usize = 13;

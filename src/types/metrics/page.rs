@@ -1,4 +1,4 @@
-//! `docs/METRICS.md`, generated from the catalogue.
+//! Generates the metrics reference page from the catalogue.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,6 @@ use super::catalogue::ALL;
 use super::checks::CHECKS;
 use super::{Kind, Metric, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE, Source};
 
-/// The page.
 #[must_use]
 pub fn markdown() -> String {
     let mut text = String::from(HEAD);
@@ -21,7 +20,7 @@ pub fn markdown() -> String {
     text
 }
 
-/// File and name of the tests of what a metric says.
+/// The file and name of each test that checks the metric's values.
 fn checks(name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let is_checked = move |(names, _, _): &&(&str, &str, &str)| names.split_whitespace().any(|found| found == name);
     CHECKS.iter().filter(is_checked).map(|(_, file, test)| (*file, *test))

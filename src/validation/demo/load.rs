@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use super::{DemoError, Options};
-use crate::generate::feed::{Counts, Fed, FeedError, FeedOptions, feed};
+use crate::generate::feed::{Counts, FeedError, FeedOptions, FeedReport, feed};
 use crate::generate::replay::{Mapping, Pace, Readings, Replay};
 
 /// What is replayed if no file is named, so that an installed program has it too.
@@ -46,7 +46,7 @@ impl Plan {
 pub(super) struct Load {
     stop: Arc<AtomicBool>,
     counts: Arc<Counts>,
-    thread: Option<JoinHandle<Result<Fed, FeedError>>>,
+    thread: Option<JoinHandle<Result<FeedReport, FeedError>>>,
 }
 
 impl Load {
@@ -86,7 +86,7 @@ impl Load {
     }
 
     /// Ends it, and waits until all is acknowledged.
-    pub(super) fn finish(mut self) -> Result<Fed, DemoError> {
+    pub(super) fn finish(mut self) -> Result<FeedReport, DemoError> {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.thread.take().map(JoinHandle::join);
         match ended {

@@ -73,7 +73,7 @@ impl Options {
 
     /// A property of the Kafka clients that is no secret.
     fn kafka_property(&self, name: &str) -> Option<String> {
-        self.kafka.properties.get(name).map(|property| property.shown(name))
+        self.kafka.properties.get(name).map(|property| property.redacted(name))
     }
 
     /// All topics of the demonstration.

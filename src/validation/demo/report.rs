@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::status::Failover;
 use super::victim::Role;
 use super::{BrokerRestart, Options};
-use crate::generate::feed::Fed;
+use crate::generate::feed::FeedReport;
 use crate::outage::Summary;
 use crate::verify;
 
@@ -121,7 +121,7 @@ pub struct Report {
     /// Each restart of the broker. The outage figures do not include them.
     pub broker_restarts: Vec<BrokerRestart>,
     /// The load.
-    pub load: Fed,
+    pub load: FeedReport,
     /// What verification found.
     pub verify: verify::Report,
     /// Exit codes of the nodes after SIGTERM, in the order of slots; none if one had to be killed.
@@ -138,7 +138,7 @@ pub struct Report {
 pub(super) struct Facts {
     pub(super) kills: Vec<Kill>,
     pub(super) broker_restarts: Vec<BrokerRestart>,
-    pub(super) load: Fed,
+    pub(super) load: FeedReport,
     pub(super) verify: verify::Report,
     pub(super) exit_codes: Vec<Option<i32>>,
 }
@@ -192,7 +192,7 @@ impl Report {
                 "broker restart: back after {broker_back_ms:.0} ms, cluster healthy after {healthy_ms:.0} ms"
             )?;
         }
-        let Fed { acknowledged, elapsed_s, .. } = self.load;
+        let FeedReport { acknowledged, elapsed_s, .. } = self.load;
         writeln!(
             out,
             "load: {acknowledged} records in {elapsed_s:.1} s, {:.0} a second",
@@ -226,7 +226,7 @@ impl Report {
     }
 }
 
-fn failures(load: &Fed, verify: &verify::Report, exit_codes: &[Option<i32>]) -> Vec<String> {
+fn failures(load: &FeedReport, verify: &verify::Report, exit_codes: &[Option<i32>]) -> Vec<String> {
     let mut failures = Vec::new();
     if !verify.is_clean() {
         let verify::Report { lost, duplicated, wrong, .. } = verify;
@@ -337,10 +337,10 @@ mod tests {
             examples: verify::Examples::default(),
             partitions: vec![],
         };
-        let load = Fed { failed: 2, acknowledged: 3, ..Fed::default() };
+        let load = FeedReport { failed: 2, acknowledged: 3, ..FeedReport::default() };
         let found = failures(&load, &verify, &[Some(0), Some(1), None]);
         assert_eq!(found.len(), 5, "{found:?}");
         let clean = verify::Report { lost: 0, verdict: "pass", ..verify };
-        assert_eq!(failures(&Fed::default(), &clean, &[Some(0)]), Vec::<String>::new());
+        assert_eq!(failures(&FeedReport::default(), &clean, &[Some(0)]), Vec::<String>::new());
     }
 }

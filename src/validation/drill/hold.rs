@@ -11,7 +11,7 @@ use hotspare_types::OperationId;
 use hotspare_types::units::Timespan;
 use serde::Deserialize;
 
-use super::nodes::Nodes;
+use super::nodes::ClusterClient;
 use super::{DrillError, Options};
 
 /// The cluster forgets a drill of which it has not heard for so long.
@@ -40,7 +40,7 @@ impl Hold {
             reason: options.reason.clone(),
             ..ActBody::default()
         };
-        let (id, mut nodes) = (uuid::Uuid::new_v4().to_string(), Nodes::patient(args));
+        let (id, mut nodes) = (uuid::Uuid::new_v4().to_string(), ClusterClient::for_operations(args));
         let begun: Begun = nodes.post("/v1/drill", &body, &id)?;
         let (stop, is_lost) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let (stopped, lost) = (Arc::clone(&stop), Arc::clone(&is_lost));
@@ -58,7 +58,7 @@ impl Hold {
             }
         };
         let thread = std::thread::Builder::new().name("drill-hold".to_owned()).spawn(keep);
-        let thread = thread.map_err(|error| DrillError::Unknown(error.to_string()))?;
+        let thread = thread.map_err(|error| DrillError::Inconclusive(error.to_string()))?;
         Ok(Self { drill: begun.operation, stop, is_lost, thread: Some(thread) })
     }
 

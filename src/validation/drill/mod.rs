@@ -1,7 +1,7 @@
-//! Drills: failures on purpose in a running cluster, measured by a reader of its output, and a verdict.
+//! Drills inject faults into a running cluster, measure the effect on its output, and give a verdict.
 //!
-//! The cluster is asked over HTTP, by the same paths that operators use. What a node does to itself ends by itself, and the cluster
-//! keeps a drill only as long as somebody runs it, so a drill that dies leaves nothing behind.
+//! A drill uses the same HTTP API as operators. Injected faults and the drill's lease expire, so a crashed drill needs
+//! no cleanup.
 
 mod hold;
 mod nodes;
@@ -27,55 +27,44 @@ pub use scenario::{Measure, Scenario};
 
 use crate::verify::VerifyError;
 
-/// What to do.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// One after the other.
     pub scenarios: Vec<Scenario>,
-    /// How often each.
+    /// The number of samples for each scenario.
     pub repeat: u32,
-    /// The active of this partition is the one that fails; none: those of all partitions take turns.
+    /// Targets the active of this partition. `None` rotates through all partitions.
     pub partition: Option<PartitionId>,
-    /// Why, for the history.
+    /// Recorded in the cluster's history.
     pub reason: String,
-    /// If no active gives an output after so long, the drill ends.
+    /// How long to wait for output after a fault before aborting.
     pub abort_after: Duration,
-    /// A process that was ended must be back within so long.
+    /// How long to wait for a terminated node to restart.
     pub back_within: Duration,
-    /// Folder in which the states of the beginning are kept until the end.
+    /// A scratch folder for the initial states, from which verification starts.
     pub states: PathBuf,
-    /// Set by whoever wants it to end.
+    /// Set this flag to cancel.
     pub stop: Arc<AtomicBool>,
 }
 
-/// Why a drill did not come to its end, or did not begin.
 #[derive(Debug, thiserror::Error)]
 pub enum DrillError {
-    /// The cluster should not be drilled now.
+    /// The preflight checks failed, for these reasons.
     #[error("refused: {}", .0.join("\n  "))]
-    Refused(
-        /// Every reason.
-        Vec<String>,
-    ),
-    /// No node answers, or one refuses.
+    Refused(Vec<String>),
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The output cannot be read.
     #[error("cannot read the output: {0}")]
     Output(#[from] LogError),
-    /// There is nothing to compare with in the end.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// The drill's own readings cannot be sent.
     #[error("drill.probe: {0}")]
     Probe(String),
-    /// Somebody asked for the end.
     #[error("interrupted")]
     Interrupted,
-    /// A promise was broken.
+    /// The cluster broke a guarantee, so the verdict is `fail`.
     #[error("{0}")]
-    Broken(String),
-    /// It is not known how it would have gone on.
+    Failed(String),
+    /// The drill cannot continue, so the verdict is `unknown`.
     #[error("{0}")]
-    Unknown(String),
+    Inconclusive(String),
 }

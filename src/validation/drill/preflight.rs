@@ -1,4 +1,4 @@
-//! Whether a drill may begin, and whether a cluster is whole again. Pure.
+//! Decides from a status document whether a drill may start, and whether the cluster has recovered.
 
 use hotspare_api::document::{HealthState, StatusDoc};
 use hotspare_cluster::Liveness;
@@ -6,7 +6,7 @@ use hotspare_types::PartitionId;
 
 use super::Scenario;
 
-/// What speaks against a drill now; nothing: it may begin.
+/// Returns the reasons why a drill must not start now.
 #[must_use]
 pub fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: Option<PartitionId>) -> Vec<String> {
     let mut found = Vec::new();
@@ -28,7 +28,7 @@ pub fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: Option<
     if let Some(partition) = partition.filter(|wanted| status.partitions.iter().all(|part| part.partition != *wanted)) {
         found.push(format!("there is no partition {partition}; there are {}", status.partitions.len()));
     }
-    let fails = scenarios.iter().any(|scenario| scenario.nodes_away() > 0);
+    let fails = scenarios.iter().any(|scenario| scenario.nodes_down() > 0);
     if fails && status.tolerance.unwrap_or(0) == 0 {
         found.push("no node may fail now without an outage: see hotspare status".to_owned());
     }
@@ -46,22 +46,24 @@ pub fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: Option<
     found
 }
 
-/// How much there was of everything before a drill.
+/// The number of live nodes and promotable standbys that a cluster must regain after each fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redundancy {
     nodes: usize,
-    /// By partition.
+    /// The number of promotable standbys, indexed by partition.
     promotable: Vec<u32>,
 }
 
 impl Redundancy {
-    /// As a status shows it.
     #[must_use]
     pub fn of(status: &StatusDoc) -> Self {
-        Self { nodes: live(status).count(), promotable: status.partitions.iter().map(|part| part.promotable).collect() }
+        Self {
+            nodes: live_slots(status).count(),
+            promotable: status.partitions.iter().map(|part| part.promotable).collect(),
+        }
     }
 
-    /// What is missing of it; nothing: the cluster is whole.
+    /// Describes what the cluster still lacks, or returns `None` if it has recovered.
     #[must_use]
     pub fn missing(&self, status: &StatusDoc) -> Option<String> {
         let now = Self::of(status);
@@ -82,8 +84,7 @@ impl Redundancy {
     }
 }
 
-/// Names of the nodes that live.
-pub(super) fn live(status: &StatusDoc) -> impl Iterator<Item = &str> {
+pub(super) fn live_slots(status: &StatusDoc) -> impl Iterator<Item = &str> {
     status.nodes.iter().filter(|node| node.state == Liveness::Live).map(|node| node.slot.0.as_str())
 }
 
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_cluster_may_be_drilled_and_others_are_told_why_not() {
+    fn only_a_healthy_cluster_may_be_drilled() {
         assert_eq!(objections(&healthy(), &[Scenario::Kill], None), Vec::<String>::new());
         type Spoil = fn(&mut StatusDoc);
         let spoilt: [(Spoil, &str); 4] = [
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_whole_when_it_has_what_it_had() {
+    fn a_cluster_has_recovered_when_its_redundancy_is_restored() {
         let before = Redundancy::of(&healthy());
         assert_eq!(before.missing(&healthy()), None);
         let mut status = healthy();

@@ -1,4 +1,4 @@
-//! Readings of a drill's own devices, for inputs that are too quiet to show an outage: each closes a window, so that each gives an
+//! Probe readings for inputs that are too quiet to reveal an outage. Each reading closes a window and so produces an
 //! output.
 
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use crate::generate::feed::{FeedOptions, feed};
 use crate::generate::shape::Shape;
 use crate::generate::{Record, Source};
 
-/// Devices for each partition: with so many, none is without.
+/// Enough devices that key hashing reaches every partition.
 const DEVICES_PER_PARTITION: u32 = 16;
-/// Readings a second for each partition.
+/// Readings per second and partition.
 const RATE: f64 = 50.0;
-/// The first day has no time that some time zone has not reached yet.
+/// A margin after the minimum event time, so that the first window is valid in every time zone.
 const DAY_MS: i64 = 86_400_000;
 
-/// Devices whose time jumps from window to window.
+/// Devices whose event time advances by one window with each reading.
 struct Devices {
     shape: Shape,
     semantics: Arc<Semantics>,
-    /// Name of each, and the time of its next reading.
+    /// Each device's name and next event time.
     all: Vec<(String, i64)>,
     gap: Duration,
     sent: u32,
@@ -35,7 +35,7 @@ impl Devices {
     fn new(config: &Config, drill: &str, partitions: u32) -> Result<Self, DrillError> {
         let shape = Shape::of(&config.input).map_err(|error| DrillError::Probe(error.to_string()))?;
         let count = partitions.saturating_mul(DEVICES_PER_PARTITION);
-        // Long ago, for the time of each device jumps from window to window; but not so long that the limits refuse it.
+        // Event time advances quickly, so start as far in the past as the input limits allow.
         let InputRules { past_max_ms, time_min_ms, .. } = config.semantics().input();
         let since_ms = past_max_ms
             .map_or(i64::MIN, |past_ms| jiff::Timestamp::now().as_millisecond().saturating_sub(past_ms / 10 * 9));
@@ -71,7 +71,6 @@ impl Source for Devices {
     }
 }
 
-/// Sends the readings until it is dropped.
 pub(super) struct Probe {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -115,7 +114,6 @@ mod tests {
 
     use super::*;
 
-    /// Whatever the windows are, each reading but the first of a device gives a final output, and none is refused.
     #[test]
     fn each_reading_closes_a_window() {
         for window in [

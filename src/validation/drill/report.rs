@@ -1,4 +1,4 @@
-//! What a drill has found, and the verdict. Pure.
+//! The drill report and the rules for its verdict.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,54 +15,44 @@ use super::{Measure, Scenario};
 use crate::outage::Summary;
 use crate::verify;
 
-/// One failure or operation.
+/// The measurements of one fault or operation.
 #[derive(Clone, Debug, Serialize)]
 pub struct Sample {
-    /// The node to which it was done; `all` of a rolling restart.
+    /// The target node, or `all` for a rolling restart.
     pub slot: String,
-    /// More about it, where there is more than one way.
+    /// The variant of the scenario, if it has several.
     pub detail: String,
-    /// When.
     pub at: WallTime,
-    /// In milliseconds, of each partition that it touched.
+    /// The measured time of each affected partition.
     pub times_ms: BTreeMap<PartitionId, f64>,
-    /// The longest of them; none if the reader saw no output of one.
+    /// The maximum of `times_ms`, or `None` if an affected partition produced no output.
     pub time_ms: Option<f64>,
-    /// From then until the cluster had everything that it had before, in milliseconds; none if that was not seen.
+    /// Time until the cluster regained its redundancy, or `None` if it did not.
     pub whole_ms: Option<f64>,
-    /// What the cluster's history says of it.
+    /// The history events during the sample.
     pub events: Vec<HistoryEvent>,
 }
 
-/// All samples of a scenario.
 #[derive(Clone, Debug, Serialize)]
 pub struct ScenarioReport {
-    /// What was done.
     pub scenario: Scenario,
-    /// What `time_ms` is.
+    /// The quantity that the samples measure.
     pub measure: Measure,
-    /// The longest time that is promised; none where nothing is.
     pub objective_ms: Option<f64>,
-    /// What it has shown.
     pub verdict: Verdict,
-    /// The same in a sentence.
+    /// Explains the verdict.
     pub detail: String,
-    /// The times together.
     pub times: Option<Summary>,
-    /// Each of them.
     pub samples: Vec<Sample>,
 }
 
-/// How the cluster was at a moment.
+/// The cluster's health at one moment.
 #[derive(Clone, Debug, Serialize)]
 pub struct Condition {
-    /// When.
     pub at: WallTime,
-    /// In a sentence.
     pub summary: String,
-    /// How many nodes might fail.
+    /// How many nodes could fail without an outage.
     pub tolerance: Option<u32>,
-    /// Input records that waited.
     pub input_lag_records: i64,
 }
 
@@ -77,38 +67,31 @@ impl Condition {
     }
 }
 
-/// A whole drill.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// The worst of all scenarios.
+    /// The worst verdict of all scenarios.
     pub verdict: Verdict,
-    /// The same in a sentence.
+    /// Explains the verdict.
     pub detail: String,
-    /// Name of the cluster.
     pub cluster: String,
-    /// The drill's number in the cluster's operations.
     pub drill: OperationId,
-    /// Why it was done.
     pub reason: String,
     /// Version of hotspare that ran the drill.
     pub version: &'static str,
     /// Nodes and their versions.
     pub nodes: BTreeMap<String, String>,
-    /// Number of partitions.
     pub partitions: usize,
     /// Settings on which the times depend, in milliseconds.
     pub settings_ms: BTreeMap<&'static str, f64>,
-    /// The cluster when it began.
     pub before: Condition,
-    /// The cluster when it ended; none if no node answered.
+    /// `None` if no node responded at the end of the drill.
     pub after: Option<Condition>,
-    /// Why it ended early.
+    /// The reason, if the drill was aborted.
     pub ended_early: Option<String>,
-    /// What was done.
     pub scenarios: Vec<ScenarioReport>,
-    /// All outputs of the time of the drill, computed again; none if that was not possible.
+    /// Verification of all outputs during the drill, or `None` if it did not run.
     pub verify: Option<verify::Report>,
-    /// What repeats it.
+    /// The command that repeats the drill.
     pub command: String,
 }
 
@@ -117,7 +100,7 @@ pub(super) fn ms(time: Duration) -> f64 {
 }
 
 impl ScenarioReport {
-    /// Judges the times alone.
+    /// Derives a verdict from the times only. [`Report::judge`] adds the verification result.
     pub(super) fn of(scenario: Scenario, objective: Option<Duration>, wanted: u32, samples: Vec<Sample>) -> Self {
         let times: Vec<f64> = samples.iter().filter_map(|sample| sample.time_ms).collect();
         let (summary, objective_ms) = (Summary::of(&times), objective.map(ms));
@@ -135,7 +118,7 @@ impl ScenarioReport {
             }
             (Some(Summary { count, median, p99, max, .. }), Some(objective_ms)) => {
                 let over = times.iter().filter(|time| **time > objective_ms).count();
-                // Of a hundred, one may be longer.
+                // With at least 100 samples, the objective applies to p99 instead of the maximum.
                 let is_kept = p99.unwrap_or(*max) <= objective_ms;
                 let verdict = if is_kept { Verdict::Pass } else { Verdict::Fail };
                 let within = count - over;
@@ -152,7 +135,7 @@ impl ScenarioReport {
 }
 
 impl Report {
-    /// What the end of the drill and the data say is true of all scenarios.
+    /// Sets the overall verdict. An abort or a verification failure downgrades every scenario.
     pub(super) fn judge(&mut self, broken: bool) {
         let data = match &self.verify {
             Some(report) if !report.is_clean() => {
@@ -181,10 +164,7 @@ impl Report {
         }
     }
 
-    /// For people.
-    ///
-    /// # Errors
-    /// If it cannot be written.
+    /// Prints the report as a table.
     pub fn show(&self, out: &mut dyn Write) -> io::Result<()> {
         writeln!(
             out,
@@ -213,7 +193,7 @@ impl Report {
         writeln!(out, "verdict: {}: {}", self.verdict.name(), self.detail)
     }
 
-    /// As JUnit: a test for each scenario.
+    /// Renders JUnit XML with one test case for each scenario.
     #[must_use]
     pub fn junit(&self) -> String {
         let count = |wanted| self.scenarios.iter().filter(|one| one.verdict == wanted).count();
@@ -240,7 +220,7 @@ impl Report {
     }
 }
 
-/// The worst first.
+/// Orders verdicts from worst to best.
 fn rank(verdict: Verdict) -> u8 {
     match verdict {
         Verdict::Fail => 0,
@@ -249,7 +229,7 @@ fn rank(verdict: Verdict) -> u8 {
     }
 }
 
-/// What is compared of an earlier report.
+/// The fields of an earlier report that the HTML page shows for comparison.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Baseline {
     pub(super) before: BaselineCondition,

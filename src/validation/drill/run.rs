@@ -15,7 +15,7 @@ use hotspare_node::http::ActBody;
 use hotspare_types::{PartitionId, Slot};
 
 use super::hold::{Begun, Hold};
-use super::nodes::Nodes;
+use super::nodes::ClusterClient;
 use super::probe::Probe;
 use super::report::{Condition, Report, ScenarioReport, ms};
 use super::{DrillError, Options, Redundancy, Scenario, objections};
@@ -36,8 +36,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 struct Run<'a> {
     config: &'a Config,
     options: &'a Options,
-    nodes: Nodes,
-    acts: Nodes,
+    nodes: ClusterClient,
+    acts: ClusterClient,
     hold: Hold,
     reader: OutputReader,
     whole: Redundancy,
@@ -53,7 +53,7 @@ struct Run<'a> {
 /// # Errors
 /// [`DrillError::Refused`] with every reason, or no node answers.
 pub fn would(args: &ClientArgs, options: &Options) -> Result<StatusDoc, DrillError> {
-    let status: StatusDoc = Nodes::new(args).get("/v1/status")?;
+    let status: StatusDoc = ClusterClient::new(args).get("/v1/status")?;
     let found = objections(&status, &options.scenarios, options.partition);
     if found.is_empty() { Ok(status) } else { Err(DrillError::Refused(found)) }
 }
@@ -70,7 +70,7 @@ pub fn run(
 ) -> Result<Report, DrillError> {
     let status = would(args, options)?;
     // The readings of the drill have to close the windows that the cluster has.
-    let config = &verify::in_force(config)?;
+    let config = &verify::effective_config(config)?;
     let reader = OutputReader::start(config)?;
     let hold = Hold::take(args, options)?;
     let drill = hold.drill;
@@ -97,8 +97,8 @@ pub fn run(
     let mut run = Run {
         config,
         options,
-        nodes: Nodes::new(args),
-        acts: Nodes::patient(args),
+        nodes: ClusterClient::new(args),
+        acts: ClusterClient::for_operations(args),
         hold,
         reader,
         whole: Redundancy::of(&status),
@@ -107,7 +107,7 @@ pub fn run(
         say,
     };
     let ended = run.all(&mut report);
-    let is_broken = matches!(ended, Err(DrillError::Broken(_)));
+    let is_broken = matches!(ended, Err(DrillError::Failed(_)));
     if let Err(error) = ended {
         (run.say)(format!("the drill ends early: {error}"));
         report.ended_early = Some(error.to_string());
@@ -140,12 +140,12 @@ impl Run<'_> {
     fn all(&mut self, report: &mut Report) -> Result<(), DrillError> {
         let states = verify::Options {
             states: Some(self.options.states.clone()),
-            patience: PATIENCE,
+            catch_up_timeout: PATIENCE,
             stop: Arc::clone(&self.options.stop),
             ..verify::Options::default()
         };
         // What is computed again in the end begins here.
-        verify::mark(self.config, &states)?;
+        verify::save_states(self.config, &states)?;
         let probe = self
             .config
             .drill
@@ -193,7 +193,7 @@ impl Run<'_> {
                 return Err(DrillError::Interrupted);
             }
             if self.hold.is_lost() {
-                return Err(DrillError::Unknown(
+                return Err(DrillError::Inconclusive(
                     "the cluster has not answered for so long that it ended the drill".into(),
                 ));
             }
@@ -231,7 +231,7 @@ impl Run<'_> {
         let late = |run: &mut Self| {
             let partition = silent(run).unwrap_or_default();
             let within = OUTPUTS_WITHIN.as_secs();
-            DrillError::Unknown(format!(
+            DrillError::Inconclusive(format!(
                 "partition {partition} gave no output within {within} s, so no outage could be seen. Set drill.probe = true, and the drill \
                  sends readings of its own"
             ))
@@ -246,7 +246,7 @@ impl Run<'_> {
         let (begin, within) = (Instant::now(), back_within + LEVEL_WITHIN);
         let late = |run: &mut Self| {
             let missing = run.whole.missing(&run.status.1).unwrap_or_default();
-            DrillError::Unknown(format!("the cluster is not whole again after {} s: {missing}", within.as_secs()))
+            DrillError::Inconclusive(format!("the cluster is not whole again after {} s: {missing}", within.as_secs()))
         };
         self.wait(within, late, |run| {
             if !run.look() {
@@ -261,7 +261,7 @@ impl Run<'_> {
                     whole_since = None;
                     let gone = run.status.1.nodes.iter().find(|node| node.state != Liveness::Live);
                     match gone.filter(|_| begin.elapsed() > back_within) {
-                        Some(node) => Err(DrillError::Unknown(format!(
+                        Some(node) => Err(DrillError::Inconclusive(format!(
                             "{} did not come back within {} s: nothing starts it again. Use a supervisor, such as systemd with \
                              Restart=always, or start it yourself",
                             node.slot,

@@ -1,35 +1,33 @@
-//! What a drill can do to a cluster, and what must hold then.
+//! The drill scenarios and their time objectives.
 
 use std::time::Duration;
 
 use hotspare_config::Config;
 use serde::{Deserialize, Serialize};
 
-/// One kind of failure or operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
-    /// The process of an active ends at once, as by SIGKILL.
+    /// Kill an active's process, like SIGKILL.
     Kill,
-    /// The process of an active stands still for 5 seconds, as by SIGSTOP.
+    /// Freeze an active's process for 5 seconds, like SIGSTOP.
     Freeze,
-    /// The process of an active ends as by SIGTERM.
+    /// Shut down an active's process gracefully, like SIGTERM.
     Stop,
-    /// A partition moves to another node.
+    /// Move a partition to another node.
     Switchover,
-    /// All partitions move away from a node.
+    /// Move all partitions off a node.
     Drain,
-    /// The process of the Raft leader ends at once while it is an active.
+    /// Kill the Raft leader while it is an active.
     KillLeader,
-    /// The process of an active ends at once, and then that of its successor, in each phase of its promotion in turn.
+    /// Kill an active, then kill its successor during the promotion. Each repetition uses the next promotion phase.
     KillSuccessor,
-    /// Kafka is cut off from an active.
+    /// Disconnect an active from Kafka.
     CutKafka,
-    /// All nodes end as by SIGTERM, one after the other.
+    /// Restart all nodes gracefully, one at a time.
     RestartAll,
 }
 
-/// What is measured of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
@@ -40,7 +38,6 @@ pub enum Measure {
 }
 
 impl Scenario {
-    /// Its name in commands and reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -56,7 +53,6 @@ impl Scenario {
         }
     }
 
-    /// What is measured of it.
     #[must_use]
     pub fn measure(self) -> Measure {
         match self {
@@ -65,7 +61,7 @@ impl Scenario {
         }
     }
 
-    /// The longest time without outputs that is promised; none where two nodes fail, for then nothing is.
+    /// The longest acceptable output gap. There is no objective when two nodes fail.
     #[must_use]
     pub fn objective(self, config: &Config) -> Option<Duration> {
         let failover = &config.failover;
@@ -73,9 +69,9 @@ impl Scenario {
         match self {
             Self::Kill | Self::KillLeader => Some(killed),
             Self::Freeze => Some(silent),
-            // It is waited for so long that Kafka may answer again.
+            // The planner first waits `stalled_after` for Kafka to respond again.
             Self::CutKafka => Some(failover.stalled_after.get() + silent),
-            // As long as an output takes anyway, and no longer than after a death.
+            // A planned move may add at most a failover's outage to the normal gap between commits.
             Self::Stop | Self::Switchover | Self::Drain | Self::RestartAll => {
                 Some(config.active.commit_interval.get() + killed)
             }
@@ -83,9 +79,9 @@ impl Scenario {
         }
     }
 
-    /// How many nodes are away at the same time.
+    /// How many nodes the scenario takes down at the same time.
     #[must_use]
-    pub fn nodes_away(self) -> usize {
+    pub fn nodes_down(self) -> usize {
         match self {
             Self::Switchover | Self::Drain => 0,
             Self::KillSuccessor => 2,

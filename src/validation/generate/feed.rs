@@ -1,4 +1,4 @@
-//! Produces records to Kafka when they are due: idempotent, acknowledged by all, in batches.
+//! Produces records to Kafka on schedule, with an idempotent producer and `acks=all`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,107 +21,72 @@ use serde::Serialize;
 use super::{Kind, Record, Source};
 use crate::librdkafka::{Context, client_config};
 
-/// Between two looks at what is due: enough for batches, and little CPU.
+/// The sleep between send rounds. It lets batches form and keeps CPU use low.
 const TICK: Duration = Duration::from_millis(2);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
-/// Partitions of a topic that did not exist.
-const NEW_PARTITIONS: u32 = 4;
+const NEW_TOPIC_PARTITIONS: u32 = 4;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
-/// So many records are sent between two looks at the clock.
+/// The maximum number of records in one send round.
 const BURST: usize = 1000;
 
 type Producer = BaseProducer<Context<Deliveries>>;
 
-/// What a feed needs.
 #[derive(Clone, Debug, Default)]
 pub struct FeedOptions {
-    /// Where Kafka is: properties of clients and producers.
     pub kafka: KafkaSection,
-    /// The topic.
     pub topic: String,
-    /// For so long; none: until the source ends or it is stopped.
+    /// `None` sends until the source ends or `stop` is set.
     pub duration: Option<Duration>,
-    /// Where every acknowledged record is noted, a line each, in the form that `hotspare try` reads.
+    /// A file that receives each acknowledged record, in the format that `hotspare try` reads.
     pub ledger: Option<PathBuf>,
-    /// Ends the feed when it is set.
     pub stop: Arc<AtomicBool>,
-    /// Counts while the feed runs.
+    /// Progress counters, updated while the feed runs.
     pub counts: Arc<Counts>,
 }
 
-/// What was done so far.
 #[derive(Debug, Default)]
 pub struct Counts {
-    /// Records handed to the client.
     pub sent: AtomicU64,
-    /// Records that the broker has.
     pub acknowledged: AtomicU64,
-    /// Records that it has not.
     pub failed: AtomicU64,
 }
 
-/// What was done.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Fed {
-    /// Whether the topic was missing, and was created.
+pub struct FeedReport {
     pub created_topic: bool,
-    /// Records handed to the client.
     pub sent: u64,
-    /// Records that the broker has.
     pub acknowledged: u64,
-    /// Records that it has not, or of which that is not known.
+    /// Records that Kafka rejected or did not acknowledge in time.
     pub failed: u64,
-    /// Why the first one failed.
+    /// The first delivery error.
     pub error: Option<String>,
-    /// How long it sent, in seconds; the wait for the last acknowledgements is not in it.
+    /// Sending time in seconds, excluding the final flush.
     pub elapsed_s: f64,
-    /// How far it was behind its plan at worst.
+    /// The largest delay of a record behind its schedule.
     pub behind_ms_max: u64,
-    /// Records by kind.
     pub kinds: BTreeMap<&'static str, u64>,
 }
 
-/// Why nothing more can be sent.
 #[derive(Debug, thiserror::Error)]
 pub enum FeedError {
-    /// A property that the client does not take.
+    /// librdkafka rejected a property.
     #[error("kafka client: {0}")]
     Client(String),
-    /// No broker answers.
     #[error("no Kafka broker answers at {servers}, or it refuses the login: {reason}")]
-    Unreachable {
-        /// Addresses.
-        servers: String,
-        /// What the client says.
-        reason: String,
-    },
-    /// The topic does not exist.
+    Unreachable { servers: String, reason: String },
     #[error("topic \"{topic}\" does not exist and cannot be created: {reason}")]
-    NoTopic {
-        /// Its name.
-        topic: String,
-        /// What the broker says.
-        reason: String,
-    },
-    /// The ledger cannot be written.
+    NoTopic { topic: String, reason: String },
     #[error("cannot write the ledger {}: {source}", path.display())]
-    Ledger {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// The producer is of no use any more.
+    Ledger { path: PathBuf, source: io::Error },
+    /// The producer failed permanently.
     #[error("cannot send: {0}")]
-    Broken(String),
+    Producer(String),
 }
 
-/// Sends the records of a source, each when it is due. Blocks until the end, and until all are acknowledged.
-///
-/// # Errors
-/// See [`FeedError`]. Records that were not acknowledged are counted, and no error.
-pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<Fed, FeedError> {
-    let mut fed = Fed { created_topic: create_topic(options)?, ..Fed::default() };
+/// Sends each record of `source` when it is due, then waits for the acknowledgements. Failed deliveries are counted in
+/// the report and are not an error.
+pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<FeedReport, FeedError> {
+    let mut fed = FeedReport { created_topic: create_topic(options)?, ..FeedReport::default() };
     let producer = connect(options)?;
     let begin = Instant::now();
     let mut record = Record::default();
@@ -150,17 +115,17 @@ pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<Fed, FeedE
         }
     }
     fed.elapsed_s = begin.elapsed().as_secs_f64();
-    // What cannot be delivered within that time stays unknown and is counted as failed.
+    // Records that are still unacknowledged after the timeout count as failed.
     let _ = producer.flush(FLUSH_TIMEOUT);
     finish(&producer, options, fed)
 }
 
-fn finish(producer: &Producer, options: &FeedOptions, mut fed: Fed) -> Result<Fed, FeedError> {
+fn finish(producer: &Producer, options: &FeedOptions, mut fed: FeedReport) -> Result<FeedReport, FeedError> {
     let counts = &options.counts;
     fed.sent = counts.sent.load(Ordering::Relaxed);
     fed.acknowledged = counts.acknowledged.load(Ordering::Relaxed);
     fed.failed = fed.sent.saturating_sub(fed.acknowledged);
-    let mut notes = producer.context().own.notes.lock();
+    let mut notes = producer.context().state.notes.lock();
     fed.error = notes.error.take();
     if let (Some(ledger), Some(path)) = (notes.ledger.as_mut(), &options.ledger) {
         ledger.flush().map_err(|source| FeedError::Ledger { path: path.clone(), source })?;
@@ -179,7 +144,7 @@ fn connect(options: &FeedOptions) -> Result<Producer, FeedError> {
         ("batch.size", "1000000"),
         ("queue.buffering.max.messages", "1000000"),
         ("queue.buffering.max.kbytes", "262144"),
-        // The partitioner of the Java client: the same device on the same partition, whoever sends.
+        // Use the Java client's partitioner, so that a device maps to the same partition with either client.
         ("partitioner", "murmur2_random"),
     ] {
         if !properties.contains_key(key) {
@@ -191,18 +156,18 @@ fn connect(options: &FeedOptions) -> Result<Producer, FeedError> {
     config.create_with_context(context).map_err(|error| FeedError::Client(error.to_string()))
 }
 
-/// Creates the topic if it does not exist, and tells whether it did. The usual three copies, where there are as many brokers.
+/// Creates the topic if it is missing, with up to three replicas. Returns whether it was created.
 fn create_topic(options: &FeedOptions) -> Result<bool, FeedError> {
     let admin = Admin::new(&options.kafka.clients("generate"), METADATA_TIMEOUT);
     let unreachable =
         |error: LogError| FeedError::Unreachable { servers: options.kafka.servers(), reason: error.to_string() };
-    // Who may only write to the topic may ask for this, and not for its settings.
+    // A principal with only write access may fetch metadata, but may not describe the topic's configuration.
     if admin.partitions(&options.topic).map_err(unreachable)?.is_some() {
         return Ok(false);
     }
     let brokers = admin.find(&[&options.topic]).map_err(unreachable)?.brokers;
     let (name, replication_factor) = (options.topic.clone(), brokers.clamp(1, 3));
-    let new = NewTopic { name, partitions: NEW_PARTITIONS, replication_factor, settings: Vec::new() };
+    let new = NewTopic { name, partitions: NEW_TOPIC_PARTITIONS, replication_factor, settings: Vec::new() };
     let created = admin.create(&[new], false).and_then(|all| all.into_iter().try_fold(false, |_, created| created));
     created.map_err(|error| FeedError::NoTopic { topic: options.topic.clone(), reason: error.to_string() })
 }
@@ -213,7 +178,7 @@ fn send(producer: &Producer, options: &FeedOptions, record: &Record, now_ms: i64
         key: record.device.clone(),
         value: String::from_utf8_lossy(&record.value).into_owned(),
     });
-    let mut message = BaseRecord::with_opaque_to(&options.topic, Box::new(Note { kind: record.kind, line }))
+    let mut message = BaseRecord::with_opaque_to(&options.topic, Box::new(PendingDelivery { kind: record.kind, line }))
         .key(record.device.as_bytes())
         .payload(&record.value[..])
         .timestamp(now_ms);
@@ -227,13 +192,13 @@ fn send(producer: &Producer, options: &FeedOptions, record: &Record, now_ms: i64
                 }
                 message = refused;
             }
-            Err((error, _)) => return Err(FeedError::Broken(error.to_string())),
+            Err((error, _)) => return Err(FeedError::Producer(error.to_string())),
         }
     }
 }
 
-/// Travels with a record until its delivery is known.
-struct Note {
+/// Data that the delivery callback needs about a record.
+struct PendingDelivery {
     kind: Kind,
     line: Option<Line>,
 }
@@ -244,7 +209,6 @@ struct Line {
     value: String,
 }
 
-/// A line of the ledger.
 #[derive(Serialize)]
 struct LedgerLine<'a> {
     partition: i32,
@@ -256,7 +220,7 @@ struct LedgerLine<'a> {
 }
 
 #[derive(Default)]
-struct Notes {
+struct DeliveryLog {
     ledger: Option<BufWriter<File>>,
     ledger_error: Option<io::Error>,
     error: Option<String>,
@@ -264,7 +228,7 @@ struct Notes {
 
 struct Deliveries {
     counts: Arc<Counts>,
-    notes: Mutex<Notes>,
+    notes: Mutex<DeliveryLog>,
 }
 
 impl Deliveries {
@@ -272,16 +236,16 @@ impl Deliveries {
         let create =
             |path: &Path| File::create(path).map_err(|source| FeedError::Ledger { path: path.to_owned(), source });
         let ledger = options.ledger.as_deref().map(create).transpose()?.map(BufWriter::new);
-        let notes = Mutex::new(Notes { ledger, ..Notes::default() });
+        let notes = Mutex::new(DeliveryLog { ledger, ..DeliveryLog::default() });
         Ok(Self { counts: Arc::clone(&options.counts), notes })
     }
 }
 
 impl ProducerContext for Context<Deliveries> {
-    type DeliveryOpaque = Box<Note>;
+    type DeliveryOpaque = Box<PendingDelivery>;
 
     fn delivery(&self, result: &DeliveryResult<'_>, note: Self::DeliveryOpaque) {
-        let Deliveries { counts, notes } = &self.own;
+        let Deliveries { counts, notes } = &self.state;
         let message = match result {
             Ok(message) => message,
             Err((error, _)) => {
@@ -294,7 +258,7 @@ impl ProducerContext for Context<Deliveries> {
         counts.acknowledged.fetch_add(1, Ordering::Relaxed);
         let Some(line) = &note.line else { return };
         let mut notes = notes.lock();
-        let Notes { ledger: Some(ledger), ledger_error, .. } = &mut *notes else { return };
+        let DeliveryLog { ledger: Some(ledger), ledger_error, .. } = &mut *notes else { return };
         let line = LedgerLine {
             partition: message.partition(),
             offset: message.offset(),

@@ -1,4 +1,5 @@
-//! A synthetic fleet: devices whose values walk at random, with disorder by share. A function of its options.
+//! An endless synthetic fleet. Device values follow a random walk, with configurable shares of late, duplicate and
+//! invalid records. The same options give the same records.
 
 use std::time::Duration;
 
@@ -8,47 +9,41 @@ use rand_chacha::ChaCha8Rng;
 use super::shape::Shape;
 use super::{Kind, Record, Source};
 
-/// Values are counted in hundredths: no rounding, and quickly written.
+/// The largest step of the random walk. Values are integer hundredths, which are exact and fast to format.
 const STEP_MAX: i32 = 50;
 
-/// What the fleet is like.
 #[derive(Clone, Debug)]
 pub struct FleetOptions {
     /// Number of devices, at least 1.
     pub devices: u32,
-    /// Records a second, above 0.
+    /// Records per second, above 0.
     pub rate: f64,
-    /// Number from which all chance comes.
     pub seed: u64,
     /// Event time of the first record, in milliseconds since 1970.
     pub begin_ms: i64,
-    /// Share of records that are behind by `late_by` to twice that.
+    /// Share of records that are delayed by one to two times `late_by`.
     pub late: f64,
-    /// How far late records are behind.
     pub late_by: Duration,
-    /// Share of records that are the last one of their device once more.
+    /// Share of records that repeat the previous record of their device.
     pub duplicates: f64,
-    /// Share of records that must be rejected.
+    /// Share of invalid records.
     pub bad: f64,
-    /// Share of records that are behind by up to `disorder`.
+    /// Share of records that are delayed by up to `disorder`.
     pub out_of_order: f64,
-    /// How far records that are out of order are behind at most.
     pub disorder: Duration,
-    /// How readings are written.
     pub shape: Shape,
 }
 
 struct Device {
     name: String,
-    /// The name as JSON.
-    text: String,
-    /// In hundredths.
+    /// The device name as a JSON string.
+    name_json: String,
+    /// Current values, in hundredths.
     values: Vec<i32>,
-    /// Of its last sound record.
+    /// Event time of the device's last valid record.
     time_ms: Option<i64>,
 }
 
-/// The fleet; endless.
 pub struct Fleet {
     options: FleetOptions,
     random: ChaCha8Rng,
@@ -57,14 +52,13 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// A fleet at its beginning.
     #[must_use]
     pub fn new(options: FleetOptions) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(options.seed);
         let device = |number| {
             let name = options.shape.device(&format!("device-{number:05}"));
-            let values = (0..options.shape.values()).map(|_| random.random_range(0..10_000)).collect();
-            Device { text: format!("\"{name}\""), name, values, time_ms: None }
+            let values = (0..options.shape.value_count()).map(|_| random.random_range(0..10_000)).collect();
+            Device { name_json: format!("\"{name}\""), name, values, time_ms: None }
         };
         let devices = (0..options.devices.max(1)).map(device).collect();
         Self { options, random, devices, sent: 0 }
@@ -87,9 +81,8 @@ impl Fleet {
         Kind::Good
     }
 
-    /// A way in which a record can be bad.
-    fn flaw(&mut self) -> Kind {
-        let (has_device, has_time) = self.options.shape.holds();
+    fn random_rejection(&mut self) -> Kind {
+        let (has_device, has_time) = self.options.shape.has_device_and_time();
         match self.random.random_range(0..4) {
             0 => Kind::Bad("not_numeric"),
             1 if has_device => Kind::Bad("no_device"),
@@ -106,7 +99,7 @@ impl Source for Fleet {
         let now_ms = self.options.begin_ms.saturating_add(ms(due));
         let mut kind = self.kind();
         if matches!(kind, Kind::Bad(_)) {
-            kind = self.flaw();
+            kind = self.random_rejection();
         }
         let index = self.random.random_range(0..self.devices.len());
         let behind_ms = match kind {
@@ -143,12 +136,12 @@ fn write(shape: &Shape, device: &Device, time_ms: i64, kind: Kind, out: &mut Vec
     out.clear();
     let Kind::Bad(reason) = kind else {
         let time = shape.time(time_ms);
-        return shape.write(out, &device.text, &time, |number, out| {
+        return shape.write(out, &device.name_json, &time, |number, out| {
             write_hundredths(out, device.values.get(number).copied().unwrap_or(0));
         });
     };
     let time = if reason == "bad_time" { "\"yesterday\"".to_owned() } else { shape.time(time_ms) };
-    let name = if reason == "no_device" { "null" } else { &device.text };
+    let name = if reason == "no_device" { "null" } else { &device.name_json };
     shape.write(out, name, &time, |_, out| {
         out.extend_from_slice(if reason == "not_numeric" { b"\"broken\"" } else { b"0" });
     });

@@ -1,4 +1,4 @@
-//! Where a value stands in a JSON text, so that it can be replaced without touching the rest.
+//! Finds the byte range of a JSON value, so that the value can be replaced without reformatting the document.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -7,11 +7,11 @@ use std::ops::Range;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// A name in an object, borrowed where it has no escapes.
+/// An object key, borrowed unless it contains escapes.
 #[derive(Deserialize, PartialEq, Eq, Hash)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// The bytes of the value that the pointer (RFC 6901) leads to.
+/// Returns the byte range of the value at a JSON pointer (RFC 6901).
 pub(super) fn locate(text: &str, pointer: &str) -> Option<Range<usize>> {
     let mut value: &str = serde_json::from_str::<&RawValue>(text).ok()?.get();
     for token in pointer.split('/').skip(1) {
@@ -24,7 +24,7 @@ pub(super) fn locate(text: &str, pointer: &str) -> Option<Range<usize>> {
             array.get(token.parse::<usize>().ok()?)?.get()
         };
     }
-    // Both are parts of one text.
+    // `value` is a slice of `text`, so the pointer difference is its offset.
     let begin = (value.as_ptr() as usize).checked_sub(text.as_ptr() as usize)?;
     Some(begin..begin + value.len())
 }

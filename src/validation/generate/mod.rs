@@ -1,7 +1,6 @@
-//! Input records for trials, demonstrations and load: a synthetic fleet, or a replay of a file.
+//! Generates input records from a synthetic fleet or by replaying a file.
 //!
-//! [`fleet`], [`replay`] and [`shape`] are pure: the same options give the same records. [`feed`] produces them to Kafka
-//! when they are due.
+//! [`fleet`], [`replay`] and [`shape`] are deterministic. [`feed`] produces the records to Kafka on schedule.
 
 pub mod feed;
 pub mod fleet;
@@ -12,24 +11,23 @@ pub mod shape;
 
 use std::time::Duration;
 
-/// What a record is meant to be. Whether a late one is late in the end depends on the windows and their grace.
+/// The intended outcome of a generated record. The actual outcome also depends on the window size and grace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// In order and sound.
+    /// Valid and in order.
     #[default]
     Good,
-    /// Behind its series by more than the grace.
+    /// Delayed by more than the grace period.
     Late,
-    /// A little behind its series.
+    /// Slightly older than the previous record of its series.
     OutOfOrder,
-    /// The last record of its device once more.
+    /// A repetition of the device's previous record.
     Duplicate,
-    /// Rejected for this reason (SEMANTICS 4).
+    /// Invalid, with the expected rejection reason.
     Bad(&'static str),
 }
 
 impl Kind {
-    /// Its name in ledgers and summaries.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -42,21 +40,18 @@ impl Kind {
     }
 }
 
-/// One record to be sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// When, after the beginning.
+    /// When to send the record, relative to the start of the feed.
     pub due: Duration,
-    /// What it is meant to be.
     pub kind: Kind,
-    /// Device: the record's key.
+    /// The device name, which is also the record key.
     pub device: String,
-    /// The record's value.
     pub value: Vec<u8>,
 }
 
-/// Gives one record after the other, by when they are due.
+/// A sequence of records, ordered by due time.
 pub trait Source: Send {
-    /// Puts the next one in place of the last one; false at the end.
+    /// Overwrites `record` with the next record. Returns false at the end.
     fn next(&mut self, record: &mut Record) -> bool;
 }

@@ -1,4 +1,4 @@
-//! Replays the readings of files: a JSON array, one JSON object a line, or CSV with the columns time and value.
+//! Replays readings from a JSON array, JSON Lines, or CSV with the columns time and value.
 
 use std::io;
 use std::ops::Range;
@@ -14,45 +14,30 @@ use super::replay_time::FileTime;
 use super::shape::Shape;
 use super::{Kind, Record, Source};
 
-/// A file that cannot be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// It cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// It is neither of the known kinds, or a record of it is broken.
+    Read { path: PathBuf, source: io::Error },
     #[error("{} record {number}: {what}", path.display())]
-    Broken {
-        /// The file.
+    InvalidRecord {
         path: PathBuf,
-        /// Which record, from 1.
+        /// The position of the record in the file, starting at 1.
         number: usize,
-        /// What is wrong with it.
         what: &'static str,
     },
-    /// There is nothing in it.
     #[error("{} holds no readings; it must be a JSON array, one JSON object a line, or CSV (time,value)", path.display())]
-    Empty {
-        /// The file.
-        path: PathBuf,
-    },
+    Empty { path: PathBuf },
 }
 
-/// How fast records are sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pace {
-    /// So many times as fast as they were measured.
+    /// A multiple of the original speed.
     Speed(f64),
-    /// So many a second.
+    /// Records per second.
     Rate(f64),
 }
 
-/// Where device and time stand in the records of a file, and how CSV is written.
+/// The JSON pointers to device and time in a replayed file, and the template for CSV rows.
 #[derive(Clone, Debug, Default)]
 pub struct Mapping {
     device: Option<String>,
@@ -61,7 +46,6 @@ pub struct Mapping {
 }
 
 impl Mapping {
-    /// As this configuration reads them.
     #[must_use]
     pub fn of(input: &InputSection, shape: Shape) -> Self {
         Self { device: input.device.pointer.clone(), time: input.time.pointer.clone(), shape }
@@ -86,15 +70,11 @@ struct Reading {
     at_ms: i64,
 }
 
-/// The readings of files, in the order of their times.
 #[derive(Clone, Debug, Default)]
 pub struct Readings(Vec<Reading>);
 
 impl Readings {
-    /// Reads files. Readings of one file keep their order; those of several are merged by time.
-    ///
-    /// # Errors
-    /// See [`ReplayError`].
+    /// Loads files. A single file keeps its order; several files are merged by time.
     pub fn load(paths: &[PathBuf], mapping: &Mapping) -> Result<Self, ReplayError> {
         let mut all = Vec::new();
         for path in paths {
@@ -111,27 +91,21 @@ impl Readings {
         Ok(Self(all))
     }
 
-    /// Reads a text, as [`Readings::load`] does with a file.
-    ///
-    /// # Errors
-    /// See [`ReplayError`].
     pub fn parse(text: &str, mapping: &Mapping) -> Result<Self, ReplayError> {
         parse(Path::new("readings"), text, mapping).map(Self)
     }
 
-    /// Number of readings.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// From the first time to the last, in milliseconds.
+    /// The time between the earliest and the latest reading.
     #[must_use]
     pub fn span_ms(&self) -> i64 {
         let times = || self.0.iter().map(|reading| reading.at_ms);
@@ -139,7 +113,6 @@ impl Readings {
     }
 }
 
-/// A replay of readings.
 pub struct Replay {
     readings: Readings,
     pace: Pace,
@@ -147,27 +120,27 @@ pub struct Replay {
     is_endless: bool,
     begin_ms: i64,
     pass_ms: i64,
-    /// Next reading, copy and pass.
-    at: (usize, u32, i64),
+    /// The indices of the next reading, copy and pass.
+    position: (usize, u32, i64),
     sent: u64,
 }
 
 impl Replay {
-    /// A replay at its beginning. Each reading is sent by so many devices, named after its own with a number; one copy
-    /// leaves it as it is. An endless one goes on with the first reading after the last, with times that go on too.
+    /// Sends each reading `copies` times. With more than one copy, device names get a numeric suffix. An endless replay
+    /// loops over the readings and shifts their times forward in each pass.
     #[must_use]
     pub fn new(readings: Readings, pace: Pace, copies: u32, is_endless: bool) -> Self {
         let begin_ms = readings.0.iter().map(|reading| reading.at_ms).min().unwrap_or(0);
         let span_ms = readings.span_ms();
-        // From the last reading to the first of the next pass: as between two readings on average.
+        // Separate two passes by the average interval between readings.
         let gap_ms = (span_ms / i64::try_from(readings.len().max(1)).unwrap_or(1)).max(1);
         let pass_ms = span_ms + gap_ms;
-        Self { readings, pace, copies: copies.max(1), is_endless, begin_ms, pass_ms, at: (0, 0, 0), sent: 0 }
+        Self { readings, pace, copies: copies.max(1), is_endless, begin_ms, pass_ms, position: (0, 0, 0), sent: 0 }
     }
 
     fn step(&mut self) {
-        let (reading, copy, pass) = self.at;
-        self.at = if copy + 1 < self.copies {
+        let (reading, copy, pass) = self.position;
+        self.position = if copy + 1 < self.copies {
             (reading, copy + 1, pass)
         } else if reading + 1 < self.readings.len() || !self.is_endless {
             (reading + 1, 0, pass)
@@ -180,7 +153,7 @@ impl Replay {
 
 impl Source for Replay {
     fn next(&mut self, record: &mut Record) -> bool {
-        let (index, copy, pass) = self.at;
+        let (index, copy, pass) = self.position;
         let Some(reading) = self.readings.0.get(index) else { return false };
         let moved_ms = self.pass_ms.saturating_mul(pass);
         record.due = match self.pace {
@@ -201,14 +174,14 @@ impl Source for Replay {
     }
 }
 
-/// The reading's text with another device and another time.
+/// Writes the reading with a replaced device name and a shifted time.
 fn write(reading: &Reading, device: Option<&str>, moved_ms: i64, out: &mut Vec<u8>) {
     out.clear();
     let device = match (device, &reading.device) {
         (Some(device), Some(place)) => Some((place, serde_json::Value::from(device).to_string())),
         _ => None,
     };
-    let time = (moved_ms != 0).then(|| (&reading.time, reading.at.moved(moved_ms)));
+    let time = (moved_ms != 0).then(|| (&reading.time, reading.at.shifted(moved_ms)));
     let mut places: Vec<_> = device.into_iter().chain(time).collect();
     places.sort_unstable_by_key(|(place, _)| place.start);
     let text = reading.text.as_bytes();
@@ -223,7 +196,7 @@ fn write(reading: &Reading, device: Option<&str>, moved_ms: i64, out: &mut Vec<u
 
 fn parse(path: &Path, text: &str, mapping: &Mapping) -> Result<Vec<Reading>, ReplayError> {
     let stem = path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
-    let broken = |number, what| ReplayError::Broken { path: path.to_owned(), number, what };
+    let broken = |number, what| ReplayError::InvalidRecord { path: path.to_owned(), number, what };
     let begin = text.trim_start_matches('\u{feff}').trim_start();
     let of = |(number, record): (usize, &str)| {
         reading(record, &stem, mapping)
@@ -306,7 +279,7 @@ mod tests {
         let replay = Replay::new(readings("x.json", ARRAY).unwrap(), Pace::Rate(10.0), 2, true);
         let all = texts(replay, 6);
         assert_eq!(all[1], ("a-001".to_owned(), r#"{"device_id":"a-001","ts":1000.5,"v":1}"#.to_owned(), 100));
-        // The pass takes 3.5 s, and 1.75 s lie between two readings on average.
+        // A pass takes 3.5 s, and the gap between passes is 1.75 s.
         assert_eq!(all[4].1, r#"{"device_id":"a-000","ts":1005.75,"v":1}"#);
         assert_eq!(all[4].2, 400);
     }

@@ -1,14 +1,14 @@
-//! How a reading is written as JSON, so that a configuration's pointers find it again.
+//! Builds JSON records in the layout that an `[input]` section expects.
 
-use hotspare_windows::settings::{Format, InputSection, Plain, TimeUnit};
+use hotspare_windows::settings::{Format, InputSection, Literal, TimeUnit};
 use serde_json::{Map, Value};
 
-/// Stand for what is filled in; no pointer can lead to them, for they are values.
+/// Placeholder strings that mark the variable parts while the template is built.
 const DEVICE: &str = "\u{1}device";
 const TIME: &str = "\u{1}time";
 const VALUE: &str = "\u{1}value";
 
-/// A configuration for which no records can be written.
+/// The generator does not support this input configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot write records for {key} = \"{value}\": {why}")]
 pub struct ShapeError {
@@ -18,27 +18,24 @@ pub struct ShapeError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece {
+enum Segment {
     Text(String),
     Device,
     Time,
     Value,
 }
 
-/// A document with places for device, time and values.
+/// A JSON template with placeholders for the device, the time and the values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape {
-    pieces: Vec<Piece>,
-    /// Goes before each device: the pieces that `input.device.segment` leaves out.
+    segments: Vec<Segment>,
+    /// Prepended to each device name, to supply the path segments that `input.device.segment` skips.
     prefix: String,
     unit: TimeUnit,
 }
 
 impl Shape {
-    /// The shape that this input configuration reads.
-    ///
-    /// # Errors
-    /// It is one that is not written: only `format = "json"` without `decode`, nothing from headers.
+    /// Builds the template for an input configuration. Supports only `format = "json"`, without `decode` or headers.
     pub fn of(input: &InputSection) -> Result<Self, ShapeError> {
         let refuse = |key, value: &str, why| Err(ShapeError { key, value: value.to_owned(), why });
         if input.format != Format::Json {
@@ -76,9 +73,9 @@ impl Shape {
         }
         for filter in &input.keep {
             let value = match filter.equals.first() {
-                Some(Plain::Flag(flag)) => Value::from(*flag),
-                Some(Plain::Number(number)) => Value::from(*number),
-                Some(Plain::Text(text)) => Value::from(text.as_str()),
+                Some(Literal::Flag(flag)) => Value::from(*flag),
+                Some(Literal::Number(number)) => Value::from(*number),
+                Some(Literal::Text(text)) => Value::from(text.as_str()),
                 None => Value::Null,
             };
             let place = match filter.from.as_str() {
@@ -90,29 +87,29 @@ impl Shape {
         }
         let whole = match &input.records {
             None => merge(document, body),
-            Some(records) => around(document, records, body)?,
+            Some(records) => wrap_in_array(document, records, body)?,
         };
         let segments = input.device.segment.unwrap_or(0) as usize;
         Ok(Self {
-            pieces: pieces(&whole.to_string()),
+            segments: split_template(&whole.to_string()),
             prefix: "fleet/".repeat(segments.min(16)),
             unit: input.time.unit.unwrap_or(TimeUnit::Auto),
         })
     }
 
-    /// Whether the document holds the device and the time.
+    /// Returns whether the template contains the device, and whether it contains the time.
     #[must_use]
-    pub fn holds(&self) -> (bool, bool) {
-        (self.pieces.contains(&Piece::Device), self.pieces.contains(&Piece::Time))
+    pub fn has_device_and_time(&self) -> (bool, bool) {
+        (self.segments.contains(&Segment::Device), self.segments.contains(&Segment::Time))
     }
 
-    /// The name by which a device goes.
+    /// Returns the device name as it appears in records.
     #[must_use]
     pub fn device(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
-    /// A time as it is written.
+    /// Formats a time in the configured unit.
     #[must_use]
     pub fn time(&self, time_ms: i64) -> String {
         match self.unit {
@@ -123,15 +120,15 @@ impl Shape {
         }
     }
 
-    /// Writes the document with these JSON texts in its places; `value` is called for each value, with its number.
+    /// Fills in the template. `device` and `time` are JSON; `value` writes the value with the given index.
     pub fn write(&self, out: &mut Vec<u8>, device: &str, time: &str, mut value: impl FnMut(usize, &mut Vec<u8>)) {
         let mut values = 0;
-        for piece in &self.pieces {
+        for piece in &self.segments {
             match piece {
-                Piece::Text(text) => out.extend_from_slice(text.as_bytes()),
-                Piece::Device => out.extend_from_slice(device.as_bytes()),
-                Piece::Time => out.extend_from_slice(time.as_bytes()),
-                Piece::Value => {
+                Segment::Text(text) => out.extend_from_slice(text.as_bytes()),
+                Segment::Device => out.extend_from_slice(device.as_bytes()),
+                Segment::Time => out.extend_from_slice(time.as_bytes()),
+                Segment::Value => {
                     value(values, out);
                     values += 1;
                 }
@@ -139,25 +136,24 @@ impl Shape {
         }
     }
 
-    /// Number of values.
     #[must_use]
-    pub fn values(&self) -> usize {
-        self.pieces.iter().filter(|piece| **piece == Piece::Value).count()
+    pub fn value_count(&self) -> usize {
+        self.segments.iter().filter(|piece| **piece == Segment::Value).count()
     }
 }
 
 impl Default for Shape {
-    /// What the defaults of `[input]` read: `{"device_id":…,"ts":…,"value":…}`.
+    /// The layout of the default `[input]` section: `{"device_id":…,"ts":…,"value":…}`.
     fn default() -> Self {
-        let text = |text: &str| Piece::Text(text.to_owned());
+        let text = |text: &str| Segment::Text(text.to_owned());
         Self {
-            pieces: vec![
+            segments: vec![
                 text("{\"device_id\":"),
-                Piece::Device,
+                Segment::Device,
                 text(",\"ts\":"),
-                Piece::Time,
+                Segment::Time,
                 text(",\"value\":"),
-                Piece::Value,
+                Segment::Value,
                 text("}"),
             ],
             prefix: String::new(),
@@ -166,7 +162,7 @@ impl Default for Shape {
     }
 }
 
-/// Puts a text where the pointer leads, making objects on the way.
+/// Inserts a string at a JSON pointer, and creates missing parent objects.
 fn put(document: &mut Value, pointer: &str, text: &str) -> Result<(), ShapeError> {
     put_value(document, pointer, Value::from(text))
 }
@@ -189,7 +185,7 @@ fn put_value(document: &mut Value, pointer: &str, value: Value) -> Result<(), Sh
     }
 }
 
-fn around(mut document: Value, records: &str, body: Value) -> Result<Value, ShapeError> {
+fn wrap_in_array(mut document: Value, records: &str, body: Value) -> Result<Value, ShapeError> {
     put_value(&mut document, records, Value::Array(vec![body]))?;
     Ok(document)
 }
@@ -207,8 +203,8 @@ fn merge(document: Value, body: Value) -> Value {
     }
 }
 
-fn pieces(text: &str) -> Vec<Piece> {
-    let places = [(DEVICE, Piece::Device), (TIME, Piece::Time), (VALUE, Piece::Value)]
+fn split_template(text: &str) -> Vec<Segment> {
+    let places = [(DEVICE, Segment::Device), (TIME, Segment::Time), (VALUE, Segment::Value)]
         .map(|(name, piece)| (Value::from(name).to_string(), piece));
     let (mut pieces, mut rest) = (Vec::new(), text);
     loop {
@@ -217,11 +213,11 @@ fn pieces(text: &str) -> Vec<Piece> {
             .filter_map(|(name, piece)| Some((rest.find(name.as_str())?, name.len(), piece)))
             .min_by_key(|(at, ..)| *at);
         let Some((at, length, piece)) = next else { break };
-        pieces.push(Piece::Text(rest[..at].to_owned()));
+        pieces.push(Segment::Text(rest[..at].to_owned()));
         pieces.push(piece.clone());
         rest = &rest[at + length..];
     }
-    pieces.push(Piece::Text(rest.to_owned()));
+    pieces.push(Segment::Text(rest.to_owned()));
     pieces
 }
 

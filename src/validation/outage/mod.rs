@@ -1,10 +1,9 @@
-//! What a failure or an operation costs whoever reads the output. The demonstration, drills and benchmarks all measure with
-//! this.
+//! Measures outages as a consumer of the output topic sees them. The demo, drills and benchmarks share this code.
 
 mod reader;
 mod summary;
 mod watch;
 
 pub use reader::OutputReader;
-pub use summary::{P95_FROM, P99_FROM, Summary, percentile};
-pub use watch::Watch;
+pub use summary::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, Summary, percentile};
+pub use watch::OutageTracker;

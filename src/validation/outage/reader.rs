@@ -1,4 +1,4 @@
-//! Reads the output as any user's `read_committed` reader would, and notes when what arrived.
+//! Consumes the output topic with `read_committed` and records arrival times.
 
 use std::io;
 use std::sync::Arc;
@@ -11,24 +11,20 @@ use hotspare_kafka::{Event, KafkaLog, LogError, Topic, Topics as _};
 use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
 
-use super::Watch;
+use super::OutageTracker;
 
 const POLL: Duration = Duration::from_millis(5);
 
-/// A thread that reads all partitions of the output; ends when it is dropped.
+/// Reads all output partitions on a background thread until dropped.
 pub struct OutputReader {
-    watch: Arc<Mutex<Watch>>,
+    watch: Arc<Mutex<OutageTracker>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
-    /// How many partitions it reads.
     pub partitions: u32,
 }
 
 impl OutputReader {
-    /// Begins at the end of the output.
-    ///
-    /// # Errors
-    /// The topic cannot be read.
+    /// Starts at the current end of the output topic.
     pub fn start(config: &Config) -> Result<Self, LogError> {
         let log = KafkaLog::new(config.kafka_options())?;
         let partitions = log.partitions(Topic::Output)?.unwrap_or(0);
@@ -37,14 +33,14 @@ impl OutputReader {
             let (_, end) = log.bounds(Topic::Output, partition)?;
             reader.assign(partition, end)?;
         }
-        let (watch, stop) = (Arc::new(Mutex::new(Watch::default())), Arc::new(AtomicBool::new(false)));
+        let (watch, stop) = (Arc::new(Mutex::new(OutageTracker::default())), Arc::new(AtomicBool::new(false)));
         let (shared, stopped) = (Arc::clone(&watch), Arc::clone(&stop));
         let read = move || {
             while !stopped.load(Ordering::Relaxed) {
                 reader.poll(POLL, &mut |event| {
                     if let Event::Record(partition, record) = event {
                         let mut watch = shared.lock();
-                        watch.saw(partition, Instant::now(), record.producer);
+                        watch.record(partition, Instant::now(), record.producer);
                     }
                 });
             }
@@ -54,8 +50,8 @@ impl OutputReader {
         Ok(Self { watch, stop, thread: Some(thread), partitions })
     }
 
-    /// Looks at what was seen, or notes that something begins.
-    pub fn watch<T>(&self, look: impl FnOnce(&mut Watch) -> T) -> T {
+    /// Locks the arrival records and passes them to the closure.
+    pub fn watch<T>(&self, look: impl FnOnce(&mut OutageTracker) -> T) -> T {
         look(&mut self.watch.lock())
     }
 }

@@ -1,13 +1,11 @@
-//! Numbers that stand for many.
+//! Summary statistics of measured times.
 
 use serde::Serialize;
 
-/// Fewer samples than these have no 95th percentile.
-pub const P95_FROM: usize = 20;
-/// Fewer samples than these have no 99th percentile.
-pub const P99_FROM: usize = 100;
+pub const P95_SAMPLES_MIN: usize = 20;
+pub const P99_SAMPLES_MIN: usize = 100;
 
-/// The smallest sample that at least this share of all is not above.
+/// The nearest-rank percentile, for `share` in `0.0..=1.0`.
 #[must_use]
 #[expect(
     clippy::cast_possible_truncation,
@@ -20,29 +18,24 @@ pub fn percentile(sorted: &[f64], share: f64) -> Option<f64> {
     sorted.get(place.saturating_sub(1)).copied()
 }
 
-/// Numbers that stand for many.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Summary {
-    /// How many there are.
     pub count: usize,
-    /// The smallest.
     pub min: f64,
-    /// The one in the middle; of an even number the mean of the two.
+    /// For an even count, the mean of the two middle values.
     pub median: f64,
-    /// Nine of ten are not above it (nearest rank).
     pub p90: f64,
-    /// The same of 95 of 100; none with fewer than [`P95_FROM`].
+    /// `None` with fewer than [`P95_SAMPLES_MIN`] samples.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p95: Option<f64>,
-    /// The same of 99 of 100; none with fewer than [`P99_FROM`].
+    /// `None` with fewer than [`P99_SAMPLES_MIN`] samples.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p99: Option<f64>,
-    /// The largest.
     pub max: f64,
 }
 
 impl Summary {
-    /// None without any.
+    /// Returns `None` if `values` is empty.
     #[must_use]
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
@@ -53,7 +46,7 @@ impl Summary {
         let median = if count.is_multiple_of(2) { (sorted.get(count / 2 - 1)? + middle) / 2.0 } else { middle };
         let p90 = *sorted.get((count * 9).div_ceil(10) - 1)?;
         let from = |share, least| percentile(&sorted, share).filter(|_| count >= least);
-        let (p95, p99) = (from(0.95, P95_FROM), from(0.99, P99_FROM));
+        let (p95, p99) = (from(0.95, P95_SAMPLES_MIN), from(0.99, P99_SAMPLES_MIN));
         Some(Self { count, min, median, p90, p95, p99, max })
     }
 }

@@ -1,4 +1,4 @@
-//! Arrivals of outputs, and what they say. Pure: moments come in from outside.
+//! Derives outages and output gaps from arrival times. The caller supplies the clock.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,30 +6,29 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::Producer;
 use hotspare_types::PartitionId;
 
-/// When outputs arrived, by partition, since something was done to the cluster.
+/// Tracks the output arrivals of each partition since a fault or an operation.
 #[derive(Debug, Default)]
-pub struct Watch {
-    partitions: BTreeMap<PartitionId, Seen>,
-    /// When it was done.
+pub struct OutageTracker {
+    partitions: BTreeMap<PartitionId, Arrivals>,
+    /// The start of the current measurement.
     begin: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct Arrivals {
     outputs: u64,
     last: Option<Instant>,
-    /// Who wrote the newest output, and who had when it was done. Each tenure of an active writes as another one.
+    /// The producer of the newest output. Each tenure of an active has its own producer epoch.
     writer: Producer,
     writer_before: Producer,
-    /// Longest time without an output since then.
+    /// The longest gap between outputs in the current measurement.
     silence: Duration,
-    /// Arrival of the first output of another writer since then.
+    /// When the first output of a new producer arrived in the current measurement.
     successor: Option<Instant>,
 }
 
-impl Watch {
-    /// An output arrived.
-    pub fn saw(&mut self, partition: PartitionId, now: Instant, writer: Producer) {
+impl OutageTracker {
+    pub fn record(&mut self, partition: PartitionId, now: Instant, writer: Producer) {
         let seen = self.partitions.entry(partition).or_default();
         seen.outputs += 1;
         seen.silence = seen.silence.max(seen.silent_for(now));
@@ -39,7 +38,7 @@ impl Watch {
         }
     }
 
-    /// Something is done to the cluster at this moment, from which on outages and silences count.
+    /// Starts a new measurement of outages and gaps.
     pub fn begin(&mut self, at: Instant) {
         self.begin = Some(at);
         for seen in self.partitions.values_mut() {
@@ -47,27 +46,27 @@ impl Watch {
         }
     }
 
-    /// From that moment to the first output of the next active; none so far.
+    /// The time from the start of the measurement to the successor's first output, if that has arrived.
     #[must_use]
     pub fn outage(&self, partition: PartitionId) -> Option<Duration> {
         Some(self.partitions.get(&partition)?.successor?.saturating_duration_since(self.begin?))
     }
 
-    /// The longest time without an output since that moment, by partition.
+    /// The longest output gap of each partition in the current measurement.
     #[must_use]
     pub fn silences(&self, now: Instant) -> BTreeMap<PartitionId, Duration> {
-        let silence = |seen: &Seen| seen.silence.max(seen.silent_for(now));
+        let silence = |seen: &Arrivals| seen.silence.max(seen.silent_for(now));
         self.partitions.iter().map(|(partition, seen)| (*partition, silence(seen))).collect()
     }
 
-    /// Outputs of a partition so far.
+    /// The total number of outputs received from a partition.
     #[must_use]
     pub fn outputs(&self, partition: PartitionId) -> u64 {
         self.partitions.get(&partition).map_or(0, |seen| seen.outputs)
     }
 }
 
-impl Seen {
+impl Arrivals {
     fn silent_for(&self, now: Instant) -> Duration {
         self.last.map_or(Duration::ZERO, |last| now.saturating_duration_since(last))
     }
@@ -86,21 +85,21 @@ mod tests {
 
     #[test]
     fn an_outage_ends_with_the_first_output_of_another_writer() {
-        let (mut watch, begin) = (Watch::default(), Instant::now());
+        let (mut watch, begin) = (OutageTracker::default(), Instant::now());
         let (old, new) = (Producer { id: 7, epoch: 3 }, Producer { id: 7, epoch: 4 });
-        watch.saw(P, begin, old);
-        watch.saw(Q, begin, old);
+        watch.record(P, begin, old);
+        watch.record(Q, begin, old);
         watch.begin(begin + ms(10));
-        // Written before the death, it only arrives later.
-        watch.saw(P, begin + ms(12), old);
+        // The old active wrote this output before it died.
+        watch.record(P, begin + ms(12), old);
         assert_eq!(watch.outage(P), None);
-        watch.saw(P, begin + ms(72), new);
-        watch.saw(P, begin + ms(90), new);
+        watch.record(P, begin + ms(72), new);
+        watch.record(P, begin + ms(90), new);
         assert_eq!((watch.outage(P), watch.outage(Q)), (Some(ms(62)), None));
         assert_eq!(watch.silences(begin + ms(100)), BTreeMap::from([(P, ms(60)), (Q, ms(100))]));
         assert_eq!(watch.outputs(P), 4);
         watch.begin(begin + ms(200));
-        watch.saw(P, begin + ms(201), new);
+        watch.record(P, begin + ms(201), new);
         assert_eq!(watch.outage(P), None, "nobody else has it now");
     }
 }

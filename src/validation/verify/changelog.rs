@@ -4,20 +4,19 @@ use std::sync::Arc;
 
 use hotspare_replica::reseed::MARKER_KEY;
 use hotspare_types::{Epoch, Offset};
-use hotspare_windows::changelog::{Origin, Progress, Unreadable};
+use hotspare_windows::changelog::{Origin, Progress, UnreadableRecords};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Applied, Store};
 
-use super::start::Whole;
-use super::tail::Tail;
+use super::start::CompleteCommit;
+use super::tail::RangeReader;
 use super::{Findings, VerifyError, state};
 
-/// The content of a changelog partition.
 pub(super) struct Changelog {
     pub(super) store: Store,
-    /// The commits at which the changelog holds the whole state, and whose settings are still recorded.
-    pub(super) whole: Vec<Whole>,
-    /// The offset up to which it was read.
+    /// The commits at which the changelog holds a complete state whose settings are still recorded.
+    pub(super) complete_commits: Vec<CompleteCommit>,
+    /// The offset up to which the changelog was read.
     pub(super) end: Offset,
     /// The origin of the newest commit.
     pub(super) origin: Origin,
@@ -25,18 +24,22 @@ pub(super) struct Changelog {
     pub(super) first_epoch: Option<Epoch>,
     /// The time in milliseconds of the oldest remaining commit since the input offset was last moved.
     pub(super) restarted_ms: Option<i64>,
-    /// The same for the last reseed.
+    /// The time in milliseconds of the oldest remaining commit since the last reseed.
     pub(super) reseeded_ms: Option<i64>,
     /// Progress records that do not follow from their predecessors.
     pub(super) findings: Findings,
 }
 
 impl Changelog {
-    pub(super) fn read(tail: &Tail<'_>, settings: &Arc<Semantics>, input_topic_id: &str) -> Result<Self, VerifyError> {
+    pub(super) fn read(
+        tail: &RangeReader<'_>,
+        settings: &Arc<Semantics>,
+        input_topic_id: &str,
+    ) -> Result<Self, VerifyError> {
         let (partition, (begin, end)) = (tail.partition, tail.bounds()?);
         let mut this = Self {
             store: Store::new(Arc::clone(settings), partition),
-            whole: Vec::new(),
+            complete_commits: Vec::new(),
             end,
             origin: Origin::default(),
             first_epoch: None,
@@ -44,7 +47,7 @@ impl Changelog {
             reseeded_ms: None,
             findings: Findings::default(),
         };
-        let (mut unreadable, mut is_reseeding) = (Unreadable::default(), false);
+        let (mut unreadable, mut is_reseeding) = (UnreadableRecords::default(), false);
         tail.read(begin, end, |record| {
             let key = record.key.unwrap_or_default();
             if key == MARKER_KEY {
@@ -54,7 +57,7 @@ impl Changelog {
             let before = this.store.progress().map(Progress::as_commit);
             let applied = this.store.apply_changelog(key, record.value);
             if let Ok(Applied::Progress(progress)) = &applied {
-                let origin = Origin::of(&record.headers()).unwrap_or_default();
+                let origin = Origin::from_headers(&record.headers()).unwrap_or_default();
                 let before = before.map(|mut before| {
                     if (before.number + 1..=progress.commit).contains(&origin.begun_anew_at) {
                         before.next_input = before.next_input.min(progress.next_input_offset);
@@ -64,15 +67,15 @@ impl Changelog {
                 state::check_succession(partition, record.offset.0, before.as_ref(), progress, &mut this.findings);
                 this.note_commit(progress, origin, record.offset, record.timestamp_ms);
             }
-            unreadable.note(record.offset, key, record.value, applied.err());
+            unreadable.track(record.offset, key, record.value, applied.err());
             Ok(())
         })?;
-        this.store.settle();
+        this.store.flush();
         if is_reseeding {
             return Err(VerifyError::Reseeding { partition });
         }
         if let Some(progress) = this.store.progress() {
-            if let Some(why) = this.origin.replaced(input_topic_id, progress.next_input_offset) {
+            if let Some(why) = this.origin.topic_mismatch(input_topic_id, progress.next_input_offset) {
                 return Err(VerifyError::Replaced { partition, why });
             }
             // With other settings the entries look damaged, so this error comes first.
@@ -100,10 +103,10 @@ impl Changelog {
             // A reseed replaces everything before it, possibly with an older state.
             self.reseeded_ms = Some(at_ms);
             self.findings = Findings::default();
-            self.whole.retain(|whole| whole.next_input < progress.next_input_offset);
+            self.complete_commits.retain(|whole| whole.next_input < progress.next_input_offset);
         }
-        if self.store.semantics().carries_on(progress.semantics_hash) {
-            self.whole.extend(Whole::of(&self.store, progress, Offset(offset.0 + 1), at_ms));
+        if self.store.semantics().descends_from(progress.semantics_hash) {
+            self.complete_commits.extend(CompleteCommit::of(&self.store, progress, Offset(offset.0 + 1), at_ms));
         }
         self.origin = origin;
     }

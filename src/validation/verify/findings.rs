@@ -1,54 +1,43 @@
-//! What was found to be lost, doubled or wrong: counted, with the first examples.
+//! Counts lost, duplicated and wrong results, and keeps the first examples of each kind.
 
 use hotspare_types::PartitionId;
 use serde::Serialize;
 
-/// So many examples of each kind are kept.
 const EXAMPLES_MAX: usize = 5;
 
-/// One thing that is not as it should be.
+/// One difference between Kafka and the clean run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Example {
-    /// The partition.
     pub partition: PartitionId,
     /// `final`, `change`, `dead_letter`, `entry`, `progress`, `counters` or `digest`.
     pub what: &'static str,
-    /// Where it stands in its topic, if it does.
+    /// The offset of the record in its topic, if the record exists.
     pub offset: Option<i64>,
-    /// What the clean run gives, if it gives anything.
+    /// The result of the clean run, if there is one.
     pub expected: Option<String>,
-    /// What is there, as far as it was kept.
+    /// The content found in Kafka, if available.
     pub found: Option<String>,
-    /// What is wrong with it.
+    /// Describes the difference.
     pub note: &'static str,
 }
 
-/// The first examples.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Examples {
-    /// Of what is missing.
     pub lost: Vec<Example>,
-    /// Of what is there more than once.
     pub duplicated: Vec<Example>,
-    /// Of what is different.
     pub wrong: Vec<Example>,
 }
 
-/// All that was found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What should be there and is not.
     pub lost: u64,
-    /// What is there more than once.
     pub duplicated: u64,
-    /// What is there and should not be, or is different.
+    /// Results that differ from the clean run, or that the clean run does not have.
     pub wrong: u64,
-    /// The first few of each.
     pub examples: Examples,
 }
 
 impl Findings {
-    /// Whether nothing was found.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         (self.lost, self.duplicated, self.wrong) == (0, 0, 0)
@@ -91,7 +80,6 @@ fn keep(examples: &mut Vec<Example>, example: impl FnOnce() -> Example) {
     }
 }
 
-/// Bytes as text, for an example.
-pub(super) fn text(bytes: &[u8]) -> String {
+pub(super) fn lossy_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

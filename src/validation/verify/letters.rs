@@ -1,4 +1,4 @@
-//! The dead-letter topic against the dead letters of the clean run.
+//! Compares the dead-letter topic with the dead letters of the clean run.
 
 use std::borrow::Cow;
 use std::collections::hash_map::Entry;
@@ -11,29 +11,28 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::findings::{Example, Findings};
 
-/// Names and values of headers.
 type Headers<'a> = [(Cow<'a, str>, Option<&'a [u8]>)];
 
-struct Seen {
+struct ObservedLetter {
     hash: u64,
     offset: i64,
     is_expected: bool,
 }
 
-/// What the dead-letter topic holds, by input offset.
-pub(super) struct Letters {
+/// The content of the dead-letter topic, keyed by input offset.
+pub(super) struct DeadLetterCheck {
     partition: PartitionId,
-    seen: HashMap<i64, Seen>,
+    seen: HashMap<i64, ObservedLetter>,
     /// Hashes of the dead letters from before the input was restarted.
     earlier: HashSet<u64>,
 }
 
-impl Letters {
+impl DeadLetterCheck {
     pub(super) fn new(partition: PartitionId) -> Self {
         Self { partition, seen: HashMap::new(), earlier: HashSet::new() }
     }
 
-    /// Takes a dead letter of the topic.
+    /// Records a dead letter from the topic.
     pub(super) fn read(
         &mut self,
         offset: i64,
@@ -50,7 +49,7 @@ impl Letters {
             found: Some(show(headers)),
             note,
         };
-        // The last one of that name is ours; the record may have had one before.
+        // Use the last header with this name, because the original record may have had one too.
         let header = |wanted: &str| headers.iter().rev().find(|(name, _)| name == wanted).and_then(|(_, value)| *value);
         let of_input = header("hotspare.offset").and_then(|value| std::str::from_utf8(value).ok()?.parse::<i64>().ok());
         let Some(of_input) = of_input else {
@@ -59,25 +58,26 @@ impl Letters {
         let hash = hash(key, value, headers.iter().map(|(name, value)| (name.as_ref(), *value)));
         match self.seen.entry(of_input) {
             Entry::Vacant(place) => {
-                place.insert(Seen { hash, offset, is_expected: false });
+                place.insert(ObservedLetter { hash, offset, is_expected: false });
             }
             Entry::Occupied(_) => findings.duplicated(|| example("the record has a dead letter already")),
         }
     }
 
-    /// Takes a dead letter from before the input was restarted. It is not judged, and need not be published again.
+    /// Records a dead letter from before an input restart. Such a letter is not checked, and need not be published
+    /// again.
     pub(super) fn read_earlier(&mut self, (key, value): (Option<&[u8]>, Option<&[u8]>), headers: &Headers<'_>) {
         self.earlier.insert(hash(key, value, headers.iter().map(|(name, value)| (name.as_ref(), *value))));
     }
 
-    /// Takes a dead letter that the clean run gives.
+    /// Checks that the topic contains a dead letter of the clean run.
     pub(super) fn expect(&mut self, letter: &DeadLetter, is_judged: bool, findings: &mut Findings) {
         let partition = self.partition;
         let example = |offset, note| {
             let expected = Some(format!("input offset {}: {}", letter.offset, letter.reasons));
             Example { partition, what: "dead_letter", offset, expected, found: None, note }
         };
-        // The broker may have refused its size.
+        // The active publishes a shortened letter if the broker rejects the full one as too large.
         let hashes = [letter, &letter.without_value(), &letter.without_record()].map(hash_of);
         match self.seen.get_mut(&letter.offset.0) {
             None if hashes.iter().any(|hash| self.earlier.contains(hash)) => {}
@@ -93,7 +93,7 @@ impl Letters {
         }
     }
 
-    /// What the clean run did not give is wrong, if it is of a record that it has read.
+    /// Reports dead letters for input offsets in `read` that the clean run did not produce.
     pub(super) fn finish(self, read: Range<i64>, findings: &mut Findings) {
         let mut unexpected: Vec<_> = self
             .seen

@@ -1,6 +1,6 @@
-//! The output topic against the outputs of the clean run.
+//! Compares the output topic with the outputs of the clean run.
 //!
-//! Of each output only hashes are kept, about 50 bytes, so that millions of changes fit.
+//! Only about 50 bytes of hashes are kept for each output, so millions of outputs fit in memory.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -10,9 +10,9 @@ use hotspare_windows::settings::OutputFormat;
 use hotspare_windows::window::OutputKey;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::findings::{Example, Findings, text};
+use super::findings::{Example, Findings, lossy_text};
 
-/// Which output it is: of which window, after how many readings, final or not.
+/// Identifies an output by its window, its reading count and whether it is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Identity {
     /// Hash of device, metric, partition, start and end.
@@ -27,7 +27,7 @@ impl Identity {
         if self.is_final { u64::MAX } else { self.count }
     }
 
-    /// None if it is no output in this format.
+    /// Returns `None` if `value` is not an output in this format.
     fn of(format: OutputFormat, value: &[u8]) -> Option<Self> {
         let OutputKey { window: [names, time], count, is_final } = OutputKey::of(format, value)?;
         let mut window = Xxh3::new();
@@ -38,26 +38,25 @@ impl Identity {
 }
 
 #[derive(Debug)]
-struct Seen {
+struct ObservedOutput {
     hash: u64,
     offset: i64,
     is_expected: bool,
 }
 
-/// What the output topic holds, to be held against the clean run.
 #[derive(Debug)]
-pub(super) struct Outputs {
+pub(super) struct OutputCheck {
     partition: PartitionId,
     format: OutputFormat,
-    finals: HashMap<u128, Seen>,
-    changes: HashMap<(u128, u64), Seen>,
-    /// By window, the largest count of its changes.
+    finals: HashMap<u128, ObservedOutput>,
+    changes: HashMap<(u128, u64), ObservedOutput>,
+    /// The highest reading count published for each window.
     newest: HashMap<u128, u64>,
     /// By window, the largest count that was published before the state was imported or discarded; `u64::MAX` for a final output.
     earlier: HashMap<u128, u64>,
 }
 
-impl Outputs {
+impl OutputCheck {
     pub(super) fn new(partition: PartitionId, format: OutputFormat) -> Self {
         Self {
             partition,
@@ -69,13 +68,12 @@ impl Outputs {
         }
     }
 
-    /// Takes them out.
     pub(super) fn take(&mut self) -> Self {
         let empty = Self::new(self.partition, self.format);
         std::mem::replace(self, empty)
     }
 
-    /// Takes an output of the topic, in the order of offsets.
+    /// Records an output from the topic. Call it in offset order.
     pub(super) fn read(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>, findings: &mut Findings) {
         let partition = self.partition;
         let found = value.unwrap_or_default();
@@ -84,7 +82,7 @@ impl Outputs {
             what,
             offset: Some(offset),
             expected: None,
-            found: Some(text(found)),
+            found: Some(lossy_text(found)),
             note,
         };
         let Some(identity) = Identity::of(self.format, found) else {
@@ -94,7 +92,7 @@ impl Outputs {
         if identity.is_final {
             return match self.finals.entry(identity.window) {
                 Entry::Vacant(place) => {
-                    place.insert(Seen { hash, offset, is_expected: false });
+                    place.insert(ObservedOutput { hash, offset, is_expected: false });
                 }
                 Entry::Occupied(first) if first.get().hash == hash => {
                     findings.duplicated(|| example("final", "the window's final output stands there already"));
@@ -112,7 +110,7 @@ impl Outputs {
                 findings.duplicated(|| example("change", "this state of the window stands there already"));
             }
             Entry::Vacant(place) => {
-                place.insert(Seen { hash, offset, is_expected: false });
+                place.insert(ObservedOutput { hash, offset, is_expected: false });
                 if is_older {
                     findings.wrong(|| example("change", "a newer state of the window stands before it"));
                 } else if self.finals.contains_key(&identity.window) {
@@ -122,7 +120,8 @@ impl Outputs {
         }
     }
 
-    /// Takes an output from before the state was imported or discarded. It is not judged, and need not be published again.
+    /// Records an output from before the state was imported or discarded. Such an output is not checked, and need not
+    /// be published again.
     pub(super) fn read_earlier(&mut self, value: Option<&[u8]>) {
         let Some(identity) = Identity::of(self.format, value.unwrap_or_default()) else { return };
         let rank = self.earlier.entry(identity.window).or_default();
@@ -133,8 +132,8 @@ impl Outputs {
         self.earlier.get(&identity.window).is_some_and(|rank| *rank >= identity.rank())
     }
 
-    /// Takes an output that the clean run gives at this place of the input. A change need not be in the topic, for the
-    /// commits decide which are; if it is there, it must be this one. With `is_judged` false a difference is no finding.
+    /// Checks an output of the clean run against the topic. A final output must be present. A change is optional,
+    /// because commit boundaries decide which changes are published. Reports nothing unless `is_judged`.
     pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_judged: bool, findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
         let what = if identity.is_final { "final" } else { "change" };
@@ -146,7 +145,7 @@ impl Outputs {
         };
         let partition = self.partition;
         let example = |offset, note| {
-            let expected = Some(text(value));
+            let expected = Some(lossy_text(value));
             Example { partition, what, offset, expected, found: None, note }
         };
         match seen {
@@ -164,7 +163,7 @@ impl Outputs {
         }
     }
 
-    /// Takes an open window of the clean run at its end: its state must be in the topic, as every commit gives it.
+    /// Checks that the topic has the latest state of a window that is open at the end of the clean run.
     pub(super) fn expect_current(&self, value: &[u8], findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
         if !self.changes.contains_key(&(identity.window, identity.count)) && !self.was_published_earlier(identity) {
@@ -172,17 +171,17 @@ impl Outputs {
                 partition: self.partition,
                 what: "change",
                 offset: None,
-                expected: Some(text(value)),
+                expected: Some(lossy_text(value)),
                 found: None,
                 note: "the newest state of the open window is not in the topic",
             });
         }
     }
 
-    /// What the clean run did not give is wrong, unless it stands at or after `tail`: that may be of a later commit. After a
-    /// run that began with a state, what stands before the first output that it gave is of an earlier commit.
+    /// Reports outputs that the clean run did not produce. Ignores outputs at or after `tail`, which may belong to a
+    /// later commit. A resumed run also ignores outputs before its first match, which belong to earlier commits.
     pub(super) fn finish(self, is_from_start: bool, tail: i64, findings: &mut Findings) {
-        let of = |what| move |seen: Seen| (seen.is_expected, seen.offset, what);
+        let of = |what| move |seen: ObservedOutput| (seen.is_expected, seen.offset, what);
         let finals = self.finals.into_values().map(of("final"));
         let changes = self.changes.into_values().map(of("change"));
         let mut all: Vec<_> = finals.chain(changes).filter(|(_, offset, _)| *offset < tail).collect();

@@ -1,4 +1,4 @@
-//! The check of one partition.
+//! Verifies one partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,29 +15,27 @@ use serde::Serialize;
 
 use super::changelog::Changelog;
 use super::clean_run::CleanRun;
-use super::findings::text;
-use super::letters::Letters;
-use super::outputs::Outputs;
-use super::start::{self, Computable, Start};
-use super::tail::Tail;
+use super::findings::lossy_text;
+use super::letters::DeadLetterCheck;
+use super::outputs::OutputCheck;
+use super::start::{self, ReplayableRange, StartState};
+use super::tail::RangeReader;
 use super::{Findings, Options, VerifyError, state};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Records of the changelog among which its newest commit is looked for.
-const LOOK_BACK: i64 = 10_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How many records at the end of the changelog are searched for the newest commit.
+const PROGRESS_SEARCH_RECORDS: i64 = 10_000;
 
-/// What was found in one partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct PartitionReport {
-    /// The partition.
     pub partition: PartitionId,
     /// Epoch of the newest progress record; 0 without one.
     pub epoch: Epoch,
-    /// Number of its commit.
+    /// Number of the newest commit.
     pub commit: u64,
-    /// The input offset with which the clean run began.
+    /// The input offset at which the clean run started.
     pub first_input_offset: Offset,
-    /// When the commit was with whose state it began; none: it began with the first record of the input.
+    /// Time of the commit from which the clean run resumed, or `None` if it started at the first input record.
     pub since: Option<String>,
     /// The commit at which the input offset was last set, by a repair or a late start. Nothing before it can be computed again.
     pub input_restarted_at: Option<u64>,
@@ -45,43 +43,36 @@ pub struct PartitionReport {
     pub reseeded_at: Option<u64>,
     /// Input records that were deleted before they were read, as `restart-input` recorded them.
     pub input_lost: u64,
-    /// The input offset up to before which the clean run went.
+    /// The input offset at which the clean run ended (exclusive).
     pub next_input_offset: Offset,
-    /// End of the input.
     pub input_end: Offset,
-    /// Records that were in the input when the check began, and that nobody has read.
+    /// Records that were in the input when verification started and that the cluster has not consumed.
     pub unread: u64,
     /// Input records that the clean run read.
     pub records: u64,
-    /// Readings counted.
+    /// Readings that the clean run added to windows.
     pub counted: u64,
-    /// Final outputs of the clean run.
     pub windows_final: u64,
-    /// Windows open at its end.
     pub windows_open: u64,
-    /// Outputs read from the topic.
+    /// Records read from the output topic.
     pub outputs: u64,
-    /// Dead letters of the clean run.
     pub dead_letters: u64,
-    /// Missing.
     pub lost: u64,
-    /// More than once.
     pub duplicated: u64,
-    /// Different.
     pub wrong: u64,
 }
 
-/// What there was when the clean run began.
+/// The state at the start of the clean run. The report counts only changes since then.
 #[derive(Default)]
-struct Begin {
+struct InitialState {
     next_input: Offset,
     counters: Counters,
     open_windows: BTreeSet<String>,
 }
 
-impl Begin {
-    fn of(start: Option<&Start>) -> Self {
-        let Some(Start { store, .. }) = start else { return Self::default() };
+impl InitialState {
+    fn of(start: Option<&StartState>) -> Self {
+        let Some(StartState { store, .. }) = start else { return Self::default() };
         let next_input = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         Self {
             next_input,
@@ -96,13 +87,13 @@ struct Check<'a> {
     log: &'a dyn Topics,
     options: &'a Options,
     partition: PartitionId,
-    outputs: Outputs,
-    letters: Letters,
+    outputs: OutputCheck,
+    letters: DeadLetterCheck,
     findings: Findings,
 }
 
-/// Leaves the state of now in the folder for states, for a later check to begin with.
-pub(super) fn mark(
+/// Saves the current state in `options.states` as the starting point of a later verification.
+pub(super) fn save_state(
     config: &Config,
     log: &dyn Topics,
     options: &Options,
@@ -116,7 +107,6 @@ pub(super) fn mark(
     }
 }
 
-/// Checks a partition.
 pub(super) fn check(
     config: &Config,
     log: &dyn Topics,
@@ -133,13 +123,13 @@ impl<'a> Check<'a> {
             log,
             options,
             partition,
-            outputs: Outputs::new(partition, config.semantics().output().format),
-            letters: Letters::new(partition),
+            outputs: OutputCheck::new(partition, config.semantics().output().format),
+            letters: DeadLetterCheck::new(partition),
             findings: Findings::default(),
         }
     }
 
-    fn tail(&self, topic: Topic) -> Tail<'_> {
+    fn tail(&self, topic: Topic) -> RangeReader<'_> {
         let topics = &self.config.topics;
         let name = match topic {
             Topic::Input => &self.config.input.topic,
@@ -147,13 +137,14 @@ impl<'a> Check<'a> {
             Topic::Output => topics.output(),
             Topic::DeadLetters => topics.dead_letters(),
         };
-        Tail { log: self.log, topic, name, partition: self.partition, stop: &self.options.stop }
+        RangeReader { log: self.log, topic, name, partition: self.partition, stop: &self.options.stop }
     }
 
     fn run(mut self) -> Result<(PartitionReport, Findings), VerifyError> {
         let against = self.options.against;
         let (input_begin, there) = self.tail(Topic::Input).bounds()?;
-        // All outputs before this one are of commits that the progress record, read next, covers.
+        // Take the end of the output first. The progress record that is read next then covers all outputs before this
+        // offset.
         let sure = if against.output { self.tail(Topic::Output).bounds()?.1 } else { Offset(0) };
         let told = self.changelog()?;
         let changelog = &told.store;
@@ -172,11 +163,11 @@ impl<'a> Check<'a> {
         let is_replaying = end < there && told.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
         let input_end = self.tail(Topic::Input).bounds()?.1;
         let unread = if is_whole { self.unread(end, there)? } else { 0 };
-        let mut begin = Begin::of(start.as_ref());
+        let mut begin = InitialState::of(start.as_ref());
         let clean = self.clean_run(start, published_ms, end, changelog, &mut begin.open_windows)?;
         if against.output && is_whole && self.config.semantics().emit() == Emit::Changes {
-            // The newest state of a window that did not change since the start may stand far back; before other settings came, it may not
-            // have been given, or not so.
+            // Skip windows that have not changed since the start or since a settings change. Their last output may be
+            // older than the range that was read, or may have used other settings.
             for open in clean.open_windows().iter().filter(|open| !begin.open_windows.contains(*open)) {
                 self.outputs.expect_current(open.as_bytes(), &mut self.findings);
             }
@@ -185,11 +176,11 @@ impl<'a> Check<'a> {
             state::compare(self.partition, changelog, &clean, &mut self.findings);
         }
         let Self { config, log, options, partition, outputs: book, letters, mut findings } = self;
-        // A run that ends early does not know what comes after.
+        // A run that ends early cannot classify later outputs as unexpected.
         book.finish(since_ms.is_none(), if is_whole && !is_replaying { sure.0 } else { 0 }, &mut findings);
         letters.finish(begin.next_input.0..end.0, &mut findings);
         let (topic, name) = (Topic::Output, config.topics.output());
-        show_found(&Tail { log, topic, name, partition, stop: &options.stop }, &mut findings)?;
+        load_example_outputs(&RangeReader { log, topic, name, partition, stop: &options.stop }, &mut findings)?;
         if let Some(folder) = options.states.as_ref().filter(|_| against.changelog && is_whole && findings.is_clean()) {
             start::save(folder, config, options, changelog, told.end)?;
         }
@@ -199,7 +190,7 @@ impl<'a> Check<'a> {
             epoch: progress.as_ref().map_or(Epoch(0), |progress| progress.epoch),
             commit: progress.as_ref().map_or(0, |progress| progress.commit),
             first_input_offset: begin.next_input,
-            since: since_ms.map(start::shown),
+            since: since_ms.map(start::format_time),
             input_restarted_at: Some(told.origin.begun_anew_at).filter(|commit| *commit > 0),
             reseeded_at: Some(told.origin.reseeded_at).filter(|commit| *commit > 0),
             input_lost: changelog.counters().lost,
@@ -219,27 +210,27 @@ impl<'a> Check<'a> {
         Ok((report, findings))
     }
 
-    /// Where the clean run begins; none: with the first record of the input.
-    fn start(&self, input_begin: Offset, told: &Changelog) -> Result<Option<Start>, VerifyError> {
+    /// Chooses the state from which the clean run resumes. `None` means an empty state and the first input record.
+    fn start(&self, input_begin: Offset, told: &Changelog) -> Result<Option<StartState>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
         let (begun_anew_at, is_folded) = (told.origin.begun_anew_at, self.config.semantics().folded_changes() > 0);
-        let computable = Computable { input_begin, begun_anew_at };
+        let computable = ReplayableRange { input_begin, restarted_at: begun_anew_at };
         if options.since_ms.is_none() {
             let saved = options.states.as_ref().and_then(|folder| start::load(folder, self.config, partition));
-            let is_recreated = saved.as_ref().is_some_and(|saved| !saved.is_of(&options.changelog_topic_id));
+            let is_recreated = saved.as_ref().is_some_and(|saved| !saved.is_from_topic(&options.changelog_topic_id));
             if let Some(saved) = saved.filter(|saved| saved.leads_to(told, computable, is_recreated)) {
                 return Ok(Some(saved.start));
             }
-            if computable.is_all() && !is_folded {
+            if computable.is_complete() && !is_folded {
                 return Ok(None);
             }
             if let Some(evidence) = state_loss(told, is_recreated) {
                 return Err(VerifyError::StartedEmpty { partition, evidence });
             }
         }
-        let Some(whole) = computable.choose(&told.whole, options.since_ms) else {
-            let oldest = computable.choose(&told.whole, None).map(|whole| start::shown(whole.at_ms));
-            let since = options.since_ms.map(start::shown);
+        let Some(whole) = computable.choose(&told.complete_commits, options.since_ms) else {
+            let oldest = computable.choose(&told.complete_commits, None).map(|whole| start::format_time(whole.at_ms));
+            let since = options.since_ms.map(start::format_time);
             return Err(VerifyError::NoStart { partition, since, oldest, input_begin });
         };
         let mut store = Store::new(start::settings_of(self.config, whole.semantics_hash), partition);
@@ -249,10 +240,11 @@ impl<'a> Check<'a> {
             store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
             Ok(())
         })?;
-        Ok(Some(Start { store, at_ms: whole.at_ms }))
+        Ok(Some(StartState { store, at_ms: whole.at_ms }))
     }
 
-    /// Records before the second offset that no commit covers yet. Who is at work has what is left of its time to read them.
+    /// Counts the records in this input range that no commit covers. Waits up to `catch_up_timeout` for the cluster to
+    /// consume them.
     fn unread(&self, mut read: Offset, there: Offset) -> Result<u64, VerifyError> {
         let begin = Instant::now();
         loop {
@@ -261,13 +253,13 @@ impl<'a> Check<'a> {
                 unread += 1;
                 Ok(())
             })?;
-            if unread == 0 || begin.elapsed() >= self.options.patience {
+            if unread == 0 || begin.elapsed() >= self.options.catch_up_timeout {
                 return Ok(unread);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
             let changelog = self.tail(Topic::Changelog);
             let (first, end) = changelog.bounds()?;
-            changelog.read(Offset(first.0.max(end.0 - LOOK_BACK)), end, |record| {
+            changelog.read(Offset(first.0.max(end.0 - PROGRESS_SEARCH_RECORDS)), end, |record| {
                 if record.key == Some(Progress::key())
                     && let Some(progress) = record.value.and_then(|value| Progress::decode(value).ok())
                 {
@@ -287,7 +279,7 @@ impl<'a> Check<'a> {
         Ok(changelog)
     }
 
-    /// Where the clean run ends, and whether that is where the progress record stands.
+    /// Returns the input offset at which the clean run ends, and whether it is the offset of the newest commit.
     fn end_of_run(&self, progress: Option<&Progress>) -> (Offset, bool) {
         let end = progress.map_or(Offset(0), |progress| progress.next_input_offset);
         match self.options.to {
@@ -325,7 +317,7 @@ impl<'a> Check<'a> {
         if !self.options.against.dead_letters {
             return Ok(());
         }
-        let mut letters = std::mem::replace(&mut self.letters, Letters::new(self.partition));
+        let mut letters = std::mem::replace(&mut self.letters, DeadLetterCheck::new(self.partition));
         let mut findings = Findings::default();
         let tail = self.tail(Topic::DeadLetters);
         let (from, end, _) = tail.since(since_ms)?;
@@ -342,18 +334,18 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    /// An uninterrupted run over the input from the start up to before this offset, and the log-time facts that the changelog
-    /// holds. Adds to `known` what was open when other settings came.
+    /// Recomputes the input from `start` to `end` (exclusive), with the log-time advances from the changelog. Adds the
+    /// windows that were open at a settings change to `known`.
     fn clean_run(
         &mut self,
-        start: Option<Start>,
+        start: Option<StartState>,
         since_ms: Option<i64>,
         end: Offset,
         changelog: &Store,
         known: &mut BTreeSet<String>,
     ) -> Result<Store, VerifyError> {
         let mut outputs = self.outputs.take();
-        let mut letters = std::mem::replace(&mut self.letters, Letters::new(self.partition));
+        let mut letters = std::mem::replace(&mut self.letters, DeadLetterCheck::new(self.partition));
         let mut findings = Findings::default();
         let (against, from) = (self.options.against, self.options.from.unwrap_or(Offset(0)));
         let settings = self.config.semantics();
@@ -363,7 +355,7 @@ impl<'a> Check<'a> {
         };
         let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let shows_changes = against.output && settings.emit() == Emit::Changes;
-        let mut clean = CleanRun::after(store, changelog.facts()).up_to(settings);
+        let mut clean = CleanRun::starting_from(store, changelog.log_time_facts()).with_changes_up_to(settings);
         let mut expect = |batch: &Batch, is_judged: bool| {
             if against.output {
                 for output in batch.outputs() {
@@ -377,7 +369,7 @@ impl<'a> Check<'a> {
             }
         };
         let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch, bool)| {
-            while let Some(batch) = clean.change_until(offset) {
+            while let Some(batch) = clean.apply_due_change(offset) {
                 expect(&batch, offset >= from);
                 known.extend(clean.store.open_windows().into_iter().filter(|_| shows_changes));
             }
@@ -404,20 +396,20 @@ impl<'a> Check<'a> {
         Ok(clean.store)
     }
 
-    /// What is missing where retention may have deleted it is not lost.
+    /// Fails if retention may have deleted the missing records, because they cannot be reported as lost then.
     fn check_deleted(&self, since_ms: Option<i64>, missing: u64) -> Result<(), VerifyError> {
         let against = self.options.against;
         for (topic, is_read) in [(Topic::Output, against.output), (Topic::DeadLetters, against.dead_letters)] {
             let tail = self.tail(topic);
             if is_read && let (begin, _, true) = tail.since(since_ms)? {
-                return Err(VerifyError::Deleted { what: tail.what(), begin: begin.0, missing });
+                return Err(VerifyError::Deleted { what: tail.describe(), begin: begin.0, missing });
             }
         }
         Ok(())
     }
 }
 
-/// Evidence that the partition had state before this changelog began, where no repair accounts for that state.
+/// Returns evidence that the partition had state before this changelog began, unless a repair accounts for that state.
 fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
     if changelog.origin.reseeded_at > 0 {
         return None;
@@ -429,13 +421,13 @@ fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
     Some(format!("the first commit has epoch {epoch}, so the partition had an active before"))
 }
 
-/// Reads once more what the examples are about, for only hashes of it were kept.
-fn show_found(output: &Tail<'_>, findings: &mut Findings) -> Result<(), VerifyError> {
+/// Reads the outputs of the examples again, because the first pass kept only hashes.
+fn load_example_outputs(output: &RangeReader<'_>, findings: &mut Findings) -> Result<(), VerifyError> {
     for example in &mut findings.examples.wrong {
         let is_output = example.what == "final" || example.what == "change";
         let (true, None, Some(offset)) = (is_output, &example.found, example.offset) else { continue };
         output.read(Offset(offset), Offset(offset.saturating_add(1)), |record| {
-            example.found = record.value.map(text);
+            example.found = record.value.map(lossy_text);
             Ok(())
         })?;
     }

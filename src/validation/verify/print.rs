@@ -4,10 +4,7 @@ use std::io::{self, Write};
 
 use super::{Example, Report};
 
-/// Shows a report to people.
-///
-/// # Errors
-/// If it cannot be written.
+/// Prints the report as a table.
 pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     writeln!(
         out,

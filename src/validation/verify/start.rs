@@ -1,12 +1,12 @@
-//! Where the clean run of a partition begins: at the start of the input, with a state that an earlier check has left, or after a
-//! commit at which the changelog still shows the whole state.
+//! Chooses the starting point of a clean run: the first input record, a state saved by an earlier verification, or a
+//! commit whose complete state is still in the changelog.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use hotspare_config::Config;
-use hotspare_replica::checkpoint::{Directory, Expect, Header, Settings};
+use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirements};
 use hotspare_replica::restore;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
@@ -17,22 +17,22 @@ use hotspare_windows::store::Store;
 use super::changelog::Changelog;
 use super::{Options, VerifyError};
 
-/// A commit at which the records of the changelog up to there have the digest of the whole state. Before it, compaction may
-/// have removed what a later record replaced.
+/// A commit at which the changelog read so far matches the commit's digest. At other commits, compaction has removed
+/// entries that later records replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Whole {
-    /// The changelog offset after its progress record.
+pub(super) struct CompleteCommit {
+    /// The changelog offset after the commit's progress record.
     pub(super) end: Offset,
     pub(super) commit: u64,
     pub(super) next_input: Offset,
-    /// When it was committed, in milliseconds since 1970.
+    /// Commit time in Unix milliseconds.
     pub(super) at_ms: i64,
-    /// Hash of the settings by which it was computed.
+    /// Hash of the settings that were in effect at the commit.
     pub(super) semantics_hash: u64,
 }
 
-impl Whole {
-    /// None if the entries are not those of which the progress record speaks.
+impl CompleteCommit {
+    /// Returns `None` if the store does not match the digest in the progress record.
     pub(super) fn of(store: &Store, progress: &Progress, end: Offset, at_ms: i64) -> Option<Self> {
         let is_whole = (store.digest(), store.entries()) == (progress.digest, progress.entries);
         is_whole.then_some(Self {
@@ -45,28 +45,29 @@ impl Whole {
     }
 }
 
-/// What can be computed again.
+/// The part of a partition's history that can still be recomputed from the input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Computable {
-    /// The first record that the input still has.
+pub(super) struct ReplayableRange {
+    /// The log start offset of the input.
     pub(super) input_begin: Offset,
-    /// The commit with which an operator had the input begun anew; 0: never.
-    pub(super) begun_anew_at: u64,
+    /// The commit at which an operator restarted the input, or 0.
+    pub(super) restarted_at: u64,
 }
 
-impl Computable {
-    /// Whether an empty state and the first record are a beginning.
-    pub(super) fn is_all(self) -> bool {
+impl ReplayableRange {
+    /// Whether the entire history can be recomputed from an empty state.
+    pub(super) fn is_complete(self) -> bool {
         self == Self::default()
     }
 
-    fn follows(self, commit: u64, next_input: Offset) -> bool {
-        next_input >= self.input_begin && commit >= self.begun_anew_at
+    fn contains(self, commit: u64, next_input: Offset) -> bool {
+        next_input >= self.input_begin && commit >= self.restarted_at
     }
 
-    /// The newest commit up to this time, else the oldest one, after which everything can be computed again.
-    pub(super) fn choose(self, whole: &[Whole], since_ms: Option<i64>) -> Option<Whole> {
-        let mut fitting = whole.iter().copied().filter(|one| self.follows(one.commit, one.next_input));
+    /// Returns the newest commit in this range at or before `since_ms`. Without a time, returns the oldest commit in
+    /// the range.
+    pub(super) fn choose(self, whole: &[CompleteCommit], since_ms: Option<i64>) -> Option<CompleteCommit> {
+        let mut fitting = whole.iter().copied().filter(|one| self.contains(one.commit, one.next_input));
         match since_ms {
             Some(since_ms) => fitting.take_while(|one| one.at_ms <= since_ms).last(),
             None => fitting.next(),
@@ -74,40 +75,40 @@ impl Computable {
     }
 }
 
-/// The state after a commit.
-pub(super) struct Start {
+/// The state from which a clean run resumes.
+pub(super) struct StartState {
     pub(super) store: Store,
-    /// When it was committed, in milliseconds since 1970.
+    /// Commit time in Unix milliseconds.
     pub(super) at_ms: i64,
 }
 
 /// The state at which an earlier check ended.
 pub(super) struct SavedState {
-    pub(super) start: Start,
+    pub(super) start: StartState,
     changelog_topic_id: String,
 }
 
 impl SavedState {
-    /// Whether it was read from the changelog topic with this id. True if an id is unknown.
-    pub(super) fn is_of(&self, topic_id: &str) -> bool {
+    /// Whether the state came from the changelog topic with this id. True if either id is unknown.
+    pub(super) fn is_from_topic(&self, topic_id: &str) -> bool {
         topic_id.is_empty() || self.changelog_topic_id.is_empty() || self.changelog_topic_id == topic_id
     }
 
     /// Whether the changelog's state must follow from this state and the input.
-    pub(super) fn leads_to(&self, changelog: &Changelog, computable: Computable, is_recreated: bool) -> bool {
+    pub(super) fn leads_to(&self, changelog: &Changelog, computable: ReplayableRange, is_recreated: bool) -> bool {
         let Some(saved) = self.start.store.progress() else { return false };
         let newest = changelog.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let origin = &changelog.origin;
         let is_rewound = origin.reseeded_at > 0 && saved.next_input_offset > newest;
         // Only a reseed that keeps the input offsets carries a state into a new topic.
         let is_carried = !is_recreated || origin.reseeded_at > origin.begun_anew_at;
-        is_carried && !is_rewound && computable.follows(saved.commit, saved.next_input_offset)
+        is_carried && !is_rewound && computable.contains(saved.commit, saved.next_input_offset)
     }
 }
 
-/// The state that an earlier check has saved in this folder.
+/// Loads the state that an earlier verification saved in `folder`.
 pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Option<SavedState> {
-    let expect = Expect {
+    let expect = Requirements {
         cluster: config.cluster.name.clone(),
         kafka_cluster_id: String::new(),
         changelog_topic_id: String::new(),
@@ -121,8 +122,8 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     let directory = Directory::open_to_read(folder.join(partition.to_string()));
     let found = directory.newest_valid(&expect, |mut loaded| {
         let mut store = Store::new(settings_of(config, loaded.header.semantics_hash), partition);
-        restore::fill(&mut store, &mut loaded)?;
-        let start = Start { store, at_ms: loaded.header.created_at_ms };
+        restore::load_checkpoint(&mut store, &mut loaded)?;
+        let start = StartState { store, at_ms: loaded.header.created_at_ms };
         Ok(SavedState { start, changelog_topic_id: loaded.header.changelog_topic_id.clone() })
     });
     let (start, refused) = found.ok()?;
@@ -132,13 +133,13 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     start
 }
 
-/// The settings with this hash: those of the configuration, or ones that they carry on.
+/// Finds the settings with this hash among the current settings and their predecessors.
 pub(super) fn settings_of(config: &Config, hash: u64) -> Arc<Semantics> {
     let settings = config.semantics();
     Arc::clone(settings.lineage().find(|settings| settings.hash() == hash).unwrap_or(settings))
 }
 
-/// Leaves a state in this folder for the next check.
+/// Saves the state in `folder` for the next verification.
 pub(super) fn save(
     folder: &Path,
     config: &Config,
@@ -160,15 +161,14 @@ pub(super) fn save(
         created_at_ms: wall_clock_ms(),
         origin: None,
     };
-    let settings = Settings { keep: 1, bytes_per_s_max: 0, read_back: true };
+    let settings = DirectoryOptions { keep: 1, bytes_per_s_max: 0, read_back: true };
     let written = Directory::open(folder.join(store.partition().to_string()), settings).and_then(|directory| {
         directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))
     });
     written.map(|_| ()).map_err(|error| VerifyError::State { source: io::Error::other(error) })
 }
 
-/// A time for people.
-pub(super) fn shown(at_ms: i64) -> String {
+pub(super) fn format_time(at_ms: i64) -> String {
     WallTime(at_ms).to_string()
 }
 
@@ -177,8 +177,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_begins_as_early_as_all_that_follows_can_be_computed_or_just_before_the_time_asked_for() {
-        let one = |commit: u64, next_input, at_ms| Whole {
+    fn the_start_is_the_oldest_replayable_commit_or_the_last_before_the_requested_time() {
+        let one = |commit: u64, next_input, at_ms| CompleteCommit {
             end: Offset(commit.cast_signed() * 10),
             commit,
             next_input: Offset(next_input),
@@ -187,7 +187,7 @@ mod tests {
         };
         let whole = [one(7, 700, 1000), one(8, 800, 2000), one(9, 900, 3000)];
         let choose = |input_begin, begun_anew_at, since_ms| {
-            let computable = Computable { input_begin: Offset(input_begin), begun_anew_at };
+            let computable = ReplayableRange { input_begin: Offset(input_begin), restarted_at: begun_anew_at };
             computable.choose(&whole, since_ms).map(|whole| whole.commit)
         };
         assert_eq!(choose(0, 0, None), Some(7));

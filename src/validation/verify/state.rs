@@ -1,10 +1,10 @@
-//! The state that the changelog tells against the state of the clean run.
+//! Compares the state in the changelog with the state of the clean run.
 
 use std::collections::BTreeMap;
 
 use hotspare_types::invariants::{Between, Commit};
 use hotspare_types::{PartitionId, invariants};
-use hotspare_windows::changelog::{Counters, Entry, Progress};
+use hotspare_windows::changelog::{Counters, EntryKey, Progress};
 use hotspare_windows::store::Store;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -28,9 +28,9 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
         let (expected, found) = (show(told, changelog.entries()), show(progress.digest, progress.entries));
         findings.wrong(differs("digest", expected, found, "the progress record's digest is not that of the entries"));
     }
-    // What the configuration calls lost is the same on both sides, so the whole counters must be.
+    // Both sides have the same count of lost input records, so all counters must match.
     if changelog.counters() != clean.counters() {
-        let (expected, found) = (show(clean.counters()), show(changelog.counters()));
+        let (expected, found) = (format_counters(clean.counters()), format_counters(changelog.counters()));
         findings.wrong(differs(
             "counters",
             expected,
@@ -49,11 +49,12 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
     }
 }
 
-/// Log-time facts are an input of the clean run, not a result. When facts with reused offsets expire depends on the commits.
+/// The state digest without log-time entries. These entries are an input of the clean run, not a result, and after a
+/// reuse of offsets their expiry depends on commit boundaries.
 fn digest_without_facts(store: &Store) -> u128 {
     let mut digest = 0u128;
     store.for_each_entry(|key, value| {
-        if !matches!(Entry::of_key(key), Some(Entry::LogTime(_))) {
+        if !matches!(EntryKey::decode(key), Some(EntryKey::LogTime(_))) {
             digest = digest.wrapping_add(xxh3_128(&[key, value].concat()));
         }
     });
@@ -84,7 +85,7 @@ pub(super) fn check_succession(
 }
 
 fn compare_entries(partition: PartitionId, changelog: &Store, clean: &Store, findings: &mut Findings) {
-    let (told, real) = (shown(changelog), shown(clean));
+    let (told, real) = (rendered_windows(changelog), rendered_windows(clean));
     let example = |expected: Option<&String>, found: Option<&String>, note| {
         let (expected, found) = (expected.cloned(), found.cloned());
         move || Example { partition, what: "entry", offset: None, expected, found, note }
@@ -104,18 +105,18 @@ fn compare_entries(partition: PartitionId, changelog: &Store, clean: &Store, fin
         }
     }
     if told == real {
-        // What is shown is equal and the bytes are not: the shown values are rounded, the entries are exact.
+        // The rendered windows are equal but the stored bytes differ: rendering rounds, while entries are exact.
         findings.wrong(example(None, None, "entries differ in what is not shown of a window"));
     }
 }
 
-/// Open windows by what names them.
-fn shown(store: &Store) -> BTreeMap<String, String> {
+/// Renders the open windows, keyed by series and window bounds.
+fn rendered_windows(store: &Store) -> BTreeMap<String, String> {
     let name = |text: String| (text.split(",\"count\":").next().unwrap_or_default().to_owned(), text);
     store.open_windows().into_iter().map(name).collect()
 }
 
-fn show(counters: &Counters) -> String {
+fn format_counters(counters: &Counters) -> String {
     let rejected = counters.rejected.by_name().into_iter().filter(|(_, count)| *count > 0);
     let rejected: Vec<_> = rejected.map(|(reason, count)| format!("{}={count}", reason.name())).collect();
     format!(

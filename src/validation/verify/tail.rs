@@ -1,4 +1,4 @@
-//! Reading a partition of a topic from one offset to another.
+//! Reads an offset range of one topic partition.
 
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -8,30 +8,28 @@ use hotspare_types::{Offset, PartitionId};
 
 use super::{VerifyError, is_stopped};
 
-const POLL: Duration = Duration::from_millis(100);
-/// So far the clocks of those who write may be apart, in milliseconds.
-const CLOCKS_MS: i64 = 600_000;
-/// Longest wait for the next record.
-const STALL: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+/// The tolerated clock difference between producers.
+const CLOCK_SKEW_MAX_MS: i64 = 600_000;
+/// How long to wait for the next record before failing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One partition of one topic.
-pub(super) struct Tail<'a> {
+pub(super) struct RangeReader<'a> {
     pub(super) log: &'a dyn Topics,
     pub(super) topic: Topic,
-    /// The topic's name.
     pub(super) name: &'a str,
     pub(super) partition: PartitionId,
     pub(super) stop: &'a AtomicBool,
 }
 
-impl Tail<'_> {
-    /// Topic and partition, for people.
-    pub(super) fn what(&self) -> String {
+impl RangeReader<'_> {
+    /// Names the topic and partition for error messages.
+    pub(super) fn describe(&self) -> String {
         format!("topic \"{}\" partition {}", self.name, self.partition)
     }
 
     fn error(&self, source: LogError) -> VerifyError {
-        VerifyError::Log { what: self.what(), source }
+        VerifyError::Log { what: self.describe(), source }
     }
 
     /// First offset and last stable offset.
@@ -39,13 +37,14 @@ impl Tail<'_> {
         self.log.bounds(self.topic, self.partition).map_err(|source| self.error(source))
     }
 
-    /// Where what was written since this time in milliseconds begins, or everything, and where it ends. Whether some of it
-    /// may be deleted.
+    /// Returns the offset range of the records since `at_ms` (all records if `None`), and whether retention may have
+    /// deleted some of them.
     pub(super) fn since(&self, at_ms: Option<i64>) -> Result<(Offset, Offset, bool), VerifyError> {
         let (first, end) = self.bounds()?;
         let from = match at_ms {
             Some(at_ms) => {
-                let before = self.log.before(self.topic, self.partition, at_ms.saturating_sub(CLOCKS_MS));
+                let before =
+                    self.log.offset_for_time(self.topic, self.partition, at_ms.saturating_sub(CLOCK_SKEW_MAX_MS));
                 before.map_err(|source| self.error(source))?.max(first)
             }
             None => first,
@@ -53,7 +52,7 @@ impl Tail<'_> {
         Ok((from, end, first > Offset(0) && from == first))
     }
 
-    /// Reads records from the first offset up to before the second, which must not be beyond the last stable offset.
+    /// Reads the records in `from..to`. `to` must not exceed the last stable offset.
     pub(super) fn read(
         &self,
         from: Offset,
@@ -72,7 +71,7 @@ impl Tail<'_> {
                 return Err(VerifyError::Interrupted);
             }
             let before = at;
-            reader.poll(POLL, &mut |event| match event {
+            reader.poll(POLL_TIMEOUT, &mut |event| match event {
                 Event::Record(_, record) => {
                     if record.offset < to && result.is_ok() {
                         result = each(&record);
@@ -83,15 +82,15 @@ impl Tail<'_> {
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::Configuration(_))) => {
                     result = Err(self.error(error));
                 }
-                // The client goes on trying.
+                // librdkafka retries by itself.
                 Event::Error(..) | Event::Undecided(..) => {}
             });
             if at > before {
                 moved_at = Instant::now();
-            } else if moved_at.elapsed() > STALL {
+            } else if moved_at.elapsed() > STALL_TIMEOUT {
                 return Err(VerifyError::Stalled {
-                    what: self.what(),
-                    waited_s: STALL.as_secs(),
+                    what: self.describe(),
+                    waited_s: STALL_TIMEOUT.as_secs(),
                     at: at.0,
                     wanted: to.0,
                 });

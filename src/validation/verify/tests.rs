@@ -8,12 +8,12 @@ use hotspare_windows::settings::{OutputFormat, Semantics};
 use hotspare_windows::store::{Batch, DeadLetter, Store};
 
 use super::clean_run::CleanRun;
-use super::letters::Letters;
-use super::outputs::Outputs;
+use super::letters::DeadLetterCheck;
+use super::outputs::OutputCheck;
 use super::{Findings, state};
 
 const PARTITION: PartitionId = PartitionId(0);
-/// In the order of offsets: three windows of ten seconds, one late reading, one that is no number.
+/// Device, time and value in offset order: three 10 s windows, one late reading and one non-numeric reading.
 const READINGS: [(&str, u64, &str); 8] = [
     ("a", 1_700_000_000, "1"),
     ("b", 1_700_000_001, "2.5"),
@@ -36,7 +36,6 @@ fn semantics() -> Arc<Semantics> {
     Arc::new(Semantics::from_toml(text).expect("a configuration"))
 }
 
-/// A record of the output topic.
 #[derive(Clone)]
 struct Output {
     key: Vec<u8>,
@@ -44,10 +43,9 @@ struct Output {
 }
 
 fn empty_run() -> CleanRun {
-    CleanRun::after(Store::new(semantics(), PARTITION), std::iter::empty())
+    CleanRun::starting_from(Store::new(semantics(), PARTITION), std::iter::empty())
 }
 
-/// Keys and values.
 fn records() -> Vec<(&'static str, String)> {
     let value = |ts, value| format!("\"ts\":{ts},\"value\":{value}}}");
     READINGS.map(|(device, ts, number)| (device, format!("{{\"device_id\":\"{device}\",{}", value(ts, number)))).into()
@@ -75,9 +73,9 @@ fn clean(mut each: impl FnMut(&Batch)) -> Clean {
     Clean { outputs, letters, run }
 }
 
-/// Holds these outputs against the clean run.
+/// Compares the content of an output topic with the clean run.
 fn compare(topic: &[Output]) -> Findings {
-    let (mut outputs, mut findings) = (Outputs::new(PARTITION, OutputFormat::Json), Findings::default());
+    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
     for (offset, output) in (0..).zip(topic) {
         outputs.read(offset, Some(&output.key), Some(&output.value), &mut findings);
     }
@@ -113,9 +111,9 @@ fn an_exact_topic_has_no_findings() {
 }
 
 #[test]
-fn changes_that_no_commit_gave_are_not_missed_but_the_current_state_is() {
+fn intermediate_changes_are_optional_but_the_current_state_is_required() {
     let all = clean(|_| ()).outputs;
-    // The first state of a's first window was in no commit.
+    // No commit published the first state of device a's first window.
     let some: Vec<_> = all.iter().skip(1).cloned().collect();
     assert!(!is_final(&all[0]));
     assert_eq!(compare(&some), Findings::default());
@@ -176,7 +174,7 @@ fn a_doubled_a_wrong_and_an_old_change_are_found() {
     topic[0] = edited(&all[0], "\"min\":1", "\"min\":0");
     assert_eq!(counts(&compare(&topic)), (0, 0, 1));
 
-    // a's first window: after one reading, after two, final.
+    // The first window of device a has three outputs: count 1, count 2 and final.
     let second =
         all.iter().position(|output| output.value.windows(11).any(|part| part == b"\"count\":2,\"")).expect("two");
     let mut topic = all.clone();
@@ -192,8 +190,8 @@ fn a_doubled_a_wrong_and_an_old_change_are_found() {
 }
 
 #[test]
-fn what_may_be_of_a_later_commit_is_not_judged() {
-    let (mut outputs, mut findings) = (Outputs::new(PARTITION, OutputFormat::Json), Findings::default());
+fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
+    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
     outputs.read(0, None, Some(br#"{"device":"a","count":1,"final":true}"#), &mut findings);
     outputs.read(7, None, Some(br#"{"device":"b","count":1,"final":true}"#), &mut findings);
     outputs.finish(true, 7, &mut findings);
@@ -202,8 +200,8 @@ fn what_may_be_of_a_later_commit_is_not_judged() {
 }
 
 #[test]
-fn after_a_start_with_a_state_only_what_stands_before_the_first_output_is_left_out() {
-    let (mut outputs, mut findings) = (Outputs::new(PARTITION, OutputFormat::Json), Findings::default());
+fn a_resumed_run_ignores_only_outputs_before_its_first_output() {
+    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
     let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":true}}");
     for (offset, device) in (0..).zip(["a", "b", "c"]) {
         outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
@@ -215,7 +213,7 @@ fn after_a_start_with_a_state_only_what_stands_before_the_first_output_is_left_o
 }
 
 fn compare_letters(topic: &[DeadLetter]) -> Findings {
-    let (mut letters, mut findings) = (Letters::new(PARTITION), Findings::default());
+    let (mut letters, mut findings) = (DeadLetterCheck::new(PARTITION), Findings::default());
     for (offset, letter) in (0..).zip(topic) {
         let headers: Vec<_> =
             letter.headers.iter().map(|(name, value)| (Cow::from(name.as_str()), value.as_deref())).collect();
@@ -250,10 +248,10 @@ fn dead_letters_are_compared_by_their_record() {
 }
 
 #[test]
-fn a_run_that_begins_with_the_state_of_a_commit_gives_what_follows_bit_for_bit() {
+fn a_run_resumed_from_any_commit_gives_identical_results() {
     let whole = clean(|_| ());
     for begin in 0..READINGS.len() {
-        // The state as the changelog tells it after so many readings.
+        // Restore the state from the changelog records of the first `begin + 1` readings.
         let mut states = Vec::new();
         let mut told = Store::new(semantics(), PARTITION);
         clean(|batch| {
@@ -265,7 +263,7 @@ fn a_run_that_begins_with_the_state_of_a_commit_gives_what_follows_bit_for_bit()
                 states.push(told.progress().cloned());
             }
         });
-        let mut run = CleanRun::after(told, std::iter::empty());
+        let mut run = CleanRun::starting_from(told, std::iter::empty());
         let mut outputs = Vec::new();
         for (offset, record) in (0..).zip(&records()).skip(begin + 1) {
             let batch = run.step(&input(offset, record));
@@ -294,7 +292,7 @@ fn a_state_that_misses_a_reading_is_found() {
     };
     short.step(&record);
     state::compare(PARTITION, &short.store, &whole.run.store, &mut findings);
-    // a's window differs, b's is missing, and the counters differ.
+    // Device a's window differs, device b's window is missing, and the counters differ.
     assert_eq!(counts(&findings), (1, 0, 2));
 }
 

@@ -2,43 +2,42 @@
 
 use crate::formats::{Outcome, Reason};
 
-/// Counters of a partition since its first record. They stand in the progress record and so survive every failover.
+/// The counters of a partition since its first record. They are stored in the progress record, so they survive
+/// failovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Records of the input topic.
     pub records: u64,
     /// Readings that are in at least one window.
     pub counted: u64,
-    /// Readings that no window took.
+    /// Readings that arrived too late for all their windows.
     pub late: u64,
-    /// Candidates for which nothing was measured.
+    /// Candidates without a measured value.
     pub missing: u64,
-    /// Copies of counted readings.
+    /// Duplicates of counted readings.
     pub duplicate: u64,
     /// Records whose value is null.
     pub null_record: u64,
-    /// Rejections by reason.
-    pub rejected: Rejected,
-    /// Final outputs.
+    pub rejected: RejectionCounts,
+    /// Windows that were closed and published.
     pub windows_final: u64,
-    /// Dead letters.
     pub dead_letters: u64,
-    /// Input records that were deleted before they were read, and behind which an operator had reading go on. They are none of the records.
+    /// Input records that Kafka deleted before they were read, and that an operator chose to skip. Not included in
+    /// `records`.
     pub lost: u64,
 }
 
-/// Rejections by reason.
+/// The number of rejections for each reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rejected([u64; Reason::COUNT]);
+pub struct RejectionCounts([u64; Reason::COUNT]);
 
-impl Rejected {
-    /// How many there were for the reason.
+impl RejectionCounts {
     #[must_use]
     pub fn get(&self, reason: Reason) -> u64 {
         self.0.get(usize::from(reason.code())).copied().unwrap_or(0)
     }
 
-    /// All reasons with how many there were, in byte order of their names.
+    /// Returns all reasons with their counts, sorted by name.
     #[must_use]
     pub fn by_name(&self) -> Vec<(Reason, u64)> {
         let mut all: Vec<_> = self.in_order().collect();
@@ -46,13 +45,12 @@ impl Rejected {
         all
     }
 
-    /// How many there were altogether.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.0.iter().fold(0, |total, count| total.saturating_add(*count))
     }
 
-    /// All reasons in the order of their numbers.
+    /// Returns all reasons with their counts, sorted by code.
     pub(super) fn in_order(&self) -> impl Iterator<Item = (Reason, u64)> + '_ {
         Reason::ALL.into_iter().zip(self.0.iter().copied())
     }
@@ -65,7 +63,7 @@ impl Rejected {
 }
 
 impl Counters {
-    /// Everything with an outcome: the right side of the law of conservation (SEMANTICS 4).
+    /// The sum of all outcomes. It must equal the number of candidates and null records (SEMANTICS 4).
     #[must_use]
     pub fn consumed(&self) -> u64 {
         [self.late, self.missing, self.duplicate, self.null_record, self.rejected.total()]
@@ -73,7 +71,6 @@ impl Counters {
             .fold(self.counted, u64::saturating_add)
     }
 
-    /// Counts an outcome.
     pub fn count(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Counted => self.counted += 1,

@@ -1,15 +1,14 @@
-//! The record of an open window.
+//! Changelog keys, and the values of open windows.
 
 use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
 use super::extra::{self, SeriesKey};
-use super::{ChangelogError, VERSION, WITH_EXTRA, kind, versioned};
+use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::formats::Identity;
 use crate::settings::Parts;
-use crate::window::{Aggregate, Classes, ExactSquares, ExactSum, Extra, Point, Points, Shape, Sums};
+use crate::window::{Accumulator, ExactSquares, ExactSum, Extra, Histogram, Point, Points, Shape, Sums};
 
-/// Which window an entry is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowKey<'a> {
     /// Index of the window definition.
@@ -19,13 +18,13 @@ pub struct WindowKey<'a> {
     pub(crate) start_ms: i64,
 }
 
-/// What the key of a changelog record is of.
+/// A decoded changelog key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entry<'a> {
+pub enum EntryKey<'a> {
     Progress,
     Window(WindowKey<'a>),
     Series(SeriesKey<'a>),
-    /// The fact that stands before the input record of this offset.
+    /// A log-time fact that applies just before this input offset.
     LogTime(Offset),
     Identity(SeriesKey<'a>, Identity),
     /// A kind that this version does not know.
@@ -43,10 +42,10 @@ fn write_window_key(out: &mut Vec<u8>, key: &WindowKey<'_>) {
 /// Writes the value: version, count, sum (number of zero bytes, bytes), min, max, time of first from the start, first,
 /// time of last from the first, last; where a variance is shown, the sum of the squares (zero bytes, bytes). With other
 /// parts it is version 2, where after `last` stands which parts there are, and then each.
-pub(crate) fn write_window_value(out: &mut Vec<u8>, start_ms: i64, aggregate: &Aggregate) {
+pub(crate) fn write_window_value(out: &mut Vec<u8>, start_ms: i64, aggregate: &Accumulator) {
     let parts = aggregate.extra.as_ref().map_or(Parts::default(), |extra| extra.parts());
     let is_plain = parts == Parts { squares: parts.squares, ..Parts::default() };
-    out.push(if is_plain { VERSION } else { WITH_EXTRA });
+    out.push(if is_plain { VERSION } else { EXTENDED_VERSION });
     write_varint(out, aggregate.count);
     write_sum(out, &aggregate.sum);
     write_double(out, aggregate.min);
@@ -101,7 +100,7 @@ fn read_sum(reader: &mut Reader<'_>) -> Option<ExactSum> {
 }
 
 /// How many, then each with its distance from the one before and its count.
-fn write_classes(out: &mut Vec<u8>, classes: &Classes) {
+fn write_classes(out: &mut Vec<u8>, classes: &Histogram) {
     write_varint(out, classes.iter().len() as u64);
     let mut before = 0;
     for (class, count) in classes.iter() {
@@ -111,13 +110,13 @@ fn write_classes(out: &mut Vec<u8>, classes: &Classes) {
     }
 }
 
-fn read_classes(reader: &mut Reader<'_>) -> Option<Classes> {
+fn read_classes(reader: &mut Reader<'_>) -> Option<Histogram> {
     let (mut counts, mut before) = (Vec::new(), 0i64);
     for _ in 0..reader.length()? {
         before = before.checked_add(reader.signed()?)?;
         counts.push((i32::try_from(before).ok()?, reader.varint()?));
     }
-    Classes::from_counts(counts)
+    Histogram::from_counts(counts)
 }
 
 /// The point before the open ones, if there is one, the sums, then how many open points and each. Times are from the start.
@@ -159,31 +158,31 @@ fn write_double(out: &mut Vec<u8>, value: f64) {
     out.extend_from_slice(&value.to_bits().to_be_bytes());
 }
 
-impl<'a> Entry<'a> {
-    /// Writes the key; one of an unknown kind has none.
+impl<'a> EntryKey<'a> {
+    /// Encodes the key. Writes nothing for an unknown kind.
     pub fn write_key(&self, out: &mut Vec<u8>) {
         match self {
-            Entry::Progress => out.push(kind::PROGRESS),
-            Entry::Window(key) => write_window_key(out, key),
-            Entry::Series(key) => extra::write_series_key(out, *key),
-            Entry::LogTime(before) => extra::write_fact_key(out, *before),
-            Entry::Identity(key, identity) => extra::write_identity_key(out, *key, identity),
-            Entry::Unknown => {}
+            EntryKey::Progress => out.push(kind::PROGRESS),
+            EntryKey::Window(key) => write_window_key(out, key),
+            EntryKey::Series(key) => extra::write_series_key(out, *key),
+            EntryKey::LogTime(before) => extra::write_fact_key(out, *before),
+            EntryKey::Identity(key, identity) => extra::write_identity_key(out, *key, identity),
+            EntryKey::Unknown => {}
         }
     }
 
-    /// Reads the key of a changelog record; None for one that no version writes.
+    /// Decodes a changelog key, or returns `None` if it is malformed.
     #[inline]
-    pub fn of_key(key: &'a [u8]) -> Option<Self> {
+    pub fn decode(key: &'a [u8]) -> Option<Self> {
         match key.split_first()? {
-            (&kind::PROGRESS, rest) => rest.is_empty().then_some(Entry::Progress),
-            (&kind::WINDOW, rest) => read_window_key(&mut Reader::new(rest)).map(Entry::Window),
-            (&kind::SERIES, rest) => extra::read_series_key(rest).map(Entry::Series),
-            (&kind::LOG_TIME, rest) => extra::read_fact_key(rest).map(Entry::LogTime),
+            (&kind::PROGRESS, rest) => rest.is_empty().then_some(EntryKey::Progress),
+            (&kind::WINDOW, rest) => read_window_key(&mut Reader::new(rest)).map(EntryKey::Window),
+            (&kind::SERIES, rest) => extra::read_series_key(rest).map(EntryKey::Series),
+            (&kind::LOG_TIME, rest) => extra::read_fact_key(rest).map(EntryKey::LogTime),
             (&kind::IDENTITY, rest) => {
-                extra::read_identity_key(rest).map(|(series, identity)| Entry::Identity(series, identity))
+                extra::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
             }
-            _ => Some(Entry::Unknown),
+            _ => Some(EntryKey::Unknown),
         }
     }
 }
@@ -199,10 +198,10 @@ fn read_window_key<'a>(reader: &mut Reader<'a>) -> Option<WindowKey<'a>> {
     if reader.is_at_end() { Some(key) } else { None }
 }
 
-/// What stands in the value of a window's record.
-pub(crate) struct Fields<'a> {
+/// A partly decoded window value. The sum and the optional aggregates are still encoded.
+pub(crate) struct WindowValue<'a> {
     count: u64,
-    /// Number of zero bytes, bytes.
+    /// The canonical encoding of the sum: the number of low zero bytes, and the remaining bytes.
     sum: (usize, &'a [u8]),
     min: f64,
     max: f64,
@@ -215,7 +214,7 @@ pub(crate) struct Fields<'a> {
     extra: &'a [u8],
 }
 
-impl<'a> Fields<'a> {
+impl<'a> WindowValue<'a> {
     #[inline]
     fn read(value: &'a [u8], start_ms: i64) -> Option<Self> {
         let mut reader = Reader::new(value.get(1..)?);
@@ -254,24 +253,24 @@ impl<'a> Fields<'a> {
         reader.is_at_end().then_some(extra)
     }
 
-    pub(crate) fn aggregate(&self) -> Option<Aggregate> {
+    pub(crate) fn to_accumulator(&self) -> Option<Accumulator> {
         let Self { count, sum: (zeros, bytes), min, max, first_ms, first, last_ms, last, .. } = *self;
         let sum = ExactSum::from_canonical(zeros, bytes)?;
         let extra = if self.extra.is_empty() { None } else { Some(Box::new(self.read_extra()?)) };
-        Some(Aggregate { count, sum, min, max, first_ms, first, last_ms, last, extra })
+        Some(Accumulator { count, sum, min, max, first_ms, first, last_ms, last, extra })
     }
 
-    /// Whether there are readings of which this is the aggregate.
-    fn are_possible(&self) -> bool {
+    /// Whether some set of readings could have produced this value.
+    fn is_consistent(&self) -> bool {
         if self.extra.is_empty() {
             return ExactSum::is_canonical(self.sum.0, self.sum.1);
         }
-        self.aggregate().is_some_and(|aggregate| aggregate.is_possible())
+        self.to_accumulator().is_some_and(|aggregate| aggregate.is_possible())
     }
 }
 
-/// Reads the value of a window's record. Its times are checked to be in the window; which parts it has is a matter of the
-/// configuration.
+/// Decodes and validates a window value. Its times must lie in the window, and it must have exactly the configured
+/// parts.
 #[inline]
 pub(crate) fn decode_window<'a>(
     key: &[u8],
@@ -279,9 +278,9 @@ pub(crate) fn decode_window<'a>(
     start_ms: i64,
     shape: &Shape,
     parts: Parts,
-) -> Result<Fields<'a>, ChangelogError> {
-    versioned(key, value)?;
-    Fields::read(value, start_ms)
+) -> Result<WindowValue<'a>, ChangelogError> {
+    strip_version(key, value)?;
+    WindowValue::read(value, start_ms)
         .filter(|fields| {
             let (times, range) = (fields.first_ms..=fields.last_ms, fields.min..=fields.max);
             start_ms <= *times.start()
@@ -290,17 +289,17 @@ pub(crate) fn decode_window<'a>(
                 && range.contains(&fields.first)
                 && range.contains(&fields.last)
                 && fields.parts == parts
-                && fields.are_possible()
+                && fields.is_consistent()
         })
         .ok_or_else(|| ChangelogError::corrupt(key, Some(value), "it is no aggregate of such a window"))
 }
 
-/// The aggregate in a value, of which nothing is checked but that it can be read.
-pub(crate) fn read_window_value(value: &[u8], start_ms: i64) -> Option<Aggregate> {
-    Fields::read(value, start_ms)?.aggregate()
+/// Decodes a window value that has already been validated.
+pub(crate) fn read_window_value(value: &[u8], start_ms: i64) -> Option<Accumulator> {
+    WindowValue::read(value, start_ms)?.to_accumulator()
 }
 
-/// The time of the latest reading in such a value.
+/// Reads only the time of the latest reading from a window value.
 pub(crate) fn last_ms_of(value: &[u8], start_ms: i64) -> Option<i64> {
     let mut reader = Reader::new(value.get(1..)?);
     let (_count, _zeros, _sum, _min, _max) =
@@ -314,10 +313,10 @@ pub(crate) fn last_ms_of(value: &[u8], start_ms: i64) -> Option<i64> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Entry, WindowKey, write_window_key, write_window_value};
+    use super::{EntryKey, WindowKey, write_window_key, write_window_value};
     use crate::changelog::ChangelogError;
     use crate::settings::{Parts, PointRules};
-    use crate::window::{Aggregate, Bounds, Point, Shape};
+    use crate::window::{Accumulator, Bounds, Point, Shape};
 
     const START_MS: i64 = 1_704_067_200_000;
 
@@ -329,20 +328,20 @@ mod tests {
         start_ms: i64,
         shape: &Shape,
         has_squares: bool,
-    ) -> Result<Aggregate, ChangelogError> {
+    ) -> Result<Accumulator, ChangelogError> {
         let parts = Parts { squares: has_squares, ..Parts::default() };
         let fields = super::decode_window(key, value, start_ms, shape, parts)?;
-        Ok(fields.aggregate().expect("it was checked"))
+        Ok(fields.to_accumulator().expect("it was checked"))
     }
 
-    fn aggregate_with(parts: Parts) -> Aggregate {
+    fn aggregate_with(parts: Parts) -> Accumulator {
         let point = |after_ms, value| Point { time_ms: START_MS + after_ms, value };
-        let mut aggregate = Aggregate::of(point(300, 21.5), b"north\xff", parts);
+        let mut aggregate = Accumulator::of(point(300, 21.5), b"north\xff", parts);
         aggregate.add(point(1000, -1.0), b"north\xff");
         aggregate
     }
 
-    fn aggregate(has_squares: bool) -> Aggregate {
+    fn aggregate(has_squares: bool) -> Accumulator {
         aggregate_with(Parts { squares: has_squares, ..Parts::default() })
     }
 
@@ -352,7 +351,7 @@ mod tests {
         bytes
     }
 
-    fn value(start_ms: i64, aggregate: &Aggregate) -> Vec<u8> {
+    fn value(start_ms: i64, aggregate: &Accumulator) -> Vec<u8> {
         let mut bytes = Vec::new();
         write_window_value(&mut bytes, start_ms, aggregate);
         bytes
@@ -383,8 +382,8 @@ mod tests {
         assert_eq!(hex(&value(START_MS, &aggregate(true))), format!("{wanted}8c0202f41c"));
     }
 
-    /// All parts, with a point that is final, one that is not, and one before the window.
-    fn with_all_parts() -> Aggregate {
+    /// Builds an accumulator with every part. It has a settled point, a pending point and a point before the window.
+    fn with_all_parts() -> Accumulator {
         let mut aggregate = aggregate_with(Parts { squares: true, classes: true, points: true, labels: true });
         let points = aggregate.points_mut().expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });
@@ -413,9 +412,9 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_as_they_were() {
+    fn records_round_trip() {
         let window = WindowKey { definition: 0, device: "é1", metric: "temp", start_ms: START_MS };
-        assert_eq!(Entry::of_key(&key(START_MS)), Some(Entry::Window(window)));
+        assert_eq!(EntryKey::decode(&key(START_MS)), Some(EntryKey::Window(window)));
         let bytes = value(START_MS, &aggregate(false));
         assert_eq!(decode_window(&[1], &bytes, START_MS, &HOURS, false), Ok(aggregate(false)));
         assert!(decode_window(&[1], &bytes, START_MS, &Shape::Tumbling { size_ms: 1000 }, false).is_err());
@@ -430,11 +429,11 @@ mod tests {
     }
 
     #[test]
-    fn kinds_of_later_versions_are_told_apart_from_damage() {
-        assert_eq!(Entry::of_key(&[0]), Some(Entry::Progress));
-        assert_eq!(Entry::of_key(&[5, 1, b'a', 1, b'b']), Some(Entry::Unknown));
-        assert_eq!(Entry::of_key(&[]), None);
-        assert_eq!(Entry::of_key(&key(0)[..5]), None);
+    fn newer_records_are_distinguished_from_corrupt_ones() {
+        assert_eq!(EntryKey::decode(&[0]), Some(EntryKey::Progress));
+        assert_eq!(EntryKey::decode(&[5, 1, b'a', 1, b'b']), Some(EntryKey::Unknown));
+        assert_eq!(EntryKey::decode(&[]), None);
+        assert_eq!(EntryKey::decode(&key(0)[..5]), None);
         let mut bytes = value(START_MS, &aggregate(false));
         bytes[0] = 9;
         assert_eq!(
@@ -446,13 +445,13 @@ mod tests {
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
-        fn bytes_of_any_kind_are_read_in_one_way_or_refused(
+        fn arbitrary_bytes_round_trip_or_are_refused(
             mut any_bytes in prop::collection::vec(any::<u8>(), 0..80), at in any::<prop::sample::Index>(), byte in any::<u8>()
         ) {
-            let _ = Entry::of_key(&any_bytes);
+            let _ = EntryKey::decode(&any_bytes);
             let _ = decode_window(&[1], &any_bytes, START_MS, &HOURS, false);
             any_bytes.splice(0..0, [1, 0]);
-            if let Some(Entry::Window(window)) = Entry::of_key(&any_bytes) {
+            if let Some(EntryKey::Window(window)) = EntryKey::decode(&any_bytes) {
                 let mut again = Vec::new();
                 write_window_key(&mut again, &window);
                 prop_assert_eq!(again, any_bytes);

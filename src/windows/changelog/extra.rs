@@ -1,72 +1,70 @@
-//! The records of what is not a window: series, log-time facts and identities.
+//! The changelog records of series, log-time facts and deduplication identities.
 
 use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 
-use super::{ChangelogError, VERSION, WITH_EXTRA, kind, versioned};
+use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::formats::Identity;
 use crate::window::Point;
 
-/// Which series an entry is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeriesKey<'a> {
     pub(crate) device: &'a str,
     pub(crate) metric: &'a str,
 }
 
-/// What a series knows beyond its windows. Times are milliseconds since 1970, or the smallest i64 for never.
+/// The state of a series apart from its open windows. Times are Unix milliseconds, and `i64::MIN` means never.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Life {
-    /// Largest time among its counted readings.
+pub(crate) struct SeriesMetadata {
+    /// The largest event time of any counted reading.
     pub(crate) watermark_ms: i64,
-    /// Log time at which its newest reading was counted.
+    /// The log time at which a reading was last counted.
     pub(crate) active_ms: i64,
-    /// Of the first definition of windows.
-    past: Past,
-    /// Of the others, up to the last that has any.
-    others: Vec<Past>,
+    /// The closed windows of the first window definition.
+    first: ClosedWindows,
+    /// The closed windows of the other definitions, without trailing empty elements.
+    others: Vec<ClosedWindows>,
 }
 
-/// What is known of the closed windows of a definition.
+/// A summary of the closed windows of one definition.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Past {
-    /// Largest end of the windows that gave final outputs.
+pub(crate) struct ClosedWindows {
+    /// The latest end of any closed window.
     pub(crate) closed_end_ms: i64,
-    /// Their latest reading, where there are aggregates in order of time.
+    /// The latest reading in any closed window. Kept only for time-ordered aggregates.
     pub(crate) last: Option<Point>,
 }
 
-impl Default for Life {
+impl Default for SeriesMetadata {
     fn default() -> Self {
         Self::NEVER
     }
 }
 
-impl Past {
-    const NEVER: Past = Past { closed_end_ms: i64::MIN, last: None };
+impl ClosedWindows {
+    const NEVER: ClosedWindows = ClosedWindows { closed_end_ms: i64::MIN, last: None };
 }
 
-impl Life {
-    /// Before the first reading.
-    pub(crate) const NEVER: Life =
-        Life { watermark_ms: i64::MIN, active_ms: i64::MIN, past: Past::NEVER, others: Vec::new() };
+impl SeriesMetadata {
+    /// The metadata of a series without readings.
+    pub(crate) const NEVER: SeriesMetadata =
+        SeriesMetadata { watermark_ms: i64::MIN, active_ms: i64::MIN, first: ClosedWindows::NEVER, others: Vec::new() };
 
-    /// What is known of a definition's closed windows.
     #[inline]
-    pub(crate) fn past(&self, definition: u8) -> Past {
+    pub(crate) fn closed(&self, definition: u8) -> ClosedWindows {
         match definition {
-            0 => self.past,
-            _ => self.others.get(usize::from(definition) - 1).copied().unwrap_or(Past::NEVER),
+            0 => self.first,
+            _ => self.others.get(usize::from(definition) - 1).copied().unwrap_or(ClosedWindows::NEVER),
         }
     }
 
-    /// Windows of the definition with ends up to this one gave their final outputs. `last`: their latest reading, if it is needed.
+    /// Records that a window has closed. `last` is its latest reading, if a time-ordered aggregate needs it.
     pub(crate) fn close(&mut self, definition: u8, end_ms: i64, last: Option<Point>) {
         let past = match usize::from(definition).checked_sub(1) {
-            None => &mut self.past,
+            None => &mut self.first,
             Some(place) => {
                 if self.others.len() <= place {
-                    self.others.resize(place + 1, Past::NEVER);
+                    self.others.resize(place + 1, ClosedWindows::NEVER);
                 }
                 &mut self.others[place]
             }
@@ -77,9 +75,9 @@ impl Life {
         }
     }
 
-    /// Largest end of all windows that gave final outputs.
+    /// The latest end of any closed window, across all definitions.
     pub(crate) fn closed_end_ms(&self) -> i64 {
-        self.others.iter().fold(self.past.closed_end_ms, |end_ms, past| end_ms.max(past.closed_end_ms))
+        self.others.iter().fold(self.first.closed_end_ms, |end_ms, past| end_ms.max(past.closed_end_ms))
     }
 }
 
@@ -88,20 +86,22 @@ pub(super) fn write_series_key(out: &mut Vec<u8>, key: SeriesKey<'_>) {
     write_names(out, key);
 }
 
-/// Writes the value: version, watermark, closed end, active time. With several definitions or readings of closed windows it is
-/// version 2: watermark, active time, how many definitions, and for each the closed end and perhaps time and value of the latest reading.
-pub(crate) fn write_series_value(out: &mut Vec<u8>, life: &Life) {
+/// Encodes series metadata. Version 1 holds the watermark, the closed end and the active time.
+///
+/// Version 2 is used for several definitions or time-ordered aggregates. It holds the watermark, the active time and
+/// the number of definitions. Each definition then has its closed end and an optional latest reading.
+pub(crate) fn write_series_value(out: &mut Vec<u8>, life: &SeriesMetadata) {
     let times = |out: &mut Vec<u8>, times_ms: &[i64]| {
         times_ms.iter().for_each(|time_ms| out.extend_from_slice(&time_ms.to_be_bytes()));
     };
-    if life.others.is_empty() && life.past.last.is_none() {
+    if life.others.is_empty() && life.first.last.is_none() {
         out.push(VERSION);
-        return times(out, &[life.watermark_ms, life.past.closed_end_ms, life.active_ms]);
+        return times(out, &[life.watermark_ms, life.first.closed_end_ms, life.active_ms]);
     }
-    out.push(WITH_EXTRA);
+    out.push(EXTENDED_VERSION);
     times(out, &[life.watermark_ms, life.active_ms]);
     write_varint(out, 1 + life.others.len() as u64);
-    for past in std::iter::once(&life.past).chain(&life.others) {
+    for past in std::iter::once(&life.first).chain(&life.others) {
         times(out, &[past.closed_end_ms]);
         out.push(u8::from(past.last.is_some()));
         if let Some(Point { time_ms, value }) = past.last {
@@ -111,13 +111,13 @@ pub(crate) fn write_series_value(out: &mut Vec<u8>, life: &Life) {
     }
 }
 
-/// Writes the key of a log-time fact: it stands before the input record of this offset.
+/// Writes the key of the log-time fact that applies just before this input offset.
 pub(super) fn write_fact_key(out: &mut Vec<u8>, before: Offset) {
     out.push(kind::LOG_TIME);
     out.extend_from_slice(&before.0.to_be_bytes());
 }
 
-/// The value of a fact or an identity: version and a log time in milliseconds since 1970.
+/// Encodes the value of a fact or an identity: the version, then a log time in Unix milliseconds.
 pub(crate) fn log_time_value(log_time_ms: i64) -> [u8; 9] {
     let mut value = [VERSION; 9];
     value[1..].copy_from_slice(&log_time_ms.to_be_bytes());
@@ -141,14 +141,14 @@ fn read_names<'a>(reader: &mut Reader<'a>) -> Option<SeriesKey<'a>> {
     Some(SeriesKey { device, metric })
 }
 
-/// Reads what follows the kind in the key of a series.
+/// Decodes a series key without its kind byte.
 pub(super) fn read_series_key(rest: &[u8]) -> Option<SeriesKey<'_>> {
     let mut reader = Reader::new(rest);
     let key = read_names(&mut reader)?;
     if reader.is_at_end() { Some(key) } else { None }
 }
 
-/// Reads what follows the kind in the key of an identity.
+/// Decodes an identity key without its kind byte.
 pub(super) fn read_identity_key(rest: &[u8]) -> Option<(SeriesKey<'_>, Identity)> {
     let mut reader = Reader::new(rest);
     let key = read_names(&mut reader)?;
@@ -156,32 +156,37 @@ pub(super) fn read_identity_key(rest: &[u8]) -> Option<(SeriesKey<'_>, Identity)
     if reader.is_at_end() { Some((key, identity)) } else { None }
 }
 
-/// Reads what follows the kind in the key of a fact.
+/// Decodes a log-time key without its kind byte.
 pub(super) fn read_fact_key(rest: &[u8]) -> Option<Offset> {
     let offset = i64::from_be_bytes(rest.try_into().ok()?);
     if offset >= 0 { Some(Offset(offset)) } else { None }
 }
 
-/// Reads the value of a series' record.
-pub(crate) fn decode_series(key: &[u8], value: &[u8]) -> Result<Life, ChangelogError> {
-    versioned(key, value)?;
+/// Checks the version of a series value and decodes the value.
+pub(crate) fn decode_series(key: &[u8], value: &[u8]) -> Result<SeriesMetadata, ChangelogError> {
+    strip_version(key, value)?;
     read_series_value(value).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "it is no record of a series"))
 }
 
-/// The same of one whose version is known.
-pub(crate) fn read_series_value(value: &[u8]) -> Option<Life> {
+/// Decodes a series value whose version has already been checked.
+pub(crate) fn read_series_value(value: &[u8]) -> Option<SeriesMetadata> {
     let mut reader = Reader::new(value.get(1..)?);
     let life = match value.first() {
         Some(&VERSION) => {
             let (watermark_ms, closed_end_ms, active_ms) = (reader.i64()?, reader.i64()?, reader.i64()?);
-            Life { watermark_ms, active_ms, past: Past { closed_end_ms, last: None }, others: Vec::new() }
+            SeriesMetadata {
+                watermark_ms,
+                active_ms,
+                first: ClosedWindows { closed_end_ms, last: None },
+                others: Vec::new(),
+            }
         }
         _ => read_definitions(&mut reader)?,
     };
     if reader.is_at_end() { Some(life) } else { None }
 }
 
-fn read_definitions(reader: &mut Reader<'_>) -> Option<Life> {
+fn read_definitions(reader: &mut Reader<'_>) -> Option<SeriesMetadata> {
     let (watermark_ms, active_ms) = (reader.i64()?, reader.i64()?);
     let count = reader.varint().filter(|count| (1..=256).contains(count))?;
     let mut past = || {
@@ -191,17 +196,17 @@ fn read_definitions(reader: &mut Reader<'_>) -> Option<Life> {
             1 => Some(Point { time_ms: reader.i64()?, value: reader.double()? }),
             _ => return None,
         };
-        Some(Past { closed_end_ms, last })
+        Some(ClosedWindows { closed_end_ms, last })
     };
     let first = past()?;
     let others: Vec<_> = (1..count).map(|_| past()).collect::<Option<_>>()?;
-    let is_shortest = others.last().map_or(first.last.is_some(), |last| *last != Past::NEVER);
-    is_shortest.then_some(Life { watermark_ms, active_ms, past: first, others })
+    let is_shortest = others.last().map_or(first.last.is_some(), |last| *last != ClosedWindows::NEVER);
+    is_shortest.then_some(SeriesMetadata { watermark_ms, active_ms, first, others })
 }
 
-/// Reads the value of a fact or an identity.
+/// Decodes the value of a log-time fact or an identity.
 pub(crate) fn decode_log_time(key: &[u8], value: &[u8]) -> Result<i64, ChangelogError> {
-    let mut reader = Reader::new(versioned(key, value)?);
+    let mut reader = Reader::new(strip_version(key, value)?);
     let time_ms = reader.i64();
     time_ms.filter(|_| reader.is_at_end()).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "it is no log time"))
 }
@@ -212,16 +217,16 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{
-        Life, SeriesKey, decode_log_time, decode_series, log_time_value, write_fact_key, write_identity_key,
+        SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, write_fact_key, write_identity_key,
         write_series_key, write_series_value,
     };
-    use crate::changelog::Entry;
+    use crate::changelog::EntryKey;
     use crate::formats::Identity;
     use crate::window::Point;
 
     const KEY: SeriesKey<'static> = SeriesKey { device: "é1", metric: "temp" };
-    fn life() -> Life {
-        Life { watermark_ms: 1_704_067_200_000, active_ms: -1, ..Life::NEVER }
+    fn life() -> SeriesMetadata {
+        SeriesMetadata { watermark_ms: 1_704_067_200_000, active_ms: -1, ..SeriesMetadata::NEVER }
     }
     const IDENTITY: Identity = Identity([7; 16]);
 
@@ -247,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn each_definition_has_a_past_of_its_own() {
+    fn closed_windows_are_tracked_per_definition() {
         let mut life = life();
         life.close(2, 7, None);
         life.close(2, 5, None);
         life.close(0, 3, Some(Point { time_ms: 2, value: 1.5 }));
         life.close(0, 4, Some(Point { time_ms: 1, value: 9.0 }));
-        assert_eq!([0, 1, 2, 3].map(|definition| life.past(definition).closed_end_ms), [4, i64::MIN, 7, i64::MIN]);
-        assert_eq!((life.past(0).last, life.closed_end_ms()), (Some(Point { time_ms: 2, value: 1.5 }), 7));
+        assert_eq!([0, 1, 2, 3].map(|definition| life.closed(definition).closed_end_ms), [4, i64::MIN, 7, i64::MIN]);
+        assert_eq!((life.closed(0).last, life.closed_end_ms()), (Some(Point { time_ms: 2, value: 1.5 }), 7));
         let value = written(|out| write_series_value(out, &life));
         let wanted = [
             "02",
@@ -275,16 +280,16 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_as_they_were() {
+    fn records_round_trip() {
         let key = written(|out| write_series_key(out, KEY));
-        assert_eq!(Entry::of_key(&key), Some(Entry::Series(KEY)));
+        assert_eq!(EntryKey::decode(&key), Some(EntryKey::Series(KEY)));
         assert_eq!(decode_series(&key, &written(|out| write_series_value(out, &life()))), Ok(life()));
         let key = written(|out| write_identity_key(out, KEY, &IDENTITY));
-        assert_eq!(Entry::of_key(&key), Some(Entry::Identity(KEY, IDENTITY)));
-        assert_eq!(Entry::of_key(&key[..key.len() - 1]), None);
+        assert_eq!(EntryKey::decode(&key), Some(EntryKey::Identity(KEY, IDENTITY)));
+        assert_eq!(EntryKey::decode(&key[..key.len() - 1]), None);
         let key = written(|out| write_fact_key(out, Offset(9)));
-        assert_eq!(Entry::of_key(&key), Some(Entry::LogTime(Offset(9))));
-        assert_eq!(Entry::of_key(&written(|out| write_fact_key(out, Offset(-1)))), None);
+        assert_eq!(EntryKey::decode(&key), Some(EntryKey::LogTime(Offset(9))));
+        assert_eq!(EntryKey::decode(&written(|out| write_fact_key(out, Offset(-1)))), None);
         assert_eq!(decode_log_time(&key, &log_time_value(-5)), Ok(-5));
         assert!(decode_log_time(&key, &[1, 0]).is_err());
         assert!(decode_series(&key, &[1; 26]).is_err());
@@ -297,7 +302,7 @@ mod tests {
             let _ = decode_series(&[2], &bytes);
             let _ = decode_log_time(&[3], &bytes);
             bytes.insert(0, kind);
-            let _ = Entry::of_key(&bytes);
+            let _ = EntryKey::decode(&bytes);
         }
     }
 }

@@ -1,9 +1,8 @@
-//! What a changelog belongs to: which cluster writes it, and whose offsets it counts.
+//! Identifies the cluster that writes a changelog and the input topic that its offsets refer to.
 //!
-//! Offsets, epochs and names mean nothing beyond what they were given for, and topics and clusters are replaced by others of the same
-//! name. So each progress record tells it, in a header: programs that do not know it pass over that, and records without one are
-//! completed by the next commit. What else is stored says it too: checkpoints (cluster, Kafka cluster, changelog topic, partition and
-//! rules of aggregation in their header), the Raft log and the identity (cluster id, node id and disk, compared at every handshake).
+//! A topic or cluster can be replaced by another with the same name, which makes stored offsets and epochs meaningless.
+//! Each progress record therefore carries both ids in a header. Older versions ignore the header, and the next commit
+//! adds a missing one. Checkpoints, the Raft log and the node identity store similar ids.
 
 use std::borrow::Cow;
 
@@ -13,31 +12,30 @@ use serde::{Deserialize, Serialize};
 use super::Receipts;
 use crate::settings::Semantics;
 
-/// Name of the header.
 const HEADER: &str = "hotspare.origin";
 
-/// Names and values of headers.
+/// The names and values of Kafka record headers.
 pub type Headers = Vec<(String, Option<Vec<u8>>)>;
 
-/// What a commit belongs to. Fields are only ever added.
+/// The provenance of a commit. For compatibility, fields may be added but never removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Id of the cluster that wrote it.
+    /// The id of the cluster that wrote the commit.
     #[serde(default)]
     pub cluster_id: String,
-    /// Its active, and where peers reach that.
+    /// The name and peer address of the active.
     #[serde(default)]
     pub node: String,
-    /// Id of the input topic; empty if it is not known.
+    /// The id of the input topic; empty if unknown.
     #[serde(default)]
     pub input_topic_id: String,
-    /// The commit with which reading was begun anew, at an operator's word; 0: never.
+    /// The commit at which an operator last restarted the input, or 0 if never.
     #[serde(default)]
     pub begun_anew_at: u64,
-    /// The settings by which it was computed, as [`Semantics::written`] gives them; empty if it is not known.
+    /// The serialized settings that the commit was computed with; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub semantics: String,
-    /// The leader epoch of the last consumed input batch, by which a truncation of the input is found.
+    /// The leader epoch of the last consumed input batch, used to detect truncation of the input.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input_leader_epoch: Option<i32>,
     /// The commit that completed the last reseed; 0: never. It need not follow from the commit before it.
@@ -63,30 +61,30 @@ fn differ(one: &str, other: &str) -> bool {
 }
 
 impl Origin {
-    /// That of a record with these headers, if it tells one.
+    /// Parses the origin header of a record, if it has a valid one.
     #[must_use]
-    pub fn of(headers: &[(Cow<'_, str>, Option<&[u8]>)]) -> Option<Self> {
+    pub fn from_headers(headers: &[(Cow<'_, str>, Option<&[u8]>)]) -> Option<Self> {
         let (_, value) = headers.iter().find(|(name, _)| name == HEADER)?;
         serde_json::from_slice((*value)?).ok()
     }
 
-    /// The headers of a record that tells it.
+    /// Encodes the origin as record headers.
     #[must_use]
     pub fn headers(&self) -> Headers {
         serde_json::to_vec(self).map_or_else(|_| Vec::new(), |value| vec![(HEADER.to_owned(), Some(value))])
     }
 
-    /// The settings by which it was computed, if their hash is this and they are for the same input topic as `own`: a node reads no other
-    /// one.
+    /// Returns the recorded settings if they have this hash and the same input topic as `own`. A node never switches
+    /// input topics.
     #[must_use]
     pub fn semantics(&self, hash: u64, own: &Semantics) -> Option<Semantics> {
-        let found = Semantics::read(&self.semantics).filter(|found| found.hash() == hash);
+        let found = Semantics::from_serialized(&self.semantics).filter(|found| found.hash() == hash);
         found.filter(|found| found.topic() == own.topic())
     }
 
-    /// Why this cluster must not write after the one that wrote this, if so.
+    /// Returns an error message if a different cluster wrote the commit.
     #[must_use]
-    pub fn foreign(&self, cluster_id: &str) -> Option<String> {
+    pub fn cluster_mismatch(&self, cluster_id: &str) -> Option<String> {
         differ(&self.cluster_id, cluster_id).then(|| {
             format!(
                 "the changelog belongs to another cluster of this name, with id {} (last written by {}); this one has id \
@@ -97,9 +95,9 @@ impl Origin {
         })
     }
 
-    /// Why reading must not go on at this offset of the topic with this id, if so.
+    /// Returns an error message if the input topic has been recreated since the commit.
     #[must_use]
-    pub fn replaced(&self, input_topic_id: &str, next_input: Offset) -> Option<String> {
+    pub fn topic_mismatch(&self, input_topic_id: &str, next_input: Offset) -> Option<String> {
         differ(&self.input_topic_id, input_topic_id).then(|| {
             format!(
                 "the input topic was deleted and created anew: offset {next_input} belongs to the one with id {}, now it has id \
@@ -127,11 +125,11 @@ mod tests {
 
     fn read(headers: &Headers) -> Option<Origin> {
         let all: Vec<_> = headers.iter().map(|(name, value)| (Cow::from(name), value.as_deref())).collect();
-        Origin::of(&all)
+        Origin::from_headers(&all)
     }
 
     #[test]
-    fn a_header_tells_it_and_what_later_versions_add_is_passed_over() {
+    fn the_header_round_trips_and_ignores_unknown_fields() {
         assert_eq!(read(&origin().headers()), Some(origin()));
         assert_eq!(read(&Vec::new()), None);
         let newer = vec![(HEADER.to_owned(), Some(br#"{"cluster_id":"7f3c","colour":"red"}"#.to_vec()))];
@@ -143,17 +141,17 @@ mod tests {
     }
 
     #[test]
-    fn another_cluster_and_another_topic_are_named_and_what_is_not_known_is_let_through() {
+    fn different_ids_are_reported_and_unknown_ids_are_accepted() {
         let origin = origin();
-        assert_eq!((origin.foreign("7f3c"), origin.foreign("")), (None, None));
-        let said = origin.foreign("99aa").unwrap();
+        assert_eq!((origin.cluster_mismatch("7f3c"), origin.cluster_mismatch("")), (None, None));
+        let said = origin.cluster_mismatch("99aa").unwrap();
         assert!(
             said.contains("7f3c") && said.contains("hotspare-1 at") && said.contains("--cluster-id 99aa"),
             "{said}"
         );
-        assert_eq!((origin.replaced("4d2a", Offset(7)), origin.replaced("", Offset(7))), (None, None));
-        let said = origin.replaced("ffff", Offset(7)).unwrap();
+        assert_eq!((origin.topic_mismatch("4d2a", Offset(7)), origin.topic_mismatch("", Offset(7))), (None, None));
+        let said = origin.topic_mismatch("ffff", Offset(7)).unwrap();
         assert!(said.contains("offset 7") && said.contains("hotspare restart-input --from start --all"), "{said}");
-        assert_eq!(Origin::default().replaced("ffff", Offset(7)), None, "records of before it was told");
+        assert_eq!(Origin::default().topic_mismatch("ffff", Offset(7)), None, "records of before it was told");
     }
 }

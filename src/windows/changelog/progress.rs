@@ -1,24 +1,24 @@
-//! The progress record: how far the input was consumed, and what the state is then.
+//! The progress record, which ends each commit with the input position and a summary of the state.
 
 use hotspare_types::bytes::{Reader, write_varint};
 use hotspare_types::invariants::Commit;
 use hotspare_types::{Epoch, Offset};
 
-use super::{ChangelogError, Counters, VERSION, kind, versioned};
+use super::{ChangelogError, Counters, VERSION, kind, strip_version};
 use crate::formats::Reason;
 
-/// No counter of any input reaches this, nor does an epoch, a commit or an offset; larger ones are damage or forged, and adding to them
-/// could overflow.
+/// No real counter, epoch, commit or offset reaches this limit. Larger values are corrupt or forged, and could overflow
+/// later.
 const COUNTER_MAX: u64 = 1 << 56;
 
-/// What a transaction says about itself. The newest one in the changelog is what counts.
+/// The summary of a commit. The latest progress record in the changelog is authoritative.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// Version of the format.
     pub format: u8,
-    /// Tenure of the active that wrote it.
+    /// The epoch of the active that wrote the commit.
     pub epoch: Epoch,
-    /// Number of the commit, from 1, without gaps over all tenures.
+    /// The commit number. It starts at 1 and has no gaps, even across failovers.
     pub commit: u64,
     /// The first input record that is not part of the state.
     pub next_input_offset: Offset,
@@ -30,27 +30,27 @@ pub struct Progress {
     pub digest: u128,
     /// Number of entries.
     pub entries: u64,
-    /// [`crate::semantics::Semantics::hash`] of the configuration.
+    /// The hash of the settings that the commit was computed with.
     pub semantics_hash: u64,
 }
 
 impl Progress {
-    /// What invariants look at.
+    /// Returns the fields that the invariants check.
     #[must_use]
     pub fn as_commit(&self) -> Commit {
         let Self { epoch, commit, next_input_offset, log_time_ms, .. } = self;
         Commit { epoch: *epoch, number: *commit, next_input: *next_input_offset, log_time_ms: *log_time_ms }
     }
 
-    /// The one key of all progress records.
+    /// The key that all progress records share.
     #[must_use]
     pub fn key() -> &'static [u8] {
         &[kind::PROGRESS]
     }
 
-    /// The value: version; epoch, commit, next input offset, log time, digest, entries and semantics hash of fixed
-    /// size; then the counters of variable length, the rejections as pairs of number and count without zeros, and the lost records if there
-    /// are any.
+    /// Encodes the value. The fixed-size head has the version, epoch, commit, next input offset, log time, digest,
+    /// entry count and settings hash. Varints follow: the counters, the non-zero rejections as (code, count), and the
+    /// number of lost records unless it is 0.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
@@ -87,12 +87,9 @@ impl Progress {
         out
     }
 
-    /// Reads a value that [`Progress::encode`] wrote.
-    ///
-    /// # Errors
-    /// [`ChangelogError::Newer`] when a later version wrote it, [`ChangelogError::Corrupt`] when none did.
+    /// Decodes a value written by [`Progress::encode`].
     pub fn decode(value: &[u8]) -> Result<Self, ChangelogError> {
-        let rest = versioned(Self::key(), value)?;
+        let rest = strip_version(Self::key(), value)?;
         decode_payload(&mut Reader::new(rest))
             .ok_or_else(|| ChangelogError::corrupt(Self::key(), Some(value), "it is no progress record"))
     }
@@ -104,7 +101,7 @@ fn decode_payload(reader: &mut Reader<'_>) -> Option<Progress> {
         format: VERSION,
         epoch: Epoch(possible(reader.u64()?)?),
         commit: possible(reader.u64()?)?,
-        // One below 0 is none as well.
+        // Reading the offset as unsigned also rejects negative values.
         next_input_offset: Offset(i64::try_from(possible(reader.u64()?)?).ok()?),
         log_time_ms: reader.i64()?,
         counters: Counters::default(),
@@ -181,7 +178,8 @@ mod tests {
         assert_eq!(Progress::decode(&hex(GOLDEN)), Ok(progress()));
     }
 
-    /// One such epoch once kept a partition without an active for good: no higher one could be ordered.
+    /// Regression: an epoch of `u64::MAX` left a partition without an active, because no higher epoch could be
+    /// assigned.
     #[test]
     fn numbers_that_no_cluster_reaches_are_refused() {
         let spoilt: [fn(&mut Progress); 4] = [
@@ -208,7 +206,7 @@ mod tests {
         bytes[0] = 1;
         bytes.push(0);
         assert!(matches!(Progress::decode(&bytes), Err(ChangelogError::Corrupt { .. })));
-        // The last reason's number is none; 255 once made the reader panic.
+        // Give the last reason an invalid code. Code 255 used to cause a panic.
         bytes.pop();
         for code in [0, 1, 19, 255] {
             let at = bytes.len() - 2;

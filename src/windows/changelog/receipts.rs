@@ -1,4 +1,4 @@
-//! What a commit expects to find in the output and dead-letter topics.
+//! Receipts let a replica check that the output and dead-letter topics still hold the committed records.
 
 use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
@@ -9,13 +9,12 @@ use super::origin::is_default;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Receipts {
-    /// For the output topic.
     pub output: Option<Receipt>,
-    /// For the dead-letter topic.
     pub dead_letters: Option<Receipt>,
 }
 
-/// Identifies the last transaction that wrote to a topic. The offsets of that transaction have proven the ones before it.
+/// Identifies the last transaction that wrote to a topic. Its offsets already proved that the earlier transactions were
+/// intact.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Receipt {
@@ -23,10 +22,10 @@ pub struct Receipt {
     pub topic_id: String,
     /// The transaction starts at or after this offset.
     pub from: Offset,
-    /// The number of its records; 0 if no transaction is known.
+    /// The number of records in the transaction, or 0 if no transaction is known.
     #[serde(skip_serializing_if = "is_default")]
     pub records: usize,
-    /// The hash of its last record.
+    /// The hash of the transaction's last record.
     #[serde(skip_serializing_if = "is_default")]
     pub last_hash: u64,
     /// During a replay: from this offset on, the topic holds records that the replay will produce again.

@@ -1,30 +1,29 @@
-//! Records that could not be read, each until a later record of its key takes its place.
+//! Tracks unreadable changelog records until a later record with the same key supersedes them.
 //!
-//! The active writes entries in full, so what it writes next for the same key is all that anybody needs: to put an
-//! unreadable record aside until then is to read the changelog as it is once compaction has removed that record.
+//! Entries are always written in full, so skipping a superseded record has the same effect as compaction.
 
 use std::collections::BTreeMap;
 
 use hotspare_types::Offset;
 
-use super::{ChangelogError, Entry, Progress, SeriesKey};
+use super::{ChangelogError, EntryKey, Progress, SeriesKey};
 
-/// More keys than these are not remembered: then it is the changelog that cannot be read, not a record of it.
+/// The maximum number of tracked keys. Beyond it, the whole changelog counts as unreadable.
 const KEYS_MAX: usize = 1000;
-/// Bytes of a key that are shown.
+/// The maximum number of key bytes in an error message.
 const SHOWN_BYTES: usize = 64;
 
-/// The unreadable records that still stand.
+/// The unreadable records that have not been superseded.
 #[derive(Debug, Default)]
-pub struct Unreadable {
+pub struct UnreadableRecords {
     by_key: BTreeMap<Box<[u8]>, (Offset, ChangelogError)>,
     too_many: bool,
 }
 
-impl Unreadable {
-    /// Takes in what became of a record; true if it could not be read and is put aside.
-    pub fn note(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>, error: Option<ChangelogError>) -> bool {
-        // A tombstone takes away whatever it was, even under a key that is none of ours.
+impl UnreadableRecords {
+    /// Records the result of applying a changelog record. Returns `true` if the record is unreadable.
+    pub fn track(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>, error: Option<ChangelogError>) -> bool {
+        // A tombstone supersedes an unreadable record even if the key is malformed.
         let stands = error.filter(|_| value.is_some() || key == Progress::key());
         let Some(error) = stands else {
             if !self.by_key.is_empty() {
@@ -40,49 +39,45 @@ impl Unreadable {
         true
     }
 
-    /// Whether nothing stands.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }
 
-    /// How many stand.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_key.len()
     }
 
-    /// Whether there were more than are remembered, so that nobody knows which of them still stand.
+    /// Whether the key limit was exceeded, so that some unreadable records are not tracked.
     #[must_use]
-    pub fn is_too_many(&self) -> bool {
+    pub fn has_overflowed(&self) -> bool {
         self.too_many
     }
 
-    /// Whether a progress record is among them: then nobody knows how far the input is consumed.
+    /// Whether the latest progress record is unreadable, which leaves the input position unknown.
     #[must_use]
     pub fn has_progress(&self) -> bool {
         self.by_key.contains_key(Progress::key())
     }
 
-    /// Their keys.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.by_key.keys().map(|key| &**key)
     }
 
-    /// The first one in the changelog, with why it cannot be read.
+    /// Returns the offset and error of the earliest unreadable record.
     #[must_use]
     pub fn first(&self) -> Option<(Offset, &ChangelogError)> {
         self.by_key.values().min_by_key(|(offset, _)| *offset).map(|(offset, error)| (*offset, error))
     }
 
-    /// All are replaced.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
-/// Offset, key and reason of the first one, and how many there are.
-impl std::fmt::Display for Unreadable {
+/// Shows the offset, key and error of the earliest record, and the number of other records.
+impl std::fmt::Display for UnreadableRecords {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let first = self.by_key.iter().min_by_key(|(_, (offset, _))| *offset);
         let Some((key, (offset, error))) = first else { return out.write_str("no unreadable changelog record") };
@@ -105,16 +100,16 @@ fn write_key(out: &mut std::fmt::Formatter<'_>, key: &[u8]) -> std::fmt::Result 
         write!(out, "… ({} bytes)", key.len())?;
     }
     let of = |SeriesKey { device, metric }: SeriesKey<'_>| format!("device {device:?}, metric {metric:?}");
-    match Entry::of_key(key) {
-        Some(Entry::Progress) => write!(out, " (progress record)"),
-        Some(Entry::Window(window)) => {
+    match EntryKey::decode(key) {
+        Some(EntryKey::Progress) => write!(out, " (progress record)"),
+        Some(EntryKey::Window(window)) => {
             let series = SeriesKey { device: window.device, metric: window.metric };
             write!(out, " (window from {} ms of {})", window.start_ms, of(series))
         }
-        Some(Entry::Series(series)) => write!(out, " (series of {})", of(series)),
-        Some(Entry::Identity(series, _)) => write!(out, " (identity of {})", of(series)),
-        Some(Entry::LogTime(before)) => write!(out, " (log-time fact before input offset {before})"),
-        Some(Entry::Unknown) | None => Ok(()),
+        Some(EntryKey::Series(series)) => write!(out, " (series of {})", of(series)),
+        Some(EntryKey::Identity(series, _)) => write!(out, " (identity of {})", of(series)),
+        Some(EntryKey::LogTime(before)) => write!(out, " (log-time fact before input offset {before})"),
+        Some(EntryKey::Unknown) | None => Ok(()),
     }
 }
 
@@ -127,32 +122,32 @@ mod tests {
     }
 
     #[test]
-    fn a_record_stands_until_the_next_of_its_key() {
-        let mut unreadable = Unreadable::default();
-        assert!(unreadable.note(Offset(7), b"\x01no key", Some(b"x"), Some(newer())));
-        assert!(unreadable.note(Offset(8), Progress::key(), Some(b"\x09"), Some(newer())));
-        assert!(!unreadable.note(Offset(9), b"another", Some(b"x"), None));
+    fn a_record_is_tracked_until_it_is_superseded() {
+        let mut unreadable = UnreadableRecords::default();
+        assert!(unreadable.track(Offset(7), b"\x01no key", Some(b"x"), Some(newer())));
+        assert!(unreadable.track(Offset(8), Progress::key(), Some(b"\x09"), Some(newer())));
+        assert!(!unreadable.track(Offset(9), b"another", Some(b"x"), None));
         let said = unreadable.to_string();
         for part in ["offset 7", "016e6f206b6579", "version 9", "1 others"] {
             assert!(said.contains(part), "{part}: {said}");
         }
-        // No tombstone takes a progress record away: the next one does.
-        assert!(unreadable.note(Offset(10), Progress::key(), None, Some(newer())));
+        // Only another progress record supersedes a progress record. A tombstone does not.
+        assert!(unreadable.track(Offset(10), Progress::key(), None, Some(newer())));
         assert!(unreadable.has_progress());
-        assert!(!unreadable.note(Offset(11), Progress::key(), Some(b"x"), None));
-        assert!(!unreadable.note(Offset(12), b"\x01no key", None, Some(newer())));
+        assert!(!unreadable.track(Offset(11), Progress::key(), Some(b"x"), None));
+        assert!(!unreadable.track(Offset(12), b"\x01no key", None, Some(newer())));
         assert!(unreadable.is_empty() && unreadable.first().is_none());
     }
 
     #[test]
-    fn what_is_not_remembered_is_not_taken_for_replaced() {
-        let mut unreadable = Unreadable::default();
+    fn overflow_is_permanent() {
+        let mut unreadable = UnreadableRecords::default();
         for number in 0..=KEYS_MAX {
-            unreadable.note(Offset(0), &number.to_be_bytes(), Some(b"x"), Some(newer()));
+            unreadable.track(Offset(0), &number.to_be_bytes(), Some(b"x"), Some(newer()));
         }
         for number in 0..=KEYS_MAX {
-            unreadable.note(Offset(1), &number.to_be_bytes(), Some(b"x"), None);
+            unreadable.track(Offset(1), &number.to_be_bytes(), Some(b"x"), None);
         }
-        assert!(unreadable.is_empty() && unreadable.is_too_many());
+        assert!(unreadable.is_empty() && unreadable.has_overflowed());
     }
 }

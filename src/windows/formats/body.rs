@@ -1,36 +1,35 @@
-//! What the formats have in common: a body that pointers lead into, and the candidates that it gives.
+//! Turns a body into candidates. All formats share this code.
 
 use std::borrow::Cow;
 
-use super::evidence::{BodyEvidence, Evidence, Look, Metric, Sources, ValueEvidence, ValuePlace};
+use super::evidence::{BodyEvidence, Evidence, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation};
 use super::identity::BodyIdentity;
 use super::json::Content;
-use super::value::NoNumber;
+use super::value::ValueError;
 use super::{Candidate, InputRecord, Outcome, Reading, Reason, explain, source, value};
 use crate::settings::{InputRules, Naming, NumberRules, Pointer, Source, TimeSource, ValueRules};
 
-/// What a device, a time and values are read from.
+/// The part of a record that holds one device, one time and their values: a JSON object, a SenML record or a line.
 pub(super) trait Body<'d> {
-    /// What the pointer leads to in the body.
-    fn look(&self, pointer: &Pointer) -> Option<Content<'d>>;
+    /// Resolves the pointer relative to the body.
+    fn get(&self, pointer: &Pointer) -> Option<Content<'d>>;
 
-    /// What the pointer leads to in the whole document.
-    fn look_in_document(&self, pointer: &Pointer) -> Option<Content<'d>>;
+    /// Resolves the pointer relative to the whole document.
+    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>>;
 
-    /// The members of the object there, without those that another of the same name follows.
+    /// The members of the object at the pointer. If a name repeats, the last member wins.
     fn members(&self, _pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
         Vec::new()
     }
 }
 
-/// A body with the record that it is of, and the rules.
-pub(super) struct BodyOf<'a, 'd, B> {
+pub(super) struct BodyContext<'a, 'd, B> {
     pub(super) rules: &'a InputRules,
     pub(super) record: &'a InputRecord<'d>,
     pub(super) body: B,
 }
 
-impl<'d, B: Body<'d>> Sources for BodyOf<'_, 'd, B> {
+impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     fn rules(&self) -> &InputRules {
         self.rules
     }
@@ -39,29 +38,29 @@ impl<'d, B: Body<'d>> Sources for BodyOf<'_, 'd, B> {
         self.record
     }
 
-    fn at(&self, source: &Source) -> Look {
-        explain::look(source, &source::find(source, self.record, &self.body))
+    fn at(&self, source: &Source) -> SourceDescription {
+        explain::describe_source(source, &source::find(source, self.record, &self.body))
     }
 
-    fn device(&self) -> Look {
+    fn device(&self) -> SourceDescription {
         let device = &self.rules.device;
         device.more.iter().fold(self.at(&device.source), |so_far, source| {
             let next = self.at(source);
-            Look {
+            SourceDescription {
                 what: format!("{} and {}", so_far.what, next.what),
                 place: format!("{} and {}", so_far.place, next.place),
             }
         })
     }
 
-    fn time(&self) -> Look {
+    fn time(&self) -> SourceDescription {
         match &self.rules.time.source {
-            TimeSource::Record => explain::look_at_record_time(self.record),
+            TimeSource::Record => explain::describe_record_time(self.record),
             TimeSource::From(source) => match source::find(source, self.record, &self.body) {
                 found if self.rules.time.record_time_if_absent && found.is_absent() => {
-                    explain::look_at_record_time(self.record)
+                    explain::describe_record_time(self.record)
                 }
-                found => explain::look(source, &found),
+                found => explain::describe_source(source, &found),
             },
         }
     }
@@ -71,33 +70,33 @@ impl<'d, B: Body<'d>> Sources for BodyOf<'_, 'd, B> {
     }
 }
 
-/// What all candidates of a body share.
-pub(super) struct Shared<'a, 'd> {
-    /// Position in the record.
+/// The fields that all candidates of a body share.
+pub(super) struct BodyFields<'a, 'd> {
+    /// The index of the body in its record.
     pub(super) index: u32,
     pub(super) device: Result<Cow<'d, str>, Reason>,
     pub(super) time_ms: Result<i64, Reason>,
     pub(super) identity: BodyIdentity,
-    /// As a reading has them.
+    /// Encoded as in [`Reading::labels`].
     pub(super) labels: Vec<u8>,
-    /// The filter by which it is left out.
+    /// The index of the filter that excludes the body.
     pub(super) left_out_by: Option<usize>,
     pub(super) sources: &'a dyn Sources,
 }
 
-/// A value as it stands in a body.
-pub(super) struct Written<'a> {
+/// A value before it is converted to a number.
+pub(super) struct RawValue<'a> {
     pub(super) metric: Metric<'a>,
-    pub(super) place: ValuePlace<'a>,
+    pub(super) place: ValueLocation<'a>,
     pub(super) content: &'a Content<'a>,
     pub(super) numbers: &'a NumberRules,
-    /// Is added to numbers.
+    /// The SenML base value, which is added to the number.
     pub(super) base: f64,
 }
 
-impl<'a, 'd> Shared<'a, 'd> {
-    pub(super) fn of(of: &'a BodyOf<'_, 'd, impl Body<'d>>, index: u32) -> Self {
-        let BodyOf { rules, record, body } = of;
+impl<'a, 'd> BodyFields<'a, 'd> {
+    pub(super) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
+        let BodyContext { rules, record, body } = of;
         Self {
             index,
             device: source::device(rules, record, body),
@@ -109,9 +108,9 @@ impl<'a, 'd> Shared<'a, 'd> {
         }
     }
 
-    /// Gives a candidate; the first check that fails decides.
-    pub(super) fn give(&self, written: &Written<'_>, each: &mut impl FnMut(Candidate<'_>)) {
-        let Written { metric, place, content, .. } = *written;
+    /// Emits one candidate. The first failed check decides its outcome.
+    pub(super) fn emit(&self, written: &RawValue<'_>, each: &mut impl FnMut(Candidate<'_>)) {
+        let RawValue { metric, place, content, .. } = *written;
         let mut no_number = None;
         let reading = self.reading(written, &mut no_number);
         let value = Some(ValueEvidence { metric, place, content, no_number });
@@ -123,7 +122,11 @@ impl<'a, 'd> Shared<'a, 'd> {
         });
     }
 
-    fn reading<'r>(&'r self, written: &Written<'r>, no_number: &mut Option<NoNumber>) -> Result<Reading<'r>, Outcome> {
+    fn reading<'r>(
+        &'r self,
+        written: &RawValue<'r>,
+        no_number: &mut Option<ValueError>,
+    ) -> Result<Reading<'r>, Outcome> {
         if self.left_out_by.is_some() {
             return Err(Outcome::Missing);
         }
@@ -150,50 +153,50 @@ impl<'a, 'd> Shared<'a, 'd> {
         BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, left_out_by }
     }
 
-    /// Gives the candidate of a body without values.
-    pub(super) fn give_without_value(&self, each: &mut impl FnMut(Candidate<'_>)) {
+    /// Emits the single candidate of a body that has no values.
+    pub(super) fn emit_without_value(&self, each: &mut impl FnMut(Candidate<'_>)) {
         let reason = self.device.as_ref().err().or(self.time_ms.as_ref().err()).unwrap_or(&Reason::NoValue);
         let outcome = if self.left_out_by.is_some() { Outcome::Missing } else { Outcome::Rejected(*reason) };
         let (reading, evidence) = (Err(outcome), Evidence::Body(self.evidence(None)));
         each(Candidate { body: Some(self.index), metric: None, reading, evidence });
     }
 
-    /// Gives a candidate for each value whose pointer leads to something, or one without a value.
-    pub(super) fn give_pointed(
+    /// Emits a candidate for each configured value in the body, or one rejection if the body has none.
+    pub(super) fn emit_values(
         &self,
         values: &[ValueRules<Pointer>],
         body: &impl Body<'d>,
         each: &mut impl FnMut(Candidate<'_>),
     ) {
         let mut has_value = false;
-        each_pointed(values, body, |rule, name, content| {
+        for_each_value(values, body, |rule, name, content| {
             has_value = true;
             let metric = match name {
                 Some(name) => Metric::of_data(self.sources.rules(), name),
                 None => Metric::Named(&rule.name),
             };
-            let (place, numbers) = (ValuePlace::Pointer(rule.place.text()), &rule.numbers);
-            self.give(&Written { metric, place, content, numbers, base: 0.0 }, each);
+            let (place, numbers) = (ValueLocation::Pointer(rule.place.text()), &rule.numbers);
+            self.emit(&RawValue { metric, place, content, numbers, base: 0.0 }, each);
         });
         if !has_value {
-            self.give_without_value(each);
+            self.emit_without_value(each);
         }
     }
 }
 
-/// Gives what stands where values are expected, with the metric's name if that comes from the data.
+/// Visits each configured value in the body. Passes the metric name if the name comes from the data.
 #[inline]
-fn each_pointed<'d>(
+fn for_each_value<'d>(
     values: &[ValueRules<Pointer>],
     body: &impl Body<'d>,
     mut each: impl FnMut(&ValueRules<Pointer>, Option<&str>, &Content<'_>),
 ) {
     for rule in values {
         match &rule.naming {
-            Naming::Fixed => body.look(&rule.place).iter().for_each(|content| each(rule, None, content)),
+            Naming::Fixed => body.get(&rule.place).iter().for_each(|content| each(rule, None, content)),
             Naming::At(pointer) => {
-                let Some(content) = body.look(&rule.place) else { continue };
-                match body.look(pointer) {
+                let Some(content) = body.get(&rule.place) else { continue };
+                match body.get(pointer) {
                     Some(Content::Text(name)) if !name.is_empty() => each(rule, Some(&name), &content),
                     Some(Content::Number(name)) => each(rule, Some(name), &content),
                     _ => each(rule, None, &content),
@@ -211,9 +214,9 @@ fn each_pointed<'d>(
     }
 }
 
-/// How many candidates a body gives by the pointers of the configuration.
-pub(super) fn count_pointed<'d>(values: &[ValueRules<Pointer>], body: &impl Body<'d>) -> usize {
+/// The number of candidates that [`BodyFields::emit_values`] emits for the body.
+pub(super) fn count_values<'d>(values: &[ValueRules<Pointer>], body: &impl Body<'d>) -> usize {
     let mut count = 0;
-    each_pointed(values, body, |_, _, _| count += 1);
+    for_each_value(values, body, |_, _, _| count += 1);
     count.max(1)
 }

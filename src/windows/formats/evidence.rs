@@ -1,17 +1,17 @@
-//! What a candidate was read from, and what was found wrong with it: kept by reference, for whoever asks.
+//! Candidates for readings, and the borrowed evidence that explains their outcome.
 
 use super::json::{BadJson, Content};
 use super::senml::BadSenml;
-use super::value::NoNumber;
+use super::value::ValueError;
 use super::{InputRecord, Outcome, Reason};
 use crate::settings::{InputRules, Source};
 
-/// Why a record as a whole, or a line of it, gives no reading.
+/// Why a whole record, or one line of it, yields no reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The value is null.
     Null,
-    /// Our own code failed on it.
+    /// hotspare panicked while it processed the record.
     Internal,
     Framing,
     Json(BadJson),
@@ -26,7 +26,7 @@ pub(crate) enum Fault {
         expected: &'static str,
     },
     NoRecords,
-    /// There is no candidate in it.
+    /// The record contains no candidate.
     Empty,
     TooMany {
         candidates: usize,
@@ -49,36 +49,34 @@ impl Fault {
     }
 }
 
-/// What a candidate was judged by.
+/// The data that decided the outcome of a candidate.
 #[derive(Clone, Copy)]
 pub(crate) enum Evidence<'a> {
     Fault(Fault),
     Body(BodyEvidence<'a>),
 }
 
-/// What a candidate of a body was judged by.
+/// The evidence for a candidate whose body could be parsed.
 #[derive(Clone, Copy)]
 pub(crate) struct BodyEvidence<'a> {
     pub(super) sources: &'a dyn Sources,
     pub(super) device: Result<&'a str, Reason>,
     pub(super) time_ms: Result<i64, Reason>,
-    /// None: the body has no value.
+    /// `None` if the body has no value.
     pub(super) value: Option<ValueEvidence<'a>>,
-    /// The filter by which it is left out.
+    /// The index of the filter that excludes the body.
     pub(super) left_out_by: Option<usize>,
 }
 
-/// The value of a candidate.
 #[derive(Clone, Copy)]
 pub(super) struct ValueEvidence<'a> {
     pub(super) metric: Metric<'a>,
-    pub(super) place: ValuePlace<'a>,
+    pub(super) place: ValueLocation<'a>,
     pub(super) content: &'a Content<'a>,
-    /// The rule by which it is no value, where it was looked at.
-    pub(super) no_number: Option<NoNumber>,
+    /// Why the value is not a number. `None` if it is one, or if an earlier check failed.
+    pub(super) no_number: Option<ValueError>,
 }
 
-/// A metric's name.
 #[derive(Clone, Copy)]
 pub(super) enum Metric<'a> {
     Named(&'a str),
@@ -86,7 +84,7 @@ pub(super) enum Metric<'a> {
 }
 
 impl<'a> Metric<'a> {
-    /// A name that comes from the data.
+    /// Checks the length of a metric name that comes from the data.
     pub(super) fn of_data(rules: &InputRules, name: &'a str) -> Self {
         if name.len() > rules.name_bytes_max { Metric::TooLong(name) } else { Metric::Named(name) }
     }
@@ -99,35 +97,32 @@ impl<'a> Metric<'a> {
     }
 }
 
-/// Where a value stands.
 #[derive(Clone, Copy)]
-pub(super) enum ValuePlace<'a> {
+pub(super) enum ValueLocation<'a> {
     Pointer(&'a str),
-    /// Of a line or a record of a pack, as it is written.
+    /// The raw name of a line protocol or SenML field.
     Field(&'a str),
 }
 
-/// What stands at a source, and where that is, for people.
-pub(super) struct Look {
+/// The content and the location of a source, formatted for an explanation.
+pub(super) struct SourceDescription {
     pub(super) what: String,
     pub(super) place: String,
 }
 
-/// Looks again at what a body was read from, with the functions that were used to read it.
+/// Describes the sources of a body on demand, so that decoding never formats text.
 pub(super) trait Sources {
     fn rules(&self) -> &InputRules;
 
     fn record(&self) -> &InputRecord<'_>;
 
-    /// What stands at a place.
-    fn at(&self, source: &Source) -> Look;
+    fn at(&self, source: &Source) -> SourceDescription;
 
-    /// Where the device stands, before it is cut into segments.
-    fn device(&self) -> Look;
+    /// Describes the device source, before a segment is selected.
+    fn device(&self) -> SourceDescription;
 
-    /// Where the time stands.
-    fn time(&self) -> Look;
+    fn time(&self) -> SourceDescription;
 
-    /// The time as it is written, before it is held against the limits.
+    /// The event time before the limits are applied.
     fn written_time(&self) -> Result<i64, Reason>;
 }

@@ -1,20 +1,22 @@
-//! Evidence in words, for `hotspare try --explain`: what was looked at, what stood there, what was wrong with it.
+//! Explains the outcome of a candidate for `hotspare try --explain`.
 
-use super::evidence::{BodyEvidence, Evidence, Fault, Look, Metric, Sources, ValueEvidence, ValuePlace};
+use super::evidence::{
+    BodyEvidence, Evidence, Fault, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation,
+};
 use super::instant::{self, TimeError};
 use super::json::Content;
 use super::senml::BadSenml;
-use super::source::Found;
-use super::value::NoNumber;
+use super::source::SourceValue;
+use super::value::ValueError;
 use super::{Candidate, InputRecord, Outcome, Reason};
-use crate::settings::{FilterRules, FormatRules, InputRules, Plain, Source};
+use crate::settings::{FilterRules, FormatRules, InputRules, Literal, Source};
 use crate::window::text::{as_string, write_double, write_string};
 
 const YEAR_MS: i64 = 31_536_000_000;
-/// Longer texts of the data are cut; their length is given.
+/// Longer strings are truncated and shown with their length.
 const SHOWN_CHARACTERS_MAX: usize = 120;
 
-/// A text of the data in quotes, in one line.
+/// Quotes and escapes a string so that it fits on one line.
 fn quoted(text: &str) -> String {
     let quoted = |text: &str| as_string(|quoted| write_string(quoted, text));
     match text.char_indices().nth(SHOWN_CHARACTERS_MAX) {
@@ -23,7 +25,7 @@ fn quoted(text: &str) -> String {
     }
 }
 
-fn shown(content: &Content<'_>) -> String {
+fn describe_content(content: &Content<'_>) -> String {
     match content {
         Content::Null => "null".to_owned(),
         Content::Bool(value) => value.to_string(),
@@ -38,12 +40,11 @@ fn pointer_place(pointer: &str) -> String {
     if pointer.is_empty() { "the pointer \"\"".to_owned() } else { pointer.to_owned() }
 }
 
-/// What was found at a source.
-pub(super) fn look(source: &Source, found: &Found<'_>) -> Look {
+pub(super) fn describe_source(source: &Source, found: &SourceValue<'_>) -> SourceDescription {
     let what = match found {
-        Found::Nothing => "nothing".to_owned(),
-        Found::Bytes(bytes) => std::str::from_utf8(bytes).map_or("bytes that are not UTF-8".to_owned(), quoted),
-        Found::Content(content) => shown(content),
+        SourceValue::Nothing => "nothing".to_owned(),
+        SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).map_or("bytes that are not UTF-8".to_owned(), quoted),
+        SourceValue::Content(content) => describe_content(content),
     };
     let place = match source {
         Source::Body(pointer) => pointer_place(pointer.text()),
@@ -52,17 +53,16 @@ pub(super) fn look(source: &Source, found: &Found<'_>) -> Look {
         Source::Key => "the key".to_owned(),
         Source::Header(name) => format!("the header {}", quoted(name)),
     };
-    Look { what, place }
+    SourceDescription { what, place }
 }
 
-pub(super) fn look_at_record_time(record: &InputRecord<'_>) -> Look {
+pub(super) fn describe_record_time(record: &InputRecord<'_>) -> SourceDescription {
     let what = if record.timestamp_ms < 0 { "nothing".to_owned() } else { record.timestamp_ms.to_string() };
-    Look { what, place: "the record's timestamp".to_owned() }
+    SourceDescription { what, place: "the record's timestamp".to_owned() }
 }
 
 impl Candidate<'_> {
-    /// What was read, as far as it could be: `device "a" from /device_id; metric "value" from /value; ...`. Empty if
-    /// nothing was.
+    /// Lists the fields that could be read: `device "a" from /device_id; metric "value" from /value; ...`.
     pub(crate) fn describe(&self) -> String {
         let Evidence::Body(body) = &self.evidence else { return String::new() };
         let mut parts = Vec::new();
@@ -74,16 +74,16 @@ impl Candidate<'_> {
         }
         if let (Ok(reading), Some(value)) = (&self.reading, &body.value) {
             let number = as_string(|text| write_double(text, reading.value));
-            parts.push(format!("value {number} from {}", shown(value.content)));
+            parts.push(format!("value {number} from {}", describe_content(value.content)));
         }
         parts.join("; ")
     }
 
-    /// Why it gives no reading; None if it gives one.
+    /// Why the candidate is not a reading. `None` if it is one.
     pub(crate) fn why_no_reading(&self) -> Option<String> {
         let outcome = self.reading.as_ref().err()?;
         Some(match &self.evidence {
-            Evidence::Fault(fault) => fault_in_words(*fault),
+            Evidence::Fault(fault) => describe_fault(*fault),
             Evidence::Body(body) if body.left_out_by.is_some() => body.why_left_out(),
             Evidence::Body(body) => match outcome {
                 Outcome::Rejected(reason) => body.why_rejected(*reason),
@@ -94,7 +94,7 @@ impl Candidate<'_> {
 }
 
 fn device_part(sources: &dyn Sources, device: &str) -> String {
-    let Look { what, place } = sources.device();
+    let SourceDescription { what, place } = sources.device();
     match sources.rules().device.segment {
         Some(segment) => format!("device {} from segment {segment} of {what} at {place}", quoted(device)),
         None => format!("device {} from {place}", quoted(device)),
@@ -106,15 +106,15 @@ fn metric_part(value: &ValueEvidence<'_>) -> Option<String> {
     Some(format!("metric {} from {}", quoted(name), value_place(value.place)))
 }
 
-fn value_place(place: ValuePlace<'_>) -> String {
+fn value_place(place: ValueLocation<'_>) -> String {
     match place {
-        ValuePlace::Pointer(pointer) => pointer_place(pointer),
-        ValuePlace::Field(name) => format!("field {}", quoted(name)),
+        ValueLocation::Pointer(pointer) => pointer_place(pointer),
+        ValueLocation::Field(name) => format!("field {}", quoted(name)),
     }
 }
 
 fn time_part(sources: &dyn Sources, time_ms: i64) -> String {
-    let Look { what, place } = sources.time();
+    let SourceDescription { what, place } = sources.time();
     match sources.written_time() {
         Ok(written_ms) if written_ms != time_ms => {
             format!("time {time_ms}, the record's timestamp, for the implausible {written_ms} from {what} at {place}")
@@ -123,7 +123,7 @@ fn time_part(sources: &dyn Sources, time_ms: i64) -> String {
     }
 }
 
-fn fault_in_words(fault: Fault) -> String {
+fn describe_fault(fault: Fault) -> String {
     match fault {
         Fault::Null => "the record's value is null".to_owned(),
         Fault::Internal => "hotspare failed on it".to_owned(),
@@ -150,8 +150,8 @@ impl BodyEvidence<'_> {
     fn why_left_out(&self) -> String {
         let filter = self.left_out_by.and_then(|index| self.sources.rules().filters.get(index));
         let Some(FilterRules { source, equals, keeps }) = filter else { return String::new() };
-        let Look { what, place } = self.sources.at(source);
-        let wanted: Vec<_> = equals.iter().map(plain_in_words).collect();
+        let SourceDescription { what, place } = self.sources.at(source);
+        let wanted: Vec<_> = equals.iter().map(describe_literal).collect();
         let (table, is) = if *keeps { ("keep", "is none of") } else { ("drop", "is one of") };
         format!("left out by [[input.{table}]]: {what} at {place} {is} {}", wanted.join(", "))
     }
@@ -176,36 +176,36 @@ impl BodyEvidence<'_> {
 
     fn why_no_number(&self) -> String {
         let Some(ValueEvidence { content, no_number: Some(rule), .. }) = &self.value else { return String::new() };
-        let what = shown(content);
+        let what = describe_content(content);
         match rule {
-            NoNumber::Null => "null means that nothing was measured".to_owned(),
-            NoNumber::EmptyText => format!("{what} is empty text, which means that nothing was measured"),
-            NoNumber::MissingText => format!("{what} is in missing_text"),
-            NoNumber::MissingNumber(number) => format!("{what} is {number}, which is in missing"),
-            NoNumber::LargestFloat => {
+            ValueError::Null => "null means that nothing was measured".to_owned(),
+            ValueError::EmptyText => format!("{what} is empty text, which means that nothing was measured"),
+            ValueError::MissingText => format!("{what} is in missing_text"),
+            ValueError::MissingNumber(number) => format!("{what} is {number}, which is in missing"),
+            ValueError::LargestFloat => {
                 format!("{what} is the largest 32-bit float, which devices send when they have no value")
             }
-            NoNumber::Boolean => format!("{what} is no number unless booleans = true"),
-            NoNumber::Container => format!("{what} is no number"),
-            NoNumber::Text => format!("{what} is text and no number"),
-            NoNumber::NumberText => format!("{what} is text, and numeric_strings = false"),
-            NoNumber::NonFiniteText => format!("{what} is no finite number"),
-            NoNumber::BeyondDoubles => format!("{what} is beyond the doubles"),
-            NoNumber::SumBeyondDoubles => format!("{what} with bv, scale and offset is beyond the doubles"),
+            ValueError::Boolean => format!("{what} is no number unless booleans = true"),
+            ValueError::Container => format!("{what} is no number"),
+            ValueError::Text => format!("{what} is text and no number"),
+            ValueError::NumberText => format!("{what} is text, and numeric_strings = false"),
+            ValueError::NonFiniteText => format!("{what} is no finite number"),
+            ValueError::Overflow => format!("{what} is beyond the doubles"),
+            ValueError::ScaledOverflow => format!("{what} with bv, scale and offset is beyond the doubles"),
         }
     }
 }
 
-fn plain_in_words(plain: &Plain) -> String {
+fn describe_literal(plain: &Literal) -> String {
     match plain {
-        Plain::Flag(flag) => flag.to_string(),
-        Plain::Number(number) => number.to_string(),
-        Plain::Text(text) => quoted(text),
+        Literal::Flag(flag) => flag.to_string(),
+        Literal::Number(number) => number.to_string(),
+        Literal::Text(text) => quoted(text),
     }
 }
 
 fn why_no_device(sources: &dyn Sources, reason: Reason) -> String {
-    let (rules, Look { what, place }) = (sources.rules(), sources.device());
+    let (rules, SourceDescription { what, place }) = (sources.rules(), sources.device());
     let segment = rules.device.segment.map_or(String::new(), |segment| format!("segment {segment} of "));
     match reason {
         Reason::NoDevice if segment.is_empty() => format!("{what} at {place}"),
@@ -219,7 +219,7 @@ fn why_no_device(sources: &dyn Sources, reason: Reason) -> String {
 }
 
 fn why_no_time(sources: &dyn Sources, reason: Reason) -> String {
-    let Look { what, place } = sources.time();
+    let SourceDescription { what, place } = sources.time();
     let timestamp_ms = sources.record().timestamp_ms;
     match reason {
         Reason::BadTime if sources.written_time().is_ok() => format!(
@@ -232,14 +232,14 @@ fn why_no_time(sources: &dyn Sources, reason: Reason) -> String {
     }
 }
 
-/// Whether a time stands at the beginning of a quoted text, and then a blank and more, such as the name of a zone.
+/// Whether the quoted string is a timestamp followed by a space and more text, such as a zone name.
 fn has_more_than_time(quoted: &str) -> bool {
     let text = quoted.trim_matches('"');
     text.rsplit_once(' ').is_some_and(|(time, _)| !matches!(instant::from_iso(time, None), Err(TimeError::BadTime)))
 }
 
 fn why_implausible(sources: &dyn Sources, reason: Reason) -> String {
-    let (rules, Look { what, place }) = (sources.rules(), sources.time());
+    let (rules, SourceDescription { what, place }) = (sources.rules(), sources.time());
     let time = match sources.written_time() {
         Ok(time_ms) => format!("time {time_ms} from {what} at {place}"),
         Err(_) => format!("{what} at {place}"),

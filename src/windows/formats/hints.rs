@@ -1,7 +1,7 @@
 //! What a value that gives no reading probably is, and what helps: for people, in `hotspare try --explain`.
 
 use super::evidence::{Evidence, Fault};
-use super::json::{BadJson, Content, Document, Place, Scratch, document_end, from_base64};
+use super::json::{BadJson, Content, Document, NodeId, Scratch, document_end, from_base64};
 use super::senml::BadSenml;
 use super::{Candidate, Outcome, Reason};
 use crate::settings::{FormatRules, InputRules};
@@ -44,7 +44,7 @@ fn of_bad_json(bad: BadJson, rules: &InputRules, value: &[u8]) -> Option<String>
         let FormatRules::Json { decode: Some(decode), .. } = &rules.format else { return None };
         let mut scratch = Scratch::default();
         let document = scratch.parse(value, None).ok()?;
-        let place = document.resolve(Place::ROOT, &decode.pointer)?;
+        let place = document.resolve(NodeId::ROOT, &decode.pointer)?;
         let is_plain = !decode.is_base64 && holds_base64(&document, place);
         return is_plain.then(|| "the text is base64: set decode_base64 = true in [input]".to_owned());
     }
@@ -55,7 +55,7 @@ fn of_bad_json(bad: BadJson, rules: &InputRules, value: &[u8]) -> Option<String>
     is_second.then(|| "a second JSON document begins there: set documents = \"many\" in [input]".to_owned())
 }
 
-fn holds_base64(document: &Document<'_>, place: Place) -> bool {
+fn holds_base64(document: &Document<'_>, place: NodeId) -> bool {
     match document.content(place) {
         Content::Text(text) => text.len() >= BASE64_MIN && from_base64(&text).is_some(),
         _ => false,
@@ -75,7 +75,7 @@ fn of_text(rules: &InputRules, value: &[u8]) -> Option<String> {
     let FormatRules::Json { decode: None, .. } = &rules.format else { return None };
     let mut scratch = Scratch::default();
     let document = scratch.parse(value, None).ok()?;
-    let Content::Text(text) = document.content(Place::ROOT) else { return None };
-    let is_json = Scratch::default().parse(text.as_bytes(), None).is_ok_and(|inner| inner.is_object(Place::ROOT));
+    let Content::Text(text) = document.content(NodeId::ROOT) else { return None };
+    let is_json = Scratch::default().parse(text.as_bytes(), None).is_ok_and(|inner| inner.is_object(NodeId::ROOT));
     is_json.then(|| "the value is a text that holds JSON: set decode = \"\" in [input]".to_owned())
 }

@@ -1,4 +1,4 @@
-//! What tells a reading apart from others of its series. SEMANTICS 4, "Duplicate".
+//! Deduplication keys of readings. SEMANTICS 4, "Duplicate".
 
 use sha2::{Digest, Sha256};
 
@@ -7,9 +7,11 @@ use super::body::Body;
 use super::json::Content;
 use crate::settings::{DedupBy, DedupRules};
 
-/// What is compared: equal identities of one series are copies. Of `by = "reading"` the time in milliseconds and the
-/// bits of the value, both big-endian; else the first 16 bytes of the SHA-256 of the text at the pointer, or of the
-/// body's position (u32, big-endian) and the header's bytes.
+/// Two readings of a series with the same identity are duplicates.
+///
+/// With `by = "reading"`, the bytes are the time in milliseconds and the bits of the value, both big-endian. Otherwise
+/// they are the first 16 bytes of a SHA-256: of the string at the pointer, or of the body index (u32, big-endian)
+/// followed by the header value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity(pub [u8; 16]);
 
@@ -32,12 +34,12 @@ impl Identity {
     }
 }
 
-/// The identity that a body gives to its readings.
+/// How the readings of one body get their identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BodyIdentity {
     None,
     Same(Identity),
-    /// Each reading has its own.
+    /// The identity is the time and value of each reading.
     OfReading,
 }
 
@@ -57,8 +59,8 @@ impl BodyIdentity {
                 .header(name)
                 .filter(|bytes| !bytes.is_empty())
                 .map(|bytes| Identity::of_parts(&[&index.to_be_bytes(), bytes])),
-            DedupBy::Id(pointer) => match body.look(pointer) {
-                // A number and a text that show the same are the same.
+            DedupBy::Id(pointer) => match body.get(pointer) {
+                // The number 7 and the string "7" are the same id.
                 Some(Content::Number(written)) => Some(Identity::of_parts(&[written.as_bytes()])),
                 Some(Content::Text(text)) if !text.is_empty() => Some(Identity::of_parts(&[text.as_bytes()])),
                 _ => None,
@@ -67,7 +69,7 @@ impl BodyIdentity {
         identity.map_or(Self::None, Self::Same)
     }
 
-    /// None: the reading is no copy of any other.
+    /// `None` if the reading has no id and so is never a duplicate.
     pub(super) fn of_reading(self, time_ms: i64, value: f64) -> Option<Identity> {
         match self {
             Self::None => None,
@@ -87,7 +89,7 @@ mod tests {
 
     const TIME: &str = "\"device_id\":\"a\",\"ts\":1704067200000";
 
-    /// The identities of a record's readings; `id` stands in the header `id`.
+    /// The identities of the readings of a record whose header `id` has the given value.
     fn identities(by: DedupBy, config: &str, value: &str, id: Option<&[u8]>) -> Vec<Option<Identity>> {
         let semantics = Semantics::from_toml(&format!("[input]\ntopic = \"t\"\n{config}")).expect("a configuration");
         let mut rules = semantics.input().clone();
@@ -122,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_show_the_same_are_the_same() {
+    fn numeric_and_string_ids_with_equal_text_match() {
         // printf 7 | sha256sum
         let seven = [0x79, 0x02, 0x69, 0x9b, 0xe4, 0x2c, 0x8a, 0x8e, 0x46, 0xfb, 0xbb, 0x45, 0x01, 0x72, 0x65, 0x17];
         for id in [",\"id\":7", ",\"id\":\"7\"", ",\"id\":\"\\u0037\"", ",\"id\":8,\"id\":7"] {
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_id_nothing_is_a_copy() {
+    fn a_reading_without_an_id_is_never_a_duplicate() {
         for id in ["", ",\"id\":null", ",\"id\":\"\"", ",\"id\":true", ",\"id\":[7]", ",\"id\":{}"] {
             assert_eq!(of_body(id), None, "{id}");
         }

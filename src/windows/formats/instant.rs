@@ -1,4 +1,4 @@
-//! Times: numbers with a unit and ISO 8601 text, to milliseconds since 1970 UTC. The one place that reads time.
+//! Parses numeric and ISO 8601 timestamps to Unix milliseconds.
 
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
@@ -11,24 +11,23 @@ pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
 /// 9998-12-31T23:59:59.999Z.
 pub(crate) const TIME_MAX_MS: i64 = 253_370_764_799_999;
 
-/// Why a text gives no time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeError {
-    /// It is none, or out of range.
+    /// The text is not a time, or the time is out of range.
     BadTime,
-    /// It is local, and no zone is configured.
+    /// The time has no offset, and no zone is configured.
     NoZone,
 }
 
-/// The time, if it is in the years 0001 to 9998.
+/// Checks that the time is in the years 0001 to 9998.
 pub(crate) fn in_range(time_ms: i64) -> Result<i64, TimeError> {
     if (TIME_MIN_MS..=TIME_MAX_MS).contains(&time_ms) { Ok(time_ms) } else { Err(TimeError::BadTime) }
 }
 
-/// Reads number text in the unit, exactly, and floors it.
+/// Converts a decimal number in the given unit exactly, and rounds down to milliseconds.
 pub(crate) fn from_number(text: &str, unit: TimeUnit) -> Result<i64, TimeError> {
-    if let Some(number) = short_whole(text) {
-        return in_range(whole_to_ms(number, unit));
+    if let Some(number) = parse_short_integer(text) {
+        return in_range(integer_to_ms(number, unit));
     }
     let unit = match unit {
         TimeUnit::Auto => {
@@ -47,21 +46,21 @@ pub(crate) fn from_number(text: &str, unit: TimeUnit) -> Result<i64, TimeError> 
     in_range(i64::try_from(time_ms).map_err(|_| TimeError::BadTime)?)
 }
 
-/// Most times are plain whole numbers.
-fn short_whole(text: &str) -> Option<i64> {
+/// Fast path for timestamps that are plain integers.
+fn parse_short_integer(text: &str) -> Option<i64> {
     if text.is_empty() || text.len() > 18 {
         return None;
     }
     text.bytes().try_fold(0, |number, byte| byte.is_ascii_digit().then(|| number * 10 + i64::from(byte - b'0')))
 }
 
-fn whole_to_ms(number: i64, unit: TimeUnit) -> i64 {
+fn integer_to_ms(number: i64, unit: TimeUnit) -> i64 {
     match unit {
         TimeUnit::S => number.saturating_mul(1000),
         TimeUnit::Ms => number,
         TimeUnit::Us => number.div_euclid(1000),
         TimeUnit::Ns => number.div_euclid(1_000_000),
-        TimeUnit::Auto => whole_to_ms(number, unit_by_size(i128::from(number))),
+        TimeUnit::Auto => integer_to_ms(number, unit_by_size(i128::from(number))),
     }
 }
 
@@ -72,25 +71,25 @@ fn unit_by_size(size: i128) -> TimeUnit {
     unit.map_or(TimeUnit::Ns, |(_, unit)| unit)
 }
 
-/// Reads `YYYY-MM-DD`, one of `T`, `t` and space, `hh:mm[:ss[.digits]]`, then nothing, `Z`, `z` or an offset. After an offset there may
-/// be texts in brackets, as RFC 9557 has them for the name of the zone.
+/// Parses `YYYY-MM-DD`, then `T`, `t` or a space, then `hh:mm[:ss[.digits]]`, then an optional `Z`, `z` or offset. RFC
+/// 9557 suffixes such as `[Europe/Berlin]` may follow an offset.
 pub(crate) fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeError> {
     let (written, has_suffix) = without_brackets(text);
     let mut scanner = Scanner { rest: written.as_bytes() };
     let local = scanner.local().ok_or(TimeError::BadTime)?;
-    let place = scanner.place().ok_or(TimeError::BadTime)?;
-    if has_suffix && matches!(place, Place::Local) {
+    let place = scanner.zone_suffix().ok_or(TimeError::BadTime)?;
+    if has_suffix && matches!(place, ZoneSuffix::Local) {
         return Err(TimeError::BadTime);
     }
     let local_ms = local.to_ms().ok_or(TimeError::BadTime)?;
     match (place, zone) {
-        (Place::Offset { minutes }, _) => in_range(local_ms - minutes * 60_000),
-        (Place::Local, Some(zone)) => in_range(local_ms - local.offset_ms(zone).ok_or(TimeError::BadTime)?),
-        (Place::Local, None) => Err(TimeError::NoZone),
+        (ZoneSuffix::Offset { minutes }, _) => in_range(local_ms - minutes * 60_000),
+        (ZoneSuffix::Local, Some(zone)) => in_range(local_ms - local.offset_ms(zone).ok_or(TimeError::BadTime)?),
+        (ZoneSuffix::Local, None) => Err(TimeError::NoZone),
     }
 }
 
-/// The text without the `[...]` at its end, and whether there were any.
+/// Strips trailing `[...]` suffixes and returns whether there were any.
 fn without_brackets(text: &str) -> (&str, bool) {
     let mut rest = text;
     while let Some((before, inside)) = rest.strip_suffix(']').and_then(|rest| rest.rsplit_once('[')) {
@@ -102,8 +101,8 @@ fn without_brackets(text: &str) -> (&str, bool) {
     (rest, rest.len() < text.len())
 }
 
-/// What the wall clock showed.
-struct Local {
+/// A date and time without an offset.
+struct LocalTime {
     year: i64,
     month: i64,
     day: i64,
@@ -113,13 +112,13 @@ struct Local {
     millisecond: i64,
 }
 
-enum Place {
+enum ZoneSuffix {
     Local,
     Offset { minutes: i64 },
 }
 
-impl Local {
-    /// Milliseconds since 1970 by this clock; None when there is no such date or time.
+impl LocalTime {
+    /// Unix milliseconds as if this were UTC. `None` if the date or time does not exist.
     fn to_ms(&self) -> Option<i64> {
         let days = self.days_since_1970()?;
         if self.hour > 23 || self.minute > 59 || self.second > 60 {
@@ -147,14 +146,13 @@ impl Local {
         Some(era * 146_097 + day_of_era - 719_468)
     }
 
-    /// The zone's offset at this local time: of a time that comes twice that of the earlier one, of a skipped one
-    /// that before the change.
+    /// The UTC offset of the zone at this local time. In a gap or a fold, the offset before the transition applies.
     fn offset_ms(&self, zone: &TimeZone) -> Option<i64> {
         let narrow = |number: i64| i8::try_from(number).ok();
         let year = i16::try_from(self.year).ok()?;
         let (month, day, hour, minute) =
             (narrow(self.month)?, narrow(self.day)?, narrow(self.hour)?, narrow(self.minute)?);
-        // Second 60 is the first of the next minute.
+        // A leap second counts as the first second of the next minute.
         let (second, carry) = if self.second == 60 { (59, 1) } else { (self.second, 0) };
         let nanosecond = i32::try_from(self.millisecond * 1_000_000).ok()?;
         let time = DateTime::new(year, month, day, hour, minute, narrow(second)?, nanosecond).ok()?;
@@ -167,13 +165,13 @@ impl Local {
     }
 }
 
-/// Reads a text from its beginning; every method gives None when the text does not go on as it must.
+/// Each method consumes a prefix of the input, or returns `None` on a syntax error.
 struct Scanner<'a> {
     rest: &'a [u8],
 }
 
 impl Scanner<'_> {
-    fn local(&mut self) -> Option<Local> {
+    fn local(&mut self) -> Option<LocalTime> {
         let year = self.digits(4)?;
         self.one_of(b"-")?;
         let month = self.digits(2)?;
@@ -190,18 +188,18 @@ impl Scanner<'_> {
                 millisecond = self.milliseconds()?;
             }
         }
-        Some(Local { year, month, day, hour, minute, second, millisecond })
+        Some(LocalTime { year, month, day, hour, minute, second, millisecond })
     }
 
-    fn place(&mut self) -> Option<Place> {
+    fn zone_suffix(&mut self) -> Option<ZoneSuffix> {
         if self.rest.is_empty() {
-            return Some(Place::Local);
+            return Some(ZoneSuffix::Local);
         }
         let sign = match self.one_of(b"Zz+-")? {
             b'+' => 1,
             b'-' => -1,
             _ => {
-                return if self.rest.is_empty() { Some(Place::Offset { minutes: 0 }) } else { None };
+                return if self.rest.is_empty() { Some(ZoneSuffix::Offset { minutes: 0 }) } else { None };
             }
         };
         let hours = self.digits(2)?;
@@ -211,7 +209,7 @@ impl Scanner<'_> {
             minutes = self.digits(2)?;
         }
         let is_valid = self.rest.is_empty() && hours <= 23 && minutes <= 59;
-        if is_valid { Some(Place::Offset { minutes: sign * (hours * 60 + minutes) }) } else { None }
+        if is_valid { Some(ZoneSuffix::Offset { minutes: sign * (hours * 60 + minutes) }) } else { None }
     }
 
     fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
@@ -232,7 +230,7 @@ impl Scanner<'_> {
         Some(digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
     }
 
-    /// Any number of digits, at least one; those after the third are floored away.
+    /// Reads one or more fractional digits and truncates them to milliseconds.
     fn milliseconds(&mut self) -> Option<i64> {
         let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (digits, rest) = self.rest.split_at(count);
@@ -272,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn local_times_that_come_twice_or_never() {
+    fn ambiguous_and_skipped_local_times_use_the_earlier_offset() {
         let zone = zone("America/New_York");
         assert_eq!(from_iso("2024-11-03T01:30:00", Some(&zone)), from_iso("2024-11-03T05:30:00Z", None));
         assert_eq!(from_iso("2024-03-10T02:30:00", Some(&zone)), from_iso("2024-03-10T07:30:00Z", None));
@@ -280,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time() {
+    fn invalid_times_are_rejected() {
         let utc = zone("UTC");
         for text in [
             "2024-01-01",
@@ -321,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_range_has_both_ends() {
+    fn the_range_is_inclusive() {
         assert_eq!(from_number(&TIME_MAX_MS.to_string(), TimeUnit::Ms), Ok(TIME_MAX_MS));
         assert_eq!(from_number(&(TIME_MAX_MS + 1).to_string(), TimeUnit::Ms), Err(TimeError::BadTime));
         assert_eq!(from_number(&TIME_MIN_MS.to_string(), TimeUnit::Ms), Ok(TIME_MIN_MS));

@@ -1,33 +1,33 @@
-//! Records in JSON, read by pointers. SEMANTICS 3.2.
+//! The `json` format: JSON documents, read with JSON Pointers. SEMANTICS 3.2.
 
 use std::borrow::Cow;
 
-use super::body::{Body, BodyOf, Shared, count_pointed};
+use super::body::{Body, BodyContext, BodyFields, count_values};
 use super::evidence::Fault;
-use super::json::{BadJson, Content, Document, Place, Scratch, document_end};
+use super::json::{BadJson, Content, Document, NodeId, Scratch, document_end};
 use super::{Candidate, InputRecord};
 use crate::settings::{DecodeRules, InputRules, Pointer, RecordsRules, ValueRules};
 
-/// The document, or a part of it that is read on its own.
+/// A whole document, or one element of its `records` array.
 #[derive(Clone, Copy)]
 pub(super) struct JsonBody<'a, 'd> {
     pub(super) document: &'a Document<'d>,
-    pub(super) place: Place,
+    pub(super) place: NodeId,
 }
 
 impl<'d> Body<'d> for JsonBody<'_, 'd> {
-    fn look(&self, pointer: &Pointer) -> Option<Content<'d>> {
+    fn get(&self, pointer: &Pointer) -> Option<Content<'d>> {
         self.document.resolve(self.place, pointer).map(|place| self.document.content(place))
     }
 
-    fn look_in_document(&self, pointer: &Pointer) -> Option<Content<'d>> {
-        JsonBody { place: Place::ROOT, ..*self }.look(pointer)
+    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>> {
+        JsonBody { place: NodeId::ROOT, ..*self }.get(pointer)
     }
 
     fn members(&self, pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
         let Some(place) = self.document.resolve(self.place, pointer) else { return Vec::new() };
         let mut members: Vec<_> = self.document.members(place).collect();
-        // Of equal names the last counts.
+        // If a key repeats, the last member wins.
         let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).collect();
         let mut index = 0;
         members.retain(|(name, _)| {
@@ -38,7 +38,6 @@ impl<'d> Body<'d> for JsonBody<'_, 'd> {
     }
 }
 
-/// The settings of the format.
 #[derive(Clone, Copy)]
 pub(super) struct JsonRules<'r> {
     pub(super) is_many: bool,
@@ -47,7 +46,6 @@ pub(super) struct JsonRules<'r> {
     pub(super) values: &'r [ValueRules<Pointer>],
 }
 
-/// An error means that the whole record is one rejection; no candidate was given then.
 pub(super) fn read(
     scratch: &mut Scratch,
     (rules, json): (&InputRules, JsonRules<'_>),
@@ -65,7 +63,7 @@ pub(super) fn read(
     Ok(())
 }
 
-/// Gives the candidates of a document whose first body has this position; gives that of the next body.
+/// Emits the candidates of one document and numbers its bodies from `first`. Returns the next body index.
 fn read_document(
     (rules, json): (&InputRules, JsonRules<'_>),
     record: &InputRecord<'_>,
@@ -74,8 +72,8 @@ fn read_document(
     each: &mut impl FnMut(Candidate<'_>),
 ) -> u32 {
     let mut read_body = |index, place| {
-        let of = BodyOf { rules, record, body: JsonBody { document, place } };
-        Shared::of(&of, index).give_pointed(json.values, &of.body, each);
+        let of = BodyContext { rules, record, body: JsonBody { document, place } };
+        BodyFields::of(&of, index).emit_values(json.values, &of.body, each);
     };
     let mut index = first;
     match bodies {
@@ -93,7 +91,7 @@ fn read_document(
     index
 }
 
-/// The same of several documents, one after another. All are looked at before the first candidate is given.
+/// Reads a record of concatenated documents. Validates all documents before it emits the first candidate.
 fn read_many(
     scratch: &mut Scratch,
     (rules, json): (&InputRules, JsonRules<'_>),
@@ -133,19 +131,19 @@ fn read_many(
     Ok(())
 }
 
-/// What is read on its own.
+/// The bodies of a document.
 #[derive(Clone, Copy)]
 enum Bodies {
-    One(Place),
+    One(NodeId),
     /// The elements of this array.
-    Each(Place),
+    Each(NodeId),
 }
 
 fn bodies(document: &Document<'_>, records: Option<&RecordsRules>) -> Result<Bodies, Fault> {
     let Some(RecordsRules { pointer, takes_object }) = records else {
-        return Ok(Bodies::One(Place::ROOT));
+        return Ok(Bodies::One(NodeId::ROOT));
     };
-    match document.resolve(Place::ROOT, pointer) {
+    match document.resolve(NodeId::ROOT, pointer) {
         Some(place) if document.is_array(place) => Ok(Bodies::Each(place)),
         Some(place) if *takes_object && document.is_object(place) => Ok(Bodies::One(place)),
         _ => Err(Fault::NoRecords),
@@ -153,14 +151,14 @@ fn bodies(document: &Document<'_>, records: Option<&RecordsRules>) -> Result<Bod
 }
 
 fn count_candidates(values: &[ValueRules<Pointer>], document: &Document<'_>, bodies: Bodies) -> usize {
-    let candidates_of = |place| count_pointed(values, &JsonBody { document, place });
+    let candidates_of = |place| count_values(values, &JsonBody { document, place });
     match bodies {
         Bodies::One(body) => candidates_of(body),
         Bodies::Each(array) => document.elements(array).map(candidates_of).sum(),
     }
 }
 
-/// A record must hold a candidate, and not too many.
+/// Rejects a record that is empty or exceeds `max_readings_per_record`.
 fn check_candidates(
     readings_max: usize,
     values: &[ValueRules<Pointer>],
@@ -174,7 +172,7 @@ fn check_candidates(
     if count == 0 {
         return Err(Fault::Empty);
     }
-    // Counting exactly is needed only where the record could hold too many.
+    // Count exactly only if the cheap upper bound exceeds the limit.
     if count.saturating_mul(values.len()) <= readings_max && !values.iter().any(ValueRules::has_many) {
         return Ok(());
     }

@@ -35,52 +35,48 @@ use crate::settings::{FormatRules, InputRules};
 /// One record of the input topic, borrowed from the Kafka client.
 #[derive(Clone, Debug)]
 pub struct InputRecord<'a> {
-    /// Position in the input partition.
     pub offset: Offset,
-    /// The record's own timestamp in milliseconds since 1970; below 0 for none.
+    /// The Kafka timestamp in Unix milliseconds. Negative if the record has none.
     pub timestamp_ms: i64,
-    /// The key; None for null.
     pub key: Option<&'a [u8]>,
-    /// The value; None for null. No bytes are not null.
+    /// `None` for a null value, which differs from an empty value.
     pub value: Option<&'a [u8]>,
-    /// The headers in their order: names and values.
+    /// Names and values, in record order.
     pub headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
 }
 
 impl<'a> InputRecord<'a> {
-    /// The last header of that name.
+    /// The value of the last header with this name.
     fn header(&self, name: &str) -> Option<&'a [u8]> {
         self.headers.iter().rev().find(|(header, _)| header == name).and_then(|(_, value)| *value)
     }
 }
 
-/// A reading: what passed all checks that need no state.
+/// A candidate that passed all stateless checks.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Reading<'a> {
     pub(crate) device: &'a str,
     pub(crate) metric: &'a str,
-    /// Milliseconds since 1970, in the range of times.
+    /// Event time in Unix milliseconds, in the years 0001 to 9998.
     pub(crate) time_ms: i64,
     /// Finite, never -0.0.
     pub(crate) value: f64,
-    /// None: it is no copy of any other reading.
+    /// The deduplication key. A reading without one is never a duplicate.
     pub(crate) identity: Option<Identity>,
-    /// The texts of its labels with a byte 0xFF between them, which no text has; of one that is null no text.
+    /// The label values, separated by 0xFF, which never occurs in UTF-8. A null label is empty.
     pub(crate) labels: &'a [u8],
-    /// Only windows that begin after this time count it.
+    /// Only windows that start after this time count the reading.
     pub(crate) since_ms: i64,
 }
 
-/// A candidate for a reading, as it is given to the caller of [`Reader::read`].
+/// One value of a record: either a reading or the reason why it is none.
 #[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
-    /// Position of its body in the record; None for the record as a whole.
+    /// The index of the body in the record. `None` if the outcome applies to the whole record.
     pub(crate) body: Option<u32>,
-    /// The metric's name, if it has one.
     pub(crate) metric: Option<&'a str>,
-    /// The reading, or what became of the candidate.
+    /// The reading, or the outcome of a failed check.
     pub(crate) reading: Result<Reading<'a>, Outcome>,
-    /// What it was judged by.
     pub(crate) evidence: Evidence<'a>,
 }
 
@@ -143,7 +139,7 @@ mod tests {
     use super::{InputRecord, Outcome, Reader, Reason};
     use crate::settings::Semantics;
 
-    /// Each candidate as `body device metric time value`, or `body metric outcome`; the record's timestamp is
+    /// Formats each candidate as `body device metric time value` or `body metric outcome`. The Kafka timestamp is
     /// 1704067200000.
     pub(super) fn outcomes(config: &str, value: &[u8]) -> Vec<String> {
         let semantics = Semantics::from_toml(config).expect("a configuration");
@@ -166,10 +162,10 @@ mod tests {
         found
     }
 
-    /// Body, metric, value or outcome of a candidate.
-    type Found = (Option<u32>, Option<String>, Result<f64, Outcome>);
+    /// The body index, the metric, and the value or outcome of a candidate.
+    type CandidateSummary = (Option<u32>, Option<String>, Result<f64, Outcome>);
 
-    fn read(config: &str, value: &[u8]) -> Vec<Found> {
+    fn read(config: &str, value: &[u8]) -> Vec<CandidateSummary> {
         let semantics = Semantics::from_toml(config).expect("a configuration");
         let record = InputRecord {
             offset: Offset(0),
@@ -190,7 +186,7 @@ mod tests {
         [[input.value]]\nname = \"a\"\npointer = \"/a\"\n[[input.value]]\nname = \"b\"\npointer = \"/b\"\n";
 
     #[test]
-    fn candidates_are_counted_by_what_is_there() {
+    fn the_reading_limit_counts_only_present_values() {
         let rejected = |reason| vec![(None, None, Err(Outcome::Rejected(reason)))];
         assert_eq!(read(ARRAY, br#"[{"a":1,"b":2},{}]"#), rejected(Reason::TooManyReadings));
         assert_eq!(read(ARRAY, br#"[{"a":1},{"b":2},7]"#), rejected(Reason::TooManyReadings));

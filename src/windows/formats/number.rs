@@ -1,21 +1,21 @@
-//! Decimal text, exactly: to the nearest double, and to whole numbers without passing through a double.
+//! Exact conversion of decimal text to the nearest double or to an integer.
 
 use num_bigint::BigInt;
 
-/// Texts up to this length are left to the standard library, whose reading of exponents is exact for them.
+/// The standard library handles exponents exactly for numbers up to this length.
 const PLAIN_BYTES_MAX: usize = 300;
-/// More significant digits than this cannot change which double is nearest, beyond being zero or not.
+/// Further significant digits affect rounding only by whether they are all zero.
 const DIGITS_MAX: usize = 800;
-/// Exponents beyond this are as good as infinite: no text is long enough to make up for them.
+/// Exponents are clamped to this value. No record has enough digits to cancel it.
 const EXPONENT_MAX: i64 = 1_000_000_000_000_000;
-/// Powers of ten that are doubles without rounding, as are whole numbers of no more than `EXACT_DIGITS` digits.
+/// The powers of ten that are exact doubles. Integers of up to `EXACT_DIGITS` digits are exact too.
 const EXACT_POWERS: [f64; EXACT_DIGITS + 1] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 const EXACT_DIGITS: usize = 15;
-/// Whole numbers with more digits than this are beyond every time.
+/// An integer with more digits is out of range as a timestamp in any unit.
 const WHOLE_DIGITS_MAX: i64 = 30;
 
-/// Number text, `[+-]?(D+(\.D*)?|\.D+)([eE][+-]?D+)?`, cut into its parts.
+/// The parts of a decimal number: `[+-]?(D+(\.D*)?|\.D+)([eE][+-]?D+)?`.
 struct Decimal<'a> {
     negative: bool,
     whole: &'a [u8],
@@ -47,7 +47,7 @@ impl<'a> Decimal<'a> {
         Some(Self { negative, whole, fraction, exponent })
     }
 
-    /// The digits without leading zeros, and where the point stands: the size is `0.DIGITS * 10^point`.
+    /// The digits without leading zeros and the position of the point. The magnitude is `0.DIGITS * 10^point`.
     fn significant(&self) -> (impl Iterator<Item = u8> + Clone + use<'a>, i64) {
         let digits = self.whole.iter().chain(self.fraction).copied();
         let zeros = digits.clone().take_while(|digit| *digit == b'0').count();
@@ -76,7 +76,7 @@ fn parse_exponent(bytes: &[u8]) -> Option<i64> {
     Some(if negative { -size } else { size })
 }
 
-/// Whether the text is number text.
+/// Whether the text matches the grammar of [`Decimal`].
 pub(crate) fn is_number_text(text: &str) -> bool {
     Decimal::parse(text).is_some()
 }
@@ -87,8 +87,7 @@ pub(crate) fn is_non_finite_text(text: &str) -> bool {
     ["nan", "inf", "infinity"].iter().any(|name| unsigned.eq_ignore_ascii_case(name))
 }
 
-/// The nearest double of number text, ties to even; infinite when beyond the doubles; never -0.0.
-/// None when it is no number text.
+/// Parses a decimal number to the nearest double, ties to even. Overflow gives infinity, and -0.0 becomes 0.0.
 pub(crate) fn to_double(text: &str) -> Option<f64> {
     let decimal = Decimal::parse(text)?;
     let value = match short_to_double(&decimal) {
@@ -99,9 +98,9 @@ pub(crate) fn to_double(text: &str) -> Option<f64> {
     Some(value + 0.0)
 }
 
-/// value * scale + offset, each as the decimal number of its shortest text, rounded once. None: beyond the doubles.
+/// Computes `value * scale + offset` on the shortest decimal form of each operand and rounds once. `None` on overflow.
 pub(crate) fn scaled(value: f64, scale: f64, offset: f64) -> Option<f64> {
-    // Digits and exponent.
+    // Splits a double into its decimal digits and exponent.
     let decimal = |number: f64| -> Option<(BigInt, i32)> {
         let text = format!("{number:e}");
         let (mantissa, exponent) = text.split_once('e')?;
@@ -121,7 +120,7 @@ pub(crate) fn scaled(value: f64, scale: f64, offset: f64) -> Option<f64> {
     to_double(&format!("{sum}e{exponent}")).filter(|value| value.is_finite())
 }
 
-/// Of a few digits without an exponent, as most are: a quotient of two exact doubles is rounded once.
+/// Fast path for short numbers without an exponent. The quotient of two exact doubles is correctly rounded.
 #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
 fn short_to_double(decimal: &Decimal<'_>) -> Option<f64> {
     if decimal.exponent != 0 || decimal.whole.len() + decimal.fraction.len() > EXACT_DIGITS {
@@ -133,8 +132,7 @@ fn short_to_double(decimal: &Decimal<'_>) -> Option<f64> {
     Some(if decimal.negative { -value } else { value })
 }
 
-/// The standard library gives up on exact exponents when a text is longer than they can make up for, so long texts
-/// are brought to the form `0.DIGITSe±NNN` first.
+/// Normalizes a long number to `0.DIGITSe±NNN` before parsing, because the standard library clamps large exponents.
 fn long_to_double(decimal: &Decimal<'_>) -> Option<f64> {
     let (mut digits, point) = decimal.significant();
     if digits.clone().next().is_none() || point < -400 {
@@ -153,7 +151,8 @@ fn long_to_double(decimal: &Decimal<'_>) -> Option<f64> {
     text.parse().ok()
 }
 
-/// `floor(number * 10^shift)`, exactly; None when it has more than 30 digits or the text is no number text.
+/// Computes `floor(number * 10^shift)` exactly. `None` if the text is not a number or the result has more than 30
+/// digits.
 pub(crate) fn floor_shifted(text: &str, shift: i64) -> Option<i128> {
     let decimal = Decimal::parse(text)?;
     let (mut digits, point) = decimal.significant();
@@ -176,7 +175,6 @@ pub(crate) fn floor_shifted(text: &str, shift: i64) -> Option<i128> {
     })
 }
 
-/// The text without sign.
 pub(crate) fn unsigned(text: &str) -> &str {
     text.strip_prefix(['+', '-']).unwrap_or(text)
 }
@@ -204,7 +202,7 @@ mod tests {
     use super::{floor_shifted, is_non_finite_text, is_number_text, to_double};
 
     #[test]
-    fn number_text_is_what_the_page_says() {
+    fn the_number_grammar_matches_the_documentation() {
         for text in ["1", "+1", "-1.", ".5", "0001", "1e5", "1.E+05", "-.5e-05"] {
             assert!(is_number_text(text), "{text}");
         }

@@ -1,28 +1,28 @@
-//! What becomes of a candidate for a reading: exactly one outcome each.
+//! The outcomes of candidates. Each candidate has exactly one.
 
 use std::fmt;
 
 /// Why a candidate, or a whole record, is rejected.
 ///
-/// The numbers stand in progress records: they are never changed and never used again.
+/// Progress records store the discriminants. Never change or reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Reason {
-    /// The value begins with a zero byte, as the framing of schema registries does.
+    /// The value starts with a zero byte, like the Schema Registry wire format.
     SchemaRegistryFraming = 0,
-    /// The value is not JSON by the strict rules of RFC 8259.
+    /// The value is not valid JSON (RFC 8259).
     BadJson = 1,
-    /// The value is no SenML pack.
+    /// The value is not a valid SenML pack.
     BadSenml = 2,
-    /// The value, or a line of it, is not in line protocol.
+    /// The value, or one of its lines, is not valid line protocol.
     BadInflux = 3,
-    /// The pointer `records` does not lead to an array.
+    /// `input.records` does not point to an array.
     NoRecords = 4,
     /// The record holds more candidates than `max_readings_per_record`.
     TooManyReadings = 5,
-    /// No device is named.
+    /// The device name is absent or empty.
     NoDevice = 6,
-    /// The device's name is neither text nor a number, or not UTF-8.
+    /// The device name is not a string or a number, or is not UTF-8.
     BadDevice = 7,
     /// The device's name is longer than `max_device_id`.
     DeviceTooLong = 8,
@@ -36,23 +36,20 @@ pub enum Reason {
     BadTime = 12,
     /// The time is before `min_time`.
     BeforeMinTime = 13,
-    /// The time is after the record's timestamp by more than `max_future`.
+    /// The time is more than `max_future` after the Kafka timestamp.
     Future = 14,
-    /// There is no value.
     NoValue = 15,
-    /// The value is no number.
     NotNumeric = 16,
-    /// The value is beyond the doubles, infinite or not a number.
+    /// The value is NaN or infinite, or overflows a double.
     NotFinite = 17,
-    /// hotspare's own code failed on the record. A defect: please report it with the record.
+    /// hotspare panicked on the record. This is a bug.
     InternalError = 18,
 }
 
 impl Reason {
-    /// How many reasons there are.
     pub const COUNT: usize = 19;
 
-    /// All reasons in the order of their numbers.
+    /// All reasons, ordered by code.
     pub const ALL: [Reason; Reason::COUNT] = [
         Reason::SchemaRegistryFraming,
         Reason::BadJson,
@@ -100,12 +97,12 @@ impl Reason {
         }
     }
 
-    /// The number in progress records.
+    /// The code that progress records store.
     pub fn code(self) -> u8 {
         self as u8
     }
 
-    /// The reason of a number; None for numbers that this version does not know.
+    /// `None` if this version does not know the code.
     pub fn from_code(code: u8) -> Option<Self> {
         Self::ALL.get(usize::from(code)).copied()
     }
@@ -117,12 +114,12 @@ impl fmt::Display for Reason {
     }
 }
 
-/// What became of a candidate.
+/// The result of processing a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It is in at least one window.
+    /// The reading was added to at least one window.
     Counted,
-    /// No window takes it any more.
+    /// All windows of the reading are closed.
     Late,
     /// Nothing was measured.
     Missing,
@@ -130,7 +127,6 @@ pub enum Outcome {
     Duplicate,
     /// The record's value is null.
     NullRecord,
-    /// Refused.
     Rejected(Reason),
 }
 
@@ -141,7 +137,7 @@ impl From<Reason> for Outcome {
 }
 
 impl Outcome {
-    /// The outcome's name, and that of the reason for rejections, as dead letters show it.
+    /// The name in dead letters. For a rejection, this is the name of the reason.
     pub fn label(self) -> &'static str {
         match self {
             Outcome::Counted => "counted",

@@ -2,27 +2,27 @@
 
 use std::borrow::Cow;
 
-use super::body::{BodyOf, Shared, Written};
-use super::evidence::{Fault, Look, Metric, Sources, ValuePlace};
+use super::body::{BodyContext, BodyFields, RawValue};
+use super::evidence::{Fault, Metric, SourceDescription, Sources, ValueLocation};
 use super::identity::BodyIdentity;
-use super::json::{self, BadJson, Content, Document, Place};
+use super::json::{self, BadJson, Content, Document, NodeId};
 use super::json_records::JsonBody;
 use super::{Candidate, InputRecord, Reason, explain, instant, number, source};
 use crate::settings::{InputRules, NumberRules, Source, Split, TimeSource, ValueRules};
 
-/// Sums of times below this are relative to the record's timestamp: 2^28 seconds.
+/// If `bt + t` is below 2^28 seconds, it is relative to the Kafka timestamp.
 const RELATIVE_BELOW_NS: i128 = (1 << 28) * 1_000_000_000;
 const NS_PER_MS: i128 = 1_000_000;
-/// The newest version of SenML that is read.
+/// The newest supported SenML version.
 const VERSION_MAX: f64 = 10.0;
-/// One of these at the end of a base name is not part of the device.
+/// One trailing separator is stripped from a base name to get the device.
 const SEPARATORS: [char; 5] = ['-', ':', '.', '/', '_'];
-/// A metric without a name.
+/// The metric of a record that has no name.
 const UNNAMED: &str = "value";
-/// More records of a pack than this are not kept for the next one.
+/// The entry buffer shrinks to this size between packs.
 const KEPT_ENTRIES_MAX: usize = 16_384;
 
-/// Room that is used again from record to record.
+/// Buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     json: json::Scratch,
@@ -47,32 +47,31 @@ impl Field {
     }
 }
 
-/// One record of a pack: where its fields stand, those of the base as they hold for it.
+/// One record of a pack: the nodes of its own fields and of the base fields that apply to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
-    pub(super) place: Place,
+    pub(super) place: NodeId,
     base: Base,
-    name: Option<Place>,
-    time: Option<Place>,
-    pub(super) value: Option<(Field, Place)>,
+    name: Option<NodeId>,
+    time: Option<NodeId>,
+    pub(super) value: Option<(Field, NodeId)>,
 }
 
-/// Base fields hold from their record on.
+/// A base field applies to its own record and all later ones, until it is set again.
 #[derive(Clone, Copy, Debug, Default)]
 struct Base {
-    name: Option<Place>,
-    time: Option<Place>,
-    value: Option<Place>,
+    name: Option<NodeId>,
+    time: Option<NodeId>,
+    value: Option<NodeId>,
 }
 
-/// The settings of the format.
 #[derive(Clone, Copy)]
 pub(super) struct SenmlRules<'r> {
     pub(super) split: &'r Split,
     pub(super) values: &'r [ValueRules<String>],
 }
 
-/// A pack that is one, and what it is read with.
+/// A validated pack with its Kafka record and settings.
 #[derive(Clone, Copy)]
 pub(super) struct Pack<'a, 'd> {
     pub(super) rules: &'a InputRules,
@@ -81,7 +80,6 @@ pub(super) struct Pack<'a, 'd> {
     pub(super) document: &'a Document<'d>,
 }
 
-/// An error means that the whole record is one rejection; no candidate was given then.
 pub(super) fn read(
     scratch: &mut Scratch,
     (rules, senml): (&InputRules, SenmlRules<'_>),
@@ -101,7 +99,7 @@ pub(super) fn read(
     for (index, entry) in (0..).zip(entries) {
         if let Some(selected) = pack.select(entry) {
             is_empty = false;
-            pack.give(index, entry, &selected, each);
+            pack.emit(index, entry, &selected, each);
         }
     }
     if is_empty { Err(Fault::Empty) } else { Ok(()) }
@@ -121,11 +119,11 @@ impl Scratch {
         self.entries.clear();
         self.entries.shrink_to(KEPT_ENTRIES_MAX);
         let document = self.json.parse(value, None).map_err(BadSenml::Json)?;
-        if !document.is_array(Place::ROOT) {
+        if !document.is_array(NodeId::ROOT) {
             return Err(BadSenml::NoArray);
         }
         let mut base = Base::default();
-        for (index, place) in document.elements(Place::ROOT).enumerate() {
+        for (index, place) in document.elements(NodeId::ROOT).enumerate() {
             let entry = Entry::read(&document, place, &mut base).map_err(|message| BadSenml::Entry(index, message))?;
             self.entries.push(entry);
         }
@@ -134,7 +132,7 @@ impl Scratch {
 }
 
 impl Entry {
-    fn read(document: &Document<'_>, place: Place, base: &mut Base) -> Result<Self, &'static str> {
+    fn read(document: &Document<'_>, place: NodeId, base: &mut Base) -> Result<Self, &'static str> {
         if !document.is_object(place) {
             return Err("is no object");
         }
@@ -156,9 +154,9 @@ impl Entry {
             }
         }
         let is_text =
-            |place: Option<Place>| place.is_none_or(|place| matches!(document.content(place), Content::Text(_)));
+            |place: Option<NodeId>| place.is_none_or(|place| matches!(document.content(place), Content::Text(_)));
         let is_number =
-            |place: Option<Place>| place.is_none_or(|place| matches!(document.content(place), Content::Number(_)));
+            |place: Option<NodeId>| place.is_none_or(|place| matches!(document.content(place), Content::Number(_)));
         if !is_text(base_name) || !is_text(name) {
             return Err("has a bn or n that is no text");
         }
@@ -177,41 +175,41 @@ impl Entry {
     }
 }
 
-/// What a pack's record is read as.
-pub(super) struct Selected<'a, 'd> {
-    /// As the names of the pack say.
+/// The device, metric and value of a SenML record that yields a candidate.
+pub(super) struct Selection<'a, 'd> {
+    /// The device according to `bn` and `n`.
     device: Cow<'d, str>,
     metric: Cow<'a, str>,
     pub(super) is_named: bool,
     pub(super) numbers: &'a NumberRules,
     field: Field,
-    value: Place,
+    value: NodeId,
 }
 
 impl<'a, 'd: 'a> Pack<'a, 'd> {
-    /// None: the record gives no candidate.
-    pub(super) fn select(&self, entry: &Entry) -> Option<Selected<'a, 'd>> {
+    /// `None` if the record has no value or the settings do not select it.
+    pub(super) fn select(&self, entry: &Entry) -> Option<Selection<'a, 'd>> {
         let (field, value) = entry.value?;
         let (device, metric) = self.names(entry);
         let metric = if metric.is_empty() { Cow::Borrowed(UNNAMED) } else { metric };
         if self.senml.values.is_empty() {
             let numbers = &self.rules.other_values;
             let is_read = field == Field::Number || (field == Field::Boolean && numbers.booleans);
-            return is_read.then_some(Selected { device, metric, is_named: false, numbers, field, value });
+            return is_read.then_some(Selection { device, metric, is_named: false, numbers, field, value });
         }
         let rule = self.senml.values.iter().find(|rule| rule.place == metric)?;
         let metric = Cow::Borrowed(rule.name.as_str());
-        Some(Selected { device, metric, is_named: true, numbers: &rule.numbers, field, value })
+        Some(Selection { device, metric, is_named: true, numbers: &rule.numbers, field, value })
     }
 
-    /// Device and metric; the metric may be empty.
+    /// Splits `bn` and `n` into device and metric. The metric may be empty.
     pub(super) fn names(&self, entry: &Entry) -> (Cow<'d, str>, Cow<'d, str>) {
         let (base, name) = (self.text(entry.base.name), self.text(entry.name));
         match self.senml.split {
             Split::Base if base.is_empty() => (name, Cow::Borrowed("")),
             Split::Base => {
                 let end = base.strip_suffix(SEPARATORS).map_or(base.len(), str::len);
-                (part(&base, 0, end), name)
+                (substring(&base, 0, end), name)
             }
             Split::Last(text) => {
                 let full = match (base.is_empty(), name.is_empty()) {
@@ -220,32 +218,32 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
                     _ => Cow::Owned(base.into_owned() + &name),
                 };
                 match full.rfind(text.as_str()) {
-                    Some(at) => (part(&full, 0, at), part(&full, at + text.len(), full.len())),
+                    Some(at) => (substring(&full, 0, at), substring(&full, at + text.len(), full.len())),
                     None => (full, Cow::Borrowed("")),
                 }
             }
         }
     }
 
-    fn text(&self, place: Option<Place>) -> Cow<'d, str> {
+    fn text(&self, place: Option<NodeId>) -> Cow<'d, str> {
         match place.map(|place| self.document.content(place)) {
             Some(Content::Text(text)) => text,
             _ => Cow::Borrowed(""),
         }
     }
 
-    fn give(&self, index: u32, entry: &Entry, selected: &Selected<'a, 'd>, each: &mut impl FnMut(Candidate<'_>)) {
+    fn emit(&self, index: u32, entry: &Entry, selected: &Selection<'a, 'd>, each: &mut impl FnMut(Candidate<'_>)) {
         let name = &*selected.metric;
         let base = if selected.field == Field::Number { to_double(self.document, entry.base.value) } else { None };
-        let written = Written {
+        let written = RawValue {
             metric: if selected.is_named { Metric::Named(name) } else { Metric::of_data(self.rules, name) },
-            place: ValuePlace::Field(selected.field.name()),
+            place: ValueLocation::Field(selected.field.name()),
             content: &self.document.content(selected.value),
             numbers: selected.numbers,
             base: base.unwrap_or(0.0),
         };
-        let of = EntryOf { pack: self, entry, selected };
-        of.shared(index).give(&written, each);
+        let of = EntryContext { pack: self, entry, selected };
+        of.shared(index).emit(&written, each);
     }
 
     fn written_time(&self, entry: &Entry) -> Result<i64, Reason> {
@@ -256,7 +254,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
     }
 
     fn own_time(&self, entry: &Entry) -> Result<i64, Reason> {
-        let nanoseconds = |place: Option<Place>| match place.map(|place| self.document.content(place)) {
+        let nanoseconds = |place: Option<NodeId>| match place.map(|place| self.document.content(place)) {
             Some(Content::Number(written)) => number::floor_shifted(written, 9).ok_or(Reason::BadTime),
             _ => Ok(0),
         };
@@ -272,33 +270,34 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
     }
 }
 
-/// A record of a pack with the pack that it is of.
-struct EntryOf<'p, 'a, 'd> {
+/// A selected record together with its pack.
+struct EntryContext<'p, 'a, 'd> {
     pack: &'p Pack<'a, 'd>,
     entry: &'p Entry,
-    selected: &'p Selected<'a, 'd>,
+    selected: &'p Selection<'a, 'd>,
 }
 
-impl<'d> EntryOf<'_, '_, 'd> {
+impl<'d> EntryContext<'_, '_, 'd> {
     fn body(&self) -> JsonBody<'_, 'd> {
         JsonBody { document: self.pack.document, place: self.entry.place }
     }
 
-    fn shared(&self, index: u32) -> Shared<'_, 'd> {
+    fn shared(&self, index: u32) -> BodyFields<'_, 'd> {
         let Pack { rules, record, .. } = *self.pack;
         let device = match &rules.device.source {
             Source::Pack => source::device_from(rules, self.selected.device.clone()),
             _ => source::device(rules, record, &self.body()),
         };
-        let time_ms = self.pack.written_time(self.entry).and_then(|time_ms| source::settle(rules, record, time_ms));
+        let time_ms =
+            self.pack.written_time(self.entry).and_then(|time_ms| source::apply_time_limits(rules, record, time_ms));
         let identity = BodyIdentity::of(rules.dedup.as_ref(), record, index, &self.body());
         let labels = source::labels(rules, record, &self.body());
         let left_out_by = source::left_out_by(rules, record, &self.body());
-        Shared { index, device, time_ms, identity, labels, left_out_by, sources: self }
+        BodyFields { index, device, time_ms, identity, labels, left_out_by, sources: self }
     }
 }
 
-impl Sources for EntryOf<'_, '_, '_> {
+impl Sources for EntryContext<'_, '_, '_> {
     fn rules(&self) -> &InputRules {
         self.pack.rules
     }
@@ -307,32 +306,32 @@ impl Sources for EntryOf<'_, '_, '_> {
         self.pack.record
     }
 
-    fn at(&self, source: &Source) -> Look {
+    fn at(&self, source: &Source) -> SourceDescription {
         let Pack { rules, record, .. } = *self.pack;
-        BodyOf { rules, record, body: self.body() }.at(source)
+        BodyContext { rules, record, body: self.body() }.at(source)
     }
 
-    fn device(&self) -> Look {
+    fn device(&self) -> SourceDescription {
         let Pack { rules, record, .. } = *self.pack;
         match &rules.device.source {
             Source::Pack => {
                 let device = Content::Text(self.selected.device.clone());
-                explain::look(&Source::Pack, &source::Found::Content(device))
+                explain::describe_source(&Source::Pack, &source::SourceValue::Content(device))
             }
-            _ => BodyOf { rules, record, body: self.body() }.device(),
+            _ => BodyContext { rules, record, body: self.body() }.device(),
         }
     }
 
-    fn time(&self) -> Look {
+    fn time(&self) -> SourceDescription {
         if matches!(self.pack.rules.time.source, TimeSource::Record) {
-            return explain::look_at_record_time(self.pack.record);
+            return explain::describe_record_time(self.pack.record);
         }
-        let written = |place: Option<Place>| match place.map(|place| self.pack.document.content(place)) {
+        let written = |place: Option<NodeId>| match place.map(|place| self.pack.document.content(place)) {
             Some(Content::Number(written)) => written,
             _ => "0",
         };
         let what = format!("{} + {}", written(self.entry.base.time), written(self.entry.time));
-        Look { what, place: "bt + t".to_owned() }
+        SourceDescription { what, place: "bt + t".to_owned() }
     }
 
     fn written_time(&self) -> Result<i64, Reason> {
@@ -340,15 +339,15 @@ impl Sources for EntryOf<'_, '_, '_> {
     }
 }
 
-fn to_double(document: &Document<'_>, place: Option<Place>) -> Option<f64> {
+fn to_double(document: &Document<'_>, place: Option<NodeId>) -> Option<f64> {
     match document.content(place?) {
         Content::Number(written) => number::to_double(written),
         _ => None,
     }
 }
 
-/// A part of a text, on boundaries of characters.
-fn part<'d>(text: &Cow<'d, str>, start: usize, end: usize) -> Cow<'d, str> {
+/// Empty unless both offsets are character boundaries.
+fn substring<'d>(text: &Cow<'d, str>, start: usize, end: usize) -> Cow<'d, str> {
     match text {
         Cow::Borrowed(text) => Cow::Borrowed(text.get(start..end).unwrap_or("")),
         Cow::Owned(text) => Cow::Owned(text.get(start..end).unwrap_or("").to_owned()),
@@ -392,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pack_is_refused_whole() {
+    fn an_invalid_pack_is_rejected_as_a_whole() {
         for pack in [
             r#"{"n":"a","v":1}"#,
             r#"[{"n":"a","v":1},7]"#,
@@ -408,12 +407,12 @@ mod tests {
         ] {
             assert_eq!(outcomes(BASE, pack.as_bytes()), ["- bad_senml"], "{pack}");
         }
-        // Of equal names the last counts; a name is what its escapes say.
+        // The last duplicate key wins, and keys are compared after unescaping.
         assert_eq!(outcomes(BASE, br#"[{"n":7,"\u006e":"a","v":1,"bver":1e1}]"#), ["0 a value 1704067200000 1"]);
     }
 
     #[test]
-    fn too_many_are_counted_by_what_is_read() {
+    fn the_reading_limit_counts_only_selected_records() {
         let config = format!(
             "{BASE}[input.limits]\nmax_readings_per_record = 1\n[[input.value]]\nname = \"x\"\nmetric = \"value\"\n"
         );

@@ -1,60 +1,60 @@
-//! Where devices and times stand, and which times are plausible. SEMANTICS 3.3.
+//! Extracts the device, time and labels of a body, and applies filters and time limits. SEMANTICS 3.3.
 
 use std::borrow::Cow;
 
 use super::body::Body;
 use super::instant::{self, TimeError};
-use super::json::{Content, Place, Scratch};
+use super::json::{Content, NodeId, Scratch};
 use super::value::trim;
 use super::{InputRecord, Reason, number};
-use crate::settings::{Encoding, InputRules, Plain, Source, TimeSource};
+use crate::settings::{Encoding, InputRules, Literal, Source, TimeSource};
 
-/// What stands at a source.
-pub(super) enum Found<'d> {
+/// The data found at a [`Source`].
+pub(super) enum SourceValue<'d> {
     Nothing,
-    /// Of the key or a header.
+    /// A record key or header value.
     Bytes(&'d [u8]),
     Content(Content<'d>),
 }
 
-pub(super) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Body<'d>) -> Found<'d> {
-    let of_content = |content: Option<Content<'d>>| content.map_or(Found::Nothing, Found::Content);
+pub(super) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
+    let of_content = |content: Option<Content<'d>>| content.map_or(SourceValue::Nothing, SourceValue::Content);
     match source {
-        Source::Body(pointer) => of_content(body.look(pointer)),
-        Source::Document(pointer) => of_content(body.look_in_document(pointer)),
-        Source::Key => record.key.map_or(Found::Nothing, Found::Bytes),
-        Source::Header(name) => record.header(name).map_or(Found::Nothing, Found::Bytes),
-        Source::Pack => Found::Nothing, // senml.rs reads it itself
+        Source::Body(pointer) => of_content(body.get(pointer)),
+        Source::Document(pointer) => of_content(body.get_in_document(pointer)),
+        Source::Key => record.key.map_or(SourceValue::Nothing, SourceValue::Bytes),
+        Source::Header(name) => record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
+        Source::Pack => SourceValue::Nothing, // senml.rs reads it itself
     }
 }
 
-impl Found<'_> {
-    /// Nothing, null or blank text.
+impl SourceValue<'_> {
+    /// Whether the value is missing, null or blank.
     pub(super) fn is_absent(&self) -> bool {
         match self {
-            Found::Nothing | Found::Content(Content::Null) => true,
-            Found::Bytes(bytes) => std::str::from_utf8(bytes).is_ok_and(|text| trim(text).is_empty()),
-            Found::Content(Content::Text(text)) => trim(text).is_empty(),
-            Found::Content(_) => false,
+            SourceValue::Nothing | SourceValue::Content(Content::Null) => true,
+            SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).is_ok_and(|text| trim(text).is_empty()),
+            SourceValue::Content(Content::Text(text)) => trim(text).is_empty(),
+            SourceValue::Content(_) => false,
         }
     }
 
-    /// Whether it is this text, number or boolean.
-    fn is(&self, plain: &Plain) -> bool {
+    /// Whether the value equals the literal in type and content.
+    fn is(&self, plain: &Literal) -> bool {
         #[allow(clippy::float_cmp, reason = "SEMANTICS 3.7 asks for the same double")]
         match (self, plain) {
-            (Found::Bytes(bytes), Plain::Text(text)) => *bytes == text.as_bytes(),
-            (Found::Content(Content::Text(found)), Plain::Text(text)) => found == text,
-            (Found::Content(Content::Number(written)), Plain::Number(number)) => {
+            (SourceValue::Bytes(bytes), Literal::Text(text)) => *bytes == text.as_bytes(),
+            (SourceValue::Content(Content::Text(found)), Literal::Text(text)) => found == text,
+            (SourceValue::Content(Content::Number(written)), Literal::Number(number)) => {
                 number::to_double(written) == Some(number + 0.0)
             }
-            (Found::Content(Content::Bool(found)), Plain::Flag(flag)) => found == flag,
+            (SourceValue::Content(Content::Bool(found)), Literal::Flag(flag)) => found == flag,
             _ => false,
         }
     }
 }
 
-/// The first filter by which a body is left out: its place among them. SEMANTICS 3.7.
+/// The index of the first filter that excludes the body. SEMANTICS 3.7.
 pub(super) fn left_out_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Option<usize> {
     rules.filters.iter().position(|filter| {
         let found = find(&filter.source, record, body);
@@ -62,7 +62,7 @@ pub(super) fn left_out_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body
     })
 }
 
-/// The texts of the labels with a byte 0xFF between them; of one that is null no text. SEMANTICS 3.7.
+/// The label values, separated by 0xFF. A null label is empty. SEMANTICS 3.7.
 pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Vec<u8> {
     let mut labels = Vec::new();
     for (place, source) in rules.labels.iter().enumerate() {
@@ -71,12 +71,12 @@ pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &im
         }
         let found = find(source, record, body);
         let text = match &found {
-            Found::Bytes(bytes) => std::str::from_utf8(bytes).unwrap_or(""),
-            Found::Content(Content::Text(text)) => text,
-            Found::Content(Content::Number(written)) => written,
-            Found::Content(Content::Bool(true)) => "true",
-            Found::Content(Content::Bool(false)) => "false",
-            Found::Nothing | Found::Content(Content::Null | Content::Container) => "",
+            SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).unwrap_or(""),
+            SourceValue::Content(Content::Text(text)) => text,
+            SourceValue::Content(Content::Number(written)) => written,
+            SourceValue::Content(Content::Bool(true)) => "true",
+            SourceValue::Content(Content::Bool(false)) => "false",
+            SourceValue::Nothing | SourceValue::Content(Content::Null | Content::Container) => "",
         };
         if text.len() <= rules.name_bytes_max {
             labels.extend_from_slice(text.as_bytes());
@@ -85,18 +85,17 @@ pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &im
     labels
 }
 
-/// The device that a body names.
 pub(super) fn device<'d>(
     rules: &InputRules,
     record: &InputRecord<'d>,
     body: &impl Body<'d>,
 ) -> Result<Cow<'d, str>, Reason> {
     let text = |source| match find(source, record, body) {
-        Found::Nothing | Found::Content(Content::Null) => Err(Reason::NoDevice),
-        Found::Bytes(bytes) => decoded(rules.device.encoding, bytes),
-        Found::Content(Content::Text(text)) => Ok(text),
-        Found::Content(Content::Number(written)) => Ok(Cow::Borrowed(written)),
-        Found::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadDevice),
+        SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoDevice),
+        SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes),
+        SourceValue::Content(Content::Text(text)) => Ok(text),
+        SourceValue::Content(Content::Number(written)) => Ok(Cow::Borrowed(written)),
+        SourceValue::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadDevice),
     };
     if rules.device.more.is_empty() {
         return device_from(rules, text(&rules.device.source)?);
@@ -110,11 +109,11 @@ pub(super) fn device<'d>(
     device_from(rules, Cow::Owned(texts.join("/")))
 }
 
-/// The text of a key or a header.
+/// Decodes a record key or header value to a string.
 fn decoded(encoding: Encoding, bytes: &[u8]) -> Result<Cow<'_, str>, Reason> {
     let content = match (encoding, bytes) {
         (Encoding::Json, _) => {
-            match Scratch::default().parse(bytes, None).map(|document| document.content(Place::ROOT)) {
+            match Scratch::default().parse(bytes, None).map(|document| document.content(NodeId::ROOT)) {
                 Ok(Content::Text(text)) => return Ok(Cow::Owned(text.into_owned())),
                 Ok(Content::Number(written)) => return Ok(Cow::Owned(written.to_owned())),
                 _ => bytes,
@@ -132,7 +131,7 @@ fn decoded(encoding: Encoding, bytes: &[u8]) -> Result<Cow<'_, str>, Reason> {
     std::str::from_utf8(content).map(Cow::Borrowed).map_err(|_| Reason::BadDevice)
 }
 
-/// The device of a text: its segment, if it is not too long.
+/// Selects the configured segment of a device name and checks its length.
 pub(super) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result<Cow<'d, str>, Reason> {
     let device = match (rules.device.segment, whole) {
         (None, whole) => whole,
@@ -146,12 +145,12 @@ pub(super) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result
     }
 }
 
-/// The time at which a body's readings count.
+/// The event time of a body, after the limits are applied.
 pub(super) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
-    settle(rules, record, written_time(rules, record, body)?)
+    apply_time_limits(rules, record, written_time(rules, record, body)?)
 }
 
-/// The time as it is written, plausible or not.
+/// The event time of a body, before the limits are applied.
 pub(super) fn written_time<'d>(
     rules: &InputRules,
     record: &InputRecord<'d>,
@@ -164,26 +163,26 @@ pub(super) fn written_time<'d>(
     }
 }
 
-fn time_at(rules: &InputRules, found: Found<'_>) -> Result<i64, Reason> {
+fn time_at(rules: &InputRules, found: SourceValue<'_>) -> Result<i64, Reason> {
     match found {
-        Found::Nothing | Found::Content(Content::Null) => Err(Reason::NoTime),
-        Found::Bytes(bytes) => text_time(rules, std::str::from_utf8(bytes).map_err(|_| Reason::BadTime)?),
-        Found::Content(Content::Text(text)) => text_time(rules, &text),
-        Found::Content(Content::Number(written)) => number_time(rules, written),
-        Found::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadTime),
+        SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoTime),
+        SourceValue::Bytes(bytes) => text_time(rules, std::str::from_utf8(bytes).map_err(|_| Reason::BadTime)?),
+        SourceValue::Content(Content::Text(text)) => text_time(rules, &text),
+        SourceValue::Content(Content::Number(written)) => number_time(rules, written),
+        SourceValue::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadTime),
     }
 }
 
-/// The time if it is plausible, or that of the record if the configuration wants it so.
-pub(super) fn settle(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64) -> Result<i64, Reason> {
-    let Err(reason) = plausible(rules, record, time_ms) else {
+/// Checks the time limits. With `on_implausible = "record_time"`, falls back to the Kafka timestamp.
+pub(super) fn apply_time_limits(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64) -> Result<i64, Reason> {
+    let Err(reason) = check_time_limits(rules, record, time_ms) else {
         return Ok(time_ms);
     };
     if !rules.time.record_time_if_implausible || record.timestamp_ms < 0 {
         return Err(reason);
     }
     let time_ms = record_time(record)?;
-    plausible(rules, record, time_ms)?;
+    check_time_limits(rules, record, time_ms)?;
     Ok(time_ms)
 }
 
@@ -216,11 +215,11 @@ fn reason_of(error: TimeError) -> Reason {
     }
 }
 
-fn plausible(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64) -> Result<(), Reason> {
+fn check_time_limits(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64) -> Result<(), Reason> {
     if time_ms < rules.time_min_ms {
         return Err(Reason::BeforeMinTime);
     }
-    // A producer that writes seconds gives timestamps in 1970.
+    // Do not compare with an implausible Kafka timestamp. A producer that writes seconds yields one in 1970.
     if record.timestamp_ms < rules.time_min_ms.max(0) {
         return Ok(());
     }

@@ -1,59 +1,59 @@
-//! What stands where a value is expected, to a finite double. SEMANTICS 3.4.
+//! Converts a decoded value to a finite double. SEMANTICS 3.4.
 
 use super::json::Content;
 use super::{Outcome, Reason, number};
 use crate::settings::NumberRules;
 
-/// Without the blanks around it: space, tab, CR and LF.
+/// Trims spaces, tabs, CR and LF.
 pub(super) fn trim(text: &str) -> &str {
     text.trim_matches([' ', '\t', '\r', '\n'])
 }
 
-/// The rule by which what stands there is no value.
+/// Why a value is not a usable number.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum NoNumber {
+pub(crate) enum ValueError {
     Null,
     EmptyText,
     /// One of the texts in `missing_text`.
     MissingText,
     /// One of the numbers in `missing`.
     MissingNumber(f64),
-    /// As a 32-bit float it is the largest one.
+    /// The magnitude rounds to `f32::MAX`.
     LargestFloat,
-    /// true or false, and `booleans` is not set.
+    /// A boolean, but `booleans` is off.
     Boolean,
     Container,
     Text,
-    /// It would be number text if `numeric_strings` were set.
+    /// A numeric string, but `numeric_strings` is off.
     NumberText,
     NonFiniteText,
-    BeyondDoubles,
-    /// With the base value of SenML, or with scale and offset.
-    SumBeyondDoubles,
+    Overflow,
+    /// The value overflows after the SenML base value, `scale` or `offset` is applied.
+    ScaledOverflow,
 }
 
-impl NoNumber {
+impl ValueError {
     pub(super) fn outcome(self) -> Outcome {
         match self {
             Self::Null | Self::EmptyText | Self::MissingText | Self::MissingNumber(_) | Self::LargestFloat => {
                 Outcome::Missing
             }
             Self::Boolean | Self::Container | Self::Text | Self::NumberText => Reason::NotNumeric.into(),
-            Self::NonFiniteText | Self::BeyondDoubles | Self::SumBeyondDoubles => Reason::NotFinite.into(),
+            Self::NonFiniteText | Self::Overflow | Self::ScaledOverflow => Reason::NotFinite.into(),
         }
     }
 }
 
-/// The value. `base` is added to numbers (SenML).
-pub(super) fn value(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, NoNumber> {
-    let value = measured(content, rules, base)?;
+/// Converts the content to a number, adds the SenML `base`, and applies `scale` and `offset`.
+pub(super) fn value(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
+    let value = unscaled(content, rules, base)?;
     match rules.linear {
         None => Ok(value),
-        Some((scale, offset)) => number::scaled(value, scale, offset).ok_or(NoNumber::SumBeyondDoubles),
+        Some((scale, offset)) => number::scaled(value, scale, offset).ok_or(ValueError::ScaledOverflow),
     }
 }
 
-/// Whether a value can stand there: a number, or what the rules read as one.
+/// Whether the content is a number, or a type that the rules convert to one.
 pub(super) fn is_numeric(content: &Content<'_>, rules: &NumberRules) -> bool {
     match content {
         Content::Number(_) => true,
@@ -63,54 +63,54 @@ pub(super) fn is_numeric(content: &Content<'_>, rules: &NumberRules) -> bool {
     }
 }
 
-/// As it is written.
-fn measured(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, NoNumber> {
+/// The value before `scale` and `offset`.
+fn unscaled(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
     match content {
-        Content::Null => Err(NoNumber::Null),
+        Content::Null => Err(ValueError::Null),
         Content::Bool(value) if rules.booleans => unless_missing(f64::from(u8::from(*value)), rules),
-        Content::Bool(_) => Err(NoNumber::Boolean),
-        Content::Container => Err(NoNumber::Container),
+        Content::Bool(_) => Err(ValueError::Boolean),
+        Content::Container => Err(ValueError::Container),
         Content::Number(written) => from_number_text(written, rules, base),
         Content::Text(text) => from_text(trim(text), rules, base),
     }
 }
 
-fn from_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, NoNumber> {
+fn from_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
     if text.is_empty() {
-        return Err(NoNumber::EmptyText);
+        return Err(ValueError::EmptyText);
     }
     if rules.missing_text.iter().any(|missing| missing == text) {
-        return Err(NoNumber::MissingText);
+        return Err(ValueError::MissingText);
     }
     let is_number = number::is_number_text(text);
     if rules.numeric_strings && is_number {
         return from_number_text(text, rules, base);
     }
     Err(match number::is_non_finite_text(text) {
-        true => NoNumber::NonFiniteText,
-        false if is_number => NoNumber::NumberText,
-        false => NoNumber::Text,
+        true => ValueError::NonFiniteText,
+        false if is_number => ValueError::NumberText,
+        false => ValueError::Text,
     })
 }
 
-fn from_number_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, NoNumber> {
+fn from_number_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
     match number::to_double(text) {
-        Some(value) if is_largest_float(value) => Err(NoNumber::LargestFloat),
+        Some(value) if is_largest_float(value) => Err(ValueError::LargestFloat),
         Some(value) if value.is_finite() => {
             let value = unless_missing(value, rules)? + base + 0.0;
-            if value.is_finite() { Ok(value) } else { Err(NoNumber::SumBeyondDoubles) }
+            if value.is_finite() { Ok(value) } else { Err(ValueError::ScaledOverflow) }
         }
-        Some(_) => Err(NoNumber::BeyondDoubles),
-        None => Err(NoNumber::Text),
+        Some(_) => Err(ValueError::Overflow),
+        None => Err(ValueError::Text),
     }
 }
 
 #[allow(clippy::float_cmp, reason = "a value is missing if it is exactly one of the configured numbers")]
-fn unless_missing(value: f64, rules: &NumberRules) -> Result<f64, NoNumber> {
-    if rules.missing.contains(&value) { Err(NoNumber::MissingNumber(value)) } else { Ok(value) }
+fn unless_missing(value: f64, rules: &NumberRules) -> Result<f64, ValueError> {
+    if rules.missing.contains(&value) { Err(ValueError::MissingNumber(value)) } else { Ok(value) }
 }
 
-/// Devices with 32-bit floats write the largest one when they have no value.
+/// Devices with 32-bit floats send `f32::MAX` to mean "no value".
 #[allow(clippy::cast_possible_truncation, clippy::float_cmp, reason = "the nearest 32-bit float is wanted")]
 fn is_largest_float(value: f64) -> bool {
     (value as f32).abs() == f32::MAX

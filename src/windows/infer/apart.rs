@@ -1,4 +1,4 @@
-//! Readings of one device and time that differ: another field tells their devices apart.
+//! Finds a second device field when readings with the same device and time have different values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,40 +6,45 @@ use serde_json::Value;
 
 use super::device::Device;
 use super::field::{Field, Fields, text_of};
-use super::names::{self, Aside};
+use super::names::{self, Exclusion};
 
-/// Of so many bodies one may clash with another by chance.
-const CHANCE: usize = 20;
+/// One clash in this many bodies is treated as chance.
+const BODIES_PER_CHANCE_CLASH: usize = 20;
 
-/// A field that tells readings apart.
+/// A field that separates clashing readings into different series.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Apart {
+pub(super) struct Discriminator {
     pub(super) pointer: String,
-    /// So many bodies have the device, the time and the metrics of another, and other values.
+    /// The number of readings that share device, time and metric with another reading but differ in value.
     pub(super) clashes: usize,
-    /// So many of them are left with the field.
-    pub(super) left: usize,
-    /// Whether all bodies have it: a device of several texts needs all of them.
-    pub(super) is_whole: bool,
+    /// The number of clashes left after the field is added to the device.
+    pub(super) remaining: usize,
+    /// A composite device name requires that every body has the field.
+    pub(super) is_in_all_bodies: bool,
 }
 
-/// A body as it is compared with others.
-pub(super) struct Compared<'v> {
-    /// The body or its document, wherever the device stands.
+pub(super) struct ComparedBody<'v> {
+    /// The body or its document, whichever contains the device.
     pub(super) place: &'v Value,
     pub(super) body: &'v Value,
-    /// What tells readings apart in any case, such as the time.
-    pub(super) same: String,
+    /// Only bodies of the same group can clash. The group includes the time.
+    pub(super) group: String,
 }
 
-/// The field without which readings of several things would be one series. `fields`: those of the places. `values`: pointers into the bodies.
-pub(super) fn find(bodies: &[Compared<'_>], fields: &Fields, device: &Device, values: &[&str]) -> Option<Apart> {
+/// Finds the field that resolves most clashes. `fields` describes the objects that contain the device, and `values` are
+/// pointers into the bodies.
+pub(super) fn find(
+    bodies: &[ComparedBody<'_>],
+    fields: &Fields,
+    device: &Device,
+    values: &[&str],
+) -> Option<Discriminator> {
     let [device] = device.pointers.as_slice() else { return None };
     let text = |body: &Value, pointer: &str| body.pointer(pointer).and_then(text_of);
-    // The bodies with another value for the same device, time and metric.
+    // Counts the clashes if the field `more` were part of the device.
     let clashes = |more: Option<&str>| {
         let mut groups: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
-        for Compared { place, body, same } in bodies {
+        for ComparedBody { place, body, group: same } in bodies {
             for value in values {
                 if let Some(number) = text(body, value) {
                     let more = more.and_then(|more| text(place, more));
@@ -50,32 +55,37 @@ pub(super) fn find(bodies: &[Compared<'_>], fields: &Fields, device: &Device, va
         groups.values().map(|numbers| numbers.len() - 1).sum::<usize>()
     };
     let all = clashes(None);
-    if all * CHANCE <= bodies.len() * values.len() || all < 2 {
+    if all * BODIES_PER_CHANCE_CLASH <= bodies.len() * values.len() || all < 2 {
         return None;
     }
     let is_text = |(pointer, field): &(&str, &Field)| {
         let is_other = *pointer != device && !values.contains(pointer) && !field.is_in_array;
-        let is_label = field.numbers.is_empty() || names::aside(pointer, field) == Some(Aside::Message);
+        let is_label = field.numbers.is_empty() || names::exclusion(pointer, field) == Some(Exclusion::Message);
         is_other && is_label && field.texts.len() > 1 && field.texts.len() * 2 <= fields.bodies
     };
     let of = |(pointer, field): (&str, &Field)| {
         let is_whole = field.texts.values().sum::<usize>() == fields.bodies;
-        Apart { pointer: pointer.to_owned(), clashes: all, left: clashes(Some(pointer)), is_whole }
+        Discriminator {
+            pointer: pointer.to_owned(),
+            clashes: all,
+            remaining: clashes(Some(pointer)),
+            is_in_all_bodies: is_whole,
+        }
     };
-    let found = fields.in_order().into_iter().filter(is_text).map(of).filter(|apart| apart.left * 4 <= all);
-    let texts = |apart: &Apart| fields.by_pointer.get(&apart.pointer).map_or(0, |field| field.texts.len());
-    found.min_by_key(|apart| (!apart.is_whole, apart.left, texts(apart)))
+    let found = fields.in_order().into_iter().filter(is_text).map(of).filter(|apart| apart.remaining * 4 <= all);
+    let texts = |apart: &Discriminator| fields.by_pointer.get(&apart.pointer).map_or(0, |field| field.texts.len());
+    found.min_by_key(|apart| (!apart.is_in_all_bodies, apart.remaining, texts(apart)))
 }
 
-impl Apart {
-    /// The device with the field, if each reading has it.
+impl Discriminator {
+    /// Adds the field to the device if every reading has it. Otherwise only adds a comment.
     pub(super) fn add_to(&self, device: Device) -> Device {
-        let Apart { pointer, clashes, left, is_whole } = self;
+        let Discriminator { pointer, clashes, remaining: left, is_in_all_bodies: is_whole } = self;
         let why = format!("{}; {clashes} readings differ from others of the same device and time", device.comment);
         if !is_whole {
             let comment = format!("{why}; UNSURE: {pointer:?} tells them apart, but not all readings have it");
             return Device { comment, ..device };
         }
-        device.and(pointer, format!("{why}, {left} with {pointer:?}"))
+        device.with_pointer(pointer, format!("{why}, {left} with {pointer:?}"))
     }
 }

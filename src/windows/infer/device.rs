@@ -1,63 +1,62 @@
-//! Which place names the device: by the names of places, and by how many different texts there are.
+//! Infers the device field from field names and the number of distinct values.
 
 use std::collections::BTreeSet;
 
-use super::field::{Field, Fields, TEXTS_MAX, has, last_token, parent, plain, position, text_of, tokens};
+use super::field::{Field, Fields, TEXTS_MAX, has_word, last_token, normalized, parent, position, text_of, tokens};
 use super::json::{Body, Part, View};
 use super::sample::{Sample, SampleRecord};
 use super::{names, time};
 use crate::settings::Encoding;
 
-/// Names of devices, the surest first.
+/// Field names that identify a device, most reliable first.
 const DEVICES: &str = "\
     deviceid device deveui devid deviceuid devicename devname sensorid sensor sensorname coreid datasetwriterid \
     datasetwritername entityid meterid meter stationid station stationname machineid machine machinename assetid \
     asset assetname equipmentid equipment thingid thing thingname vehicleid vehicle vin trackerid unitid \
     serialnumber serialno serial sn imei ieeeaddr ieeeaddress mac macaddress friendlyname connectiondeviceid \
     iothubconnectiondeviceid deviceserial";
-/// The same, but perhaps of what passes the readings on.
-const CARRIERS: &str = "src clientid nodeid node host hostname gatewayid gateway publisherid tag";
-/// The same, but perhaps of messages.
+/// Field names that identify either a device or a gateway.
+const GATEWAYS: &str = "src clientid nodeid node host hostname gatewayid gateway publisherid tag";
+/// Field names that identify either a device or a message.
 const MESSAGES: &str = "topic name source subject uid id";
-/// The ranks of these names begin here.
-const CARRIERS_FROM: usize = 100;
+/// The first rank of each weaker class of names.
+const GATEWAYS_FROM: usize = 100;
 const OTHER_ID: usize = 199;
 const UNSURE_FROM: usize = 200;
-/// Objects whose `id`, `name` and so on are those of a device.
+/// Objects whose `id` or `name` member identifies a device.
 const DEVICE_OBJECTS: &str =
     "device deviceinfo sensor station thing machine asset meter enddeviceids enddevice vehicle equipment";
-/// Pieces of paths that are the same for all devices.
+/// Path segments that are the same for all devices.
 const PATH_WORDS: &str = "\
     tele stat cmnd sensor sensors state status zigbee2mqtt homeassistant device devices thing things aws application \
     applications event events up uplink telemetry messages message shadow update documents data json v1 v2 v3 dt";
-/// Pieces that a device follows.
+/// Path segments that usually precede the device name.
 const BEFORE_DEVICE: &str = "device devices thing things tele stat zigbee2mqtt sensor sensors";
-/// A sample with at least this many texts of which no two are the same does not name devices there.
+/// A field with at least this many values, all distinct, identifies messages instead of devices.
 const UNIQUE_MIN: usize = 10;
 
-/// A piece of a path.
+/// A segment of a path such as an MQTT topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
-    /// Counted from 0.
     pub(super) index: usize,
-    /// Whether several paths have the same text there, so that the others say something too.
+    /// Whether different paths share this segment, which means that other segments carry information too.
     pub(super) is_shared: bool,
 }
 
-/// Where the device stands.
+/// The inferred `[input.device]` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Device {
     /// As in `input.device.from`.
     pub(super) from: String,
-    /// Several are joined.
+    /// The values at these pointers are joined to form the name.
     pub(super) pointers: Vec<String>,
     pub(super) encoding: Encoding,
     pub(super) segment: Option<Segment>,
-    /// How sure that is.
+    /// The evidence and confidence, printed as a TOML comment.
     pub(super) comment: String,
     pub(super) is_found: bool,
-    /// So many different texts are there.
-    pub(super) different: usize,
+    /// The number of distinct device names in the sample.
+    pub(super) distinct: usize,
 }
 
 impl Device {
@@ -70,30 +69,30 @@ impl Device {
             segment: None,
             comment,
             is_found: true,
-            different: 0,
+            distinct: 0,
         }
     }
 
-    /// The device with one more text.
-    pub(super) fn and(self, pointer: &str, comment: String) -> Self {
+    /// Adds a part to the device name.
+    pub(super) fn with_pointer(self, pointer: &str, comment: String) -> Self {
         Self { pointers: self.pointers.into_iter().chain([pointer.to_owned()]).collect(), comment, ..self }
     }
 
-    /// The whole text instead of a piece of it, if the other pieces say what was measured.
-    pub(super) fn whole(self) -> Self {
+    /// Uses the whole path instead of one segment if other segments name the metric.
+    pub(super) fn without_shared_segment(self) -> Self {
         let Some(segment) = self.segment.filter(|segment| segment.is_shared) else { return self };
         let comment = format!("{}; piece {} is the same for several of them", self.comment, segment.index);
         Self { segment: None, comment, ..self }
     }
 
-    /// Whether it stands there in the body.
+    /// Whether the device name uses this pointer into the body.
     pub(super) fn is_at(&self, pointer: &str) -> bool {
         self.from == "body" && self.pointers.iter().any(|it| it == pointer)
     }
 }
 
-/// A place whose name is that of a device.
-struct Named<'f> {
+/// A field whose name suggests a device.
+struct DeviceCandidate<'f> {
     from: Part,
     pointer: &'f str,
     field: &'f Field,
@@ -101,36 +100,35 @@ struct Named<'f> {
     fields: &'f Fields,
 }
 
-/// The device of JSON bodies.
 pub(super) fn of_json(view: &View<'_>) -> Device {
-    let mut all = named(Part::Body, &view.body);
-    all.extend(view.document.iter().flat_map(|document| named(Part::Document, document)));
+    let mut all = candidates(Part::Body, &view.body);
+    all.extend(view.document.iter().flat_map(|document| candidates(Part::Document, document)));
     let first = |ranks: std::ops::Range<usize>| all.iter().find(|named| ranks.contains(&named.rank));
-    if let Some(found) = first(0..CARRIERS_FROM) {
+    if let Some(found) = first(0..GATEWAYS_FROM) {
         return with_model(view, with_name(&all, found));
     }
-    let carrier = first(CARRIERS_FROM..UNSURE_FROM).map(of_named);
+    let carrier = first(GATEWAYS_FROM..UNSURE_FROM).map(of_candidate);
     let topic = first(UNSURE_FROM..UNSURE_FROM + 1);
     let others = || of_header(view.sample).or_else(|| of_key(view.sample));
     // One gateway may pass on the readings of many devices.
-    let varies = |device: &Device| device.different > 1;
+    let varies = |device: &Device| device.distinct > 1;
     match (carrier, others()) {
         (Some(carrier), Some(other)) if !varies(&carrier) && varies(&other) => other,
         (Some(carrier), _) if !varies(&carrier) && topic.is_some_and(|topic| topic.field.texts.len() > 1) => {
-            topic.map_or(carrier, of_named)
+            topic.map_or(carrier, of_candidate)
         }
         (Some(found), _) | (None, Some(found)) => found,
         (None, None) => {
-            let unsure = first(UNSURE_FROM..usize::MAX).map(of_named).map(|device| with_model(view, device));
+            let unsure = first(UNSURE_FROM..usize::MAX).map(of_candidate).map(|device| with_model(view, device));
             unsure.or_else(|| of_any_text(&view.body)).unwrap_or_else(unknown)
         }
     }
 }
 
-/// A text that comes again and again, as the names of devices do.
+/// The fallback: a string field whose values repeat, as device names do.
 fn of_any_text(fields: &Fields) -> Option<Device> {
     let is_again = |(pointer, field): &(&str, &Field)| {
-        let is_other = has("unit quality status state type level message text", &plain(&last_token(pointer)));
+        let is_other = has_word("unit quality status state type level message text", &normalized(&last_token(pointer)));
         let is_text = field.numbers.is_empty() && field.booleans == 0 && field.present == fields.bodies;
         let is_between = field.texts.len() > 1 && field.texts.len() * 2 <= fields.bodies;
         let is_here = !field.is_in_array && !names::is_foreign(pointer) && !time::is_other_time(pointer, field);
@@ -138,16 +136,16 @@ fn of_any_text(fields: &Fields) -> Option<Device> {
     };
     let found = fields.in_order().into_iter().filter(is_again);
     let (pointer, field) = found.max_by_key(|(_, field)| field.texts.len())?;
-    let comment = format!("UNSURE: no name of a device, but {}", different(field));
-    Some(Device { different: field.texts.len(), ..Device::at("body", Some(pointer), comment) })
+    let comment = format!("UNSURE: no name of a device, but {}", describe_distinct(field));
+    Some(Device { distinct: field.texts.len(), ..Device::at("body", Some(pointer), comment) })
 }
 
-/// The device of lines of line protocol, whose tags name it.
+/// Infers the device from line protocol tags.
 pub(super) fn of_tags(sample: &Sample, tags: &Fields) -> Device {
-    let all = named(Part::Body, tags);
-    let sure = all.iter().find(|named| named.rank < UNSURE_FROM).map(of_named);
+    let all = candidates(Part::Body, tags);
+    let sure = all.iter().find(|named| named.rank < UNSURE_FROM).map(of_candidate);
     let other = || of_header(sample).or_else(|| of_key(sample));
-    sure.or_else(other).or_else(|| all.first().map(of_named)).unwrap_or_else(unknown)
+    sure.or_else(other).or_else(|| all.first().map(of_candidate)).unwrap_or_else(unknown)
 }
 
 fn unknown() -> Device {
@@ -155,18 +153,22 @@ fn unknown() -> Device {
     Device { is_found: false, ..Device::at("key", None, comment) }
 }
 
-/// The places with names of devices, the surest first.
-fn named(from: Part, fields: &Fields) -> Vec<Named<'_>> {
-    let mut all: Vec<_> = fields.in_order().into_iter().filter_map(|it| named_at(from, fields, it)).collect();
+/// The fields whose names suggest a device, most reliable first.
+fn candidates(from: Part, fields: &Fields) -> Vec<DeviceCandidate<'_>> {
+    let mut all: Vec<_> = fields.in_order().into_iter().filter_map(|it| candidate_at(from, fields, it)).collect();
     all.sort_by_key(|named| (named.rank, tokens(named.pointer).len()));
     all
 }
 
-fn named_at<'f>(from: Part, fields: &'f Fields, (pointer, field): (&'f str, &'f Field)) -> Option<Named<'f>> {
+fn candidate_at<'f>(
+    from: Part,
+    fields: &'f Fields,
+    (pointer, field): (&'f str, &'f Field),
+) -> Option<DeviceCandidate<'f>> {
     let last = last_token(pointer);
-    let name = plain(&last);
-    let around = plain(&last_token(parent(pointer)));
-    let is_of_device = has(DEVICE_OBJECTS, &around);
+    let name = normalized(&last);
+    let around = normalized(&last_token(parent(pointer)));
+    let is_of_device = has_word(DEVICE_OBJECTS, &around);
     let rank = match name.as_str() {
         "id" | "uid" | "uuid" | "eui" | "serial" | "identifier" if is_of_device => 0,
         "name" | "displayname" if is_of_device => 1,
@@ -178,17 +180,17 @@ fn named_at<'f>(from: Part, fields: &'f Fields, (pointer, field): (&'f str, &'f 
     let texts: usize = field.texts.values().sum();
     let is_unique = field.texts.len() == texts && texts >= UNIQUE_MIN && rank >= OTHER_ID;
     let is_there = texts > 0 && field.present * 2 > fields.bodies && field.booleans == 0 && !field.is_in_array;
-    // A device may be a number, but not one with a fraction.
+    // A device id may be an integer, but never a fraction.
     let is_measured = field.numbers.iter().any(|number| number.fract() != 0.0);
     let is_part = || rank >= UNSURE_FROM && is_of_part(fields, parent(pointer));
     let is_name = is_there && !is_unique && !is_measured && !names::is_foreign(pointer) && !is_part();
-    is_name.then_some(Named { from, pointer, field, rank, fields })
+    is_name.then_some(DeviceCandidate { from, pointer, field, rank, fields })
 }
 
-/// Whether some measurements are in that object and some are not: then its id is that of a probe.
+/// Whether the object holds only some of the measurements. Its id then identifies a probe, not the device.
 fn is_of_part(fields: &Fields, object: &str) -> bool {
     let is_measured = |(pointer, field): &(&str, &Field)| {
-        field.is_numeric() && !time::is_other_time(pointer, field) && names::aside(pointer, field).is_none()
+        field.is_numeric() && !time::is_other_time(pointer, field) && names::exclusion(pointer, field).is_none()
     };
     let is_inside =
         |(pointer, _): (&str, &Field)| pointer.strip_prefix(object).is_some_and(|rest| rest.starts_with('/'));
@@ -196,25 +198,25 @@ fn is_of_part(fields: &Fields, object: &str) -> bool {
     inside.len() > 1
 }
 
-/// The less the surer.
+/// A lower rank means higher confidence.
 fn rank_of(name: &str) -> Option<usize> {
-    let carrier = || position(CARRIERS, name).map(|rank| rank + CARRIERS_FROM);
+    let carrier = || position(GATEWAYS, name).map(|rank| rank + GATEWAYS_FROM);
     let message = || position(MESSAGES, name).map(|rank| rank + UNSURE_FROM);
     position(DEVICES, name).or_else(carrier).or_else(message)
 }
 
-fn of_named(named: &Named<'_>) -> Device {
-    let Named { from, pointer, field, rank, fields } = named;
+fn of_candidate(named: &DeviceCandidate<'_>) -> Device {
+    let DeviceCandidate { from, pointer, field, rank, fields } = named;
     let unsure = if *rank < UNSURE_FROM { "" } else { "UNSURE: " };
     let parts = if *from == Part::Body { "bodies" } else { "documents" };
-    let comment = format!("{unsure}in {} of {} {parts}; {}", field.present, fields.bodies, different(field));
+    let comment = format!("{unsure}in {} of {} {parts}; {}", field.present, fields.bodies, describe_distinct(field));
     let texts: Vec<_> = field.texts.keys().map(String::as_str).collect();
-    let is_path = ["topic", "subject"].contains(&plain(&last_token(pointer)).as_str());
+    let is_path = ["topic", "subject"].contains(&normalized(&last_token(pointer)).as_str());
     let segment = segment(&texts).filter(|_| is_path);
-    Device { segment, different: field.texts.len(), ..Device::at(from.name(), Some(pointer), comment) }
+    Device { segment, distinct: field.texts.len(), ..Device::at(from.name(), Some(pointer), comment) }
 }
 
-fn different(field: &Field) -> String {
+fn describe_distinct(field: &Field) -> String {
     let examples: Vec<_> = field.texts.keys().take(2).map(|text| format!("{text:?}")).collect();
     let more = if field.texts.len() < TEXTS_MAX { "" } else { " or more" };
     match field.texts.len() {
@@ -223,12 +225,12 @@ fn different(field: &Field) -> String {
     }
 }
 
-/// People know devices by their names. If no two have the same name in the sample, the name takes the place of the number.
-fn with_name(all: &[Named<'_>], found: &Named<'_>) -> Device {
-    let device = of_named(found);
-    let is_eui = plain(&last_token(found.pointer)) == "deveui";
-    let is_name = |other: &&Named<'_>| {
-        plain(&last_token(other.pointer)) == "devicename"
+/// Prefers the readable `deviceName` to `devEUI` if the names are unique in the sample.
+fn with_name(all: &[DeviceCandidate<'_>], found: &DeviceCandidate<'_>) -> Device {
+    let device = of_candidate(found);
+    let is_eui = normalized(&last_token(found.pointer)) == "deveui";
+    let is_name = |other: &&DeviceCandidate<'_>| {
+        normalized(&last_token(other.pointer)) == "devicename"
             && parent(other.pointer) == parent(found.pointer)
             && other.field.texts.len() == found.field.texts.len()
             && other.field.present == found.field.present
@@ -236,14 +238,14 @@ fn with_name(all: &[Named<'_>], found: &Named<'_>) -> Device {
     match all.iter().find(is_name).filter(|_| is_eui) {
         None => device,
         Some(name) => {
-            let named = of_named(name);
+            let named = of_candidate(name);
             let comment = format!("{}; {:?} never changes, names may", named.comment, found.pointer);
             Device { comment, ..named }
         }
     }
 }
 
-/// Radio sensors have short ids that only their model makes unique.
+/// Adds the model to the device name, because the short ids of radio sensors are unique only per model.
 fn with_model(view: &View<'_>, device: Device) -> Device {
     let [pointer] = device.pointers.as_slice() else { return device };
     let from = if device.from == "body" { Part::Body } else { Part::Document };
@@ -256,7 +258,7 @@ fn with_model(view: &View<'_>, device: Device) -> Device {
     let pairs: BTreeSet<_> = ids.iter().zip(&models).filter(|(id, _)| id.is_some()).collect();
     let different: BTreeSet<_> = ids.iter().flatten().collect();
     let is_whole = ids.iter().zip(&models).all(|(id, model)| id.is_none() || model.is_some());
-    let is_short = plain(&last_token(pointer)) == "id" && different.iter().all(|id| id.parse::<u32>().is_ok());
+    let is_short = normalized(&last_token(pointer)) == "id" && different.iter().all(|id| id.parse::<u32>().is_ok());
     if !is_whole || pairs.is_empty() || (pairs.len() == different.len() && !is_short) {
         return device;
     }
@@ -266,23 +268,23 @@ fn with_model(view: &View<'_>, device: Device) -> Device {
 }
 
 fn of_header(sample: &Sample) -> Option<Device> {
-    let named = |name: &str| rank_of(&plain(name)).is_some_and(|rank| rank < UNSURE_FROM);
+    let named = |name: &str| rank_of(&normalized(name)).is_some_and(|rank| rank < UNSURE_FROM);
     let names = sample.records.iter().flat_map(|record| &record.headers);
     let name = names.map(|(name, _)| name).find(|name| named(name))?;
     let texts: Vec<_> = sample.records.iter().filter_map(|record| header(record, name)).collect();
     let different = texts.iter().collect::<BTreeSet<_>>().len();
     let comment = format!("in {} of {} records, {different} different", texts.len(), sample.records.len());
-    // Of bytes that are no text a sample holds a replacement or the letter of the same number.
+    // In a sample file, the AMQP type byte appears as U+FFFD or as its Latin-1 character.
     let is_amqp = texts.iter().any(|text| text.starts_with(['\u{a1}', '\u{fffd}', '\u{b1}']));
     let encoding = if is_amqp { Encoding::Amqp } else { encoding(texts.iter().map(|text| text.as_bytes())) };
-    Some(Device { encoding, different, ..Device::at(&format!("header:{name}"), None, comment) })
+    Some(Device { encoding, distinct: different, ..Device::at(&format!("header:{name}"), None, comment) })
 }
 
 fn header<'r>(record: &'r SampleRecord, name: &str) -> Option<&'r str> {
     record.headers.iter().rev().find(|(header, _)| header == name)?.1.as_deref()
 }
 
-/// The key, if most records have one; of a path the piece that tells the most.
+/// Uses the record key if most records have one. If the key is a path, selects the most informative segment.
 fn of_key(sample: &Sample) -> Option<Device> {
     let keys = || sample.records.iter().filter_map(|record| record.key.as_deref().filter(|key| !key.is_empty()));
     let encoding = encoding(keys());
@@ -298,10 +300,10 @@ fn of_key(sample: &Sample) -> Option<Device> {
     let (first, count) = (keys.first()?, different.len());
     let kinds = if count == 1 { format!("all {first:?}") } else { format!("{count} different, such as {first:?}") };
     let comment = format!("{unsure}{} of {} records have a key; {kinds}", keys.len(), sample.records.len());
-    Some(Device { encoding, segment, different: count, ..Device::at("key", None, comment) })
+    Some(Device { encoding, segment, distinct: count, ..Device::at("key", None, comment) })
 }
 
-/// JSON serializers put texts in quotes; Azure writes AMQP.
+/// Detects the key encoding. JSON serializers quote strings, and Azure writes AMQP strings.
 fn encoding<'k>(mut keys: impl Iterator<Item = &'k [u8]> + Clone) -> Encoding {
     if keys.clone().any(|key| matches!(key, [0xA1 | 0xB1, ..])) {
         Encoding::Amqp
@@ -321,8 +323,8 @@ fn decoded(encoding: Encoding, key: &[u8]) -> Option<String> {
     }
 }
 
-/// Of paths the piece with the most different texts that are no words of paths; else the one after `devices` and the like, or the last
-/// with a number.
+/// Selects the path segment with the most distinct values, ignoring `PATH_WORDS`. Ties go to a segment after
+/// `BEFORE_DEVICE`, then to the last segment with a digit.
 fn segment(texts: &[&str]) -> Option<Segment> {
     let count = |text: &str| text.split('/').count();
     let most = texts.iter().map(|text| count(text)).max().unwrap_or(1);
@@ -332,8 +334,9 @@ fn segment(texts: &[&str]) -> Option<Segment> {
         let texts = texts.iter().filter_map(move |text| text.split('/').nth(index));
         texts.filter(|text| !text.is_empty()).collect::<BTreeSet<_>>()
     };
-    let is_word = |texts: &BTreeSet<&str>| texts.iter().all(|text| has(PATH_WORDS, &plain(text)));
-    let follows = |index: usize| index > 0 && at(index - 1).iter().all(|text| has(BEFORE_DEVICE, &plain(text)));
+    let is_word = |texts: &BTreeSet<&str>| texts.iter().all(|text| has_word(PATH_WORDS, &normalized(text)));
+    let follows =
+        |index: usize| index > 0 && at(index - 1).iter().all(|text| has_word(BEFORE_DEVICE, &normalized(text)));
     let number =
         |index: usize| at(index).iter().any(|text| text.contains(|it: char| it.is_ascii_digit())).then_some(index);
     let rank = |index: &usize| (!is_word(&at(*index)), at(*index).len(), follows(*index), number(*index));

@@ -1,4 +1,4 @@
-//! What stands at each place of the bodies: how often, of which type, from where to where.
+//! Statistics for each field of the sample: frequency, types and range.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use crate::formats::number;
 
-/// More different texts than these are not told apart.
+/// The maximum number of distinct values tracked per field.
 pub(super) const TEXTS_MAX: usize = 1000;
-/// Elements of arrays after this one are not looked at.
+/// Only this many elements of an array are inspected.
 const ELEMENTS_MAX: usize = 8;
 
 /// Numbers that devices are known to send when they measured nothing.
@@ -16,26 +16,27 @@ const SENTINELS: [f64; 25] = [
     -99.0, -127.0, -200.0, -273.15, -327.68, -999.0, -999.9, -3276.8, -9999.0, -9999.9, -32768.0, 327.67, 655.35,
     999.9, 3276.7, 6553.5, 9999.0, 9999.9, 99999.0, 32767.0, 65535.0, 1e20, -1.0, 85.0, 999.0,
 ];
-/// So many of them, the last ones, are measured too: it takes more numbers to tell.
+/// The last entries of `SENTINELS` are also plausible measurements. They count only with `COMMON_NUMBERS_MIN` values or
+/// more.
 const COMMON_SENTINELS: usize = 3;
 const COMMON_NUMBERS_MIN: usize = 20;
 
-/// What stood at one place.
+/// The values seen at one pointer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Field {
-    /// By first appearance.
+    /// The rank of the field by first appearance.
     pub(super) order: usize,
-    /// In so many bodies; null counts.
+    /// The number of bodies that have the field, even as null.
     pub(super) present: usize,
     pub(super) nulls: usize,
     pub(super) booleans: usize,
-    /// Numbers, also those in texts.
+    /// Includes numeric strings.
     pub(super) numbers: Vec<f64>,
-    /// So many of the numbers stood in texts.
+    /// How many of `numbers` were strings.
     pub(super) numbers_in_texts: usize,
-    /// As written, with how often: of numbers too, as far as there is room.
+    /// The frequency of each string or number, for up to `TEXTS_MAX` distinct values.
     pub(super) texts: BTreeMap<String, usize>,
-    /// It stands in an object of an array: no value, and no device.
+    /// A field of an object inside an array cannot be a value or a device.
     pub(super) is_in_array: bool,
 }
 
@@ -48,13 +49,13 @@ impl Field {
         self.texts.iter().filter(|(text, _)| text.trim().is_empty()).map(|(_, count)| count).sum()
     }
 
-    /// Texts beside the numbers that are neither numbers nor empty.
-    pub(super) fn odd_texts(&self) -> Vec<&str> {
+    /// The strings that are neither numeric nor blank.
+    pub(super) fn non_numeric_texts(&self) -> Vec<&str> {
         let texts = self.texts.keys().map(|text| text.trim());
         texts.filter(|text| !text.is_empty() && !number::is_number_text(text)).collect()
     }
 
-    /// Least and greatest of the numbers without those.
+    /// The minimum and maximum, ignoring the numbers in `without`.
     pub(super) fn range(&self, without: &[f64]) -> Option<(f64, f64)> {
         let rest = || self.numbers.iter().copied().filter(|number| !without.contains(number));
         let (least, greatest) = (rest().reduce(f64::min)?, rest().reduce(f64::max)?);
@@ -72,7 +73,7 @@ impl Field {
     }
 }
 
-/// All places of some bodies.
+/// The statistics of all fields in a set of bodies.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) bodies: usize,
@@ -133,7 +134,7 @@ impl Fields {
         }
     }
 
-    /// By first appearance.
+    /// The fields in order of first appearance.
     pub(super) fn in_order(&self) -> Vec<(&str, &Field)> {
         let mut all: Vec<_> = self.by_pointer.iter().map(|(pointer, field)| (pointer.as_str(), field)).collect();
         all.sort_by_key(|(_, field)| field.order);
@@ -146,7 +147,7 @@ pub(super) fn tokens(pointer: &str) -> Vec<String> {
     pointer.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~")).collect()
 }
 
-/// A name as a part of a pointer.
+/// Escapes a key for use in a JSON Pointer.
 pub(super) fn escaped(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }
@@ -156,12 +157,12 @@ pub(super) fn last_token(pointer: &str) -> String {
     tokens(pointer).pop().unwrap_or_default()
 }
 
-/// The pointer to the object around a place.
+/// The pointer to the enclosing object.
 pub(super) fn parent(pointer: &str) -> &str {
     pointer.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-/// What a text or a number says, as devices and labels are read.
+/// A string or number as it would appear in a device name or label.
 pub(super) fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -170,17 +171,17 @@ pub(super) fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-/// The position of a word among words with blanks between them.
+/// The index of a word in a space-separated list.
 pub(super) fn position(words: &str, word: &str) -> Option<usize> {
     words.split_whitespace().position(|other| other == word)
 }
 
-/// Whether a word is among words with blanks between them.
-pub(super) fn has(words: &str, word: &str) -> bool {
+/// Whether a space-separated list contains the word.
+pub(super) fn has_word(words: &str, word: &str) -> bool {
     position(words, word).is_some()
 }
 
-/// A name without what names are spelled with differently: `Device_ID` is `deviceid`.
-pub(super) fn plain(name: &str) -> String {
+/// Lowercases a name and removes punctuation: `Device_ID` becomes `deviceid`.
+pub(super) fn normalized(name: &str) -> String {
     name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

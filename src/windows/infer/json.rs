@@ -1,4 +1,4 @@
-//! The shape of JSON records: several documents in one, a text that holds JSON, an array of bodies.
+//! Infers the structure of JSON records: concatenated documents, embedded JSON and arrays of bodies.
 
 use serde_json::{StreamDeserializer, Value};
 
@@ -6,9 +6,9 @@ use super::field::{Fields, escaped};
 use super::sample::{Sample, SampleRecord};
 use crate::formats::from_base64;
 
-/// Objects are looked into for arrays and texts down to this depth.
+/// The maximum depth of the search for arrays and embedded JSON.
 const DEPTH_MAX: usize = 5;
-/// Places of one kind that are tried.
+/// The maximum number of pointers tried for `records` and for `decode`.
 const PLACES_MAX: usize = 6;
 
 /// A document and the position of its record in the sample.
@@ -18,14 +18,14 @@ pub(super) struct Document {
     pub(super) value: Value,
 }
 
-/// A place that was found in so many documents.
+/// A pointer and the number of documents in which it matched.
 #[derive(Clone, Debug)]
-pub(super) struct Found {
+pub(super) struct PointerCount {
     pub(super) pointer: String,
     pub(super) documents: usize,
 }
 
-/// The documents of one record; None when it is no JSON.
+/// The documents of one record. `None` if the record is not JSON.
 pub(super) fn documents_of(value: &[u8]) -> Option<Vec<Value>> {
     let value = value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value);
     let documents: StreamDeserializer<'_, _, Value> = serde_json::Deserializer::from_slice(value).into_iter();
@@ -34,16 +34,16 @@ pub(super) fn documents_of(value: &[u8]) -> Option<Vec<Value>> {
     is_json.then_some(documents)
 }
 
-/// Documents in which a text at one place was replaced by the JSON that it holds, or that are as they were.
+/// The sample documents under one choice of `input.decode`.
 #[derive(Debug)]
-pub(super) struct Decoded {
+pub(super) struct Decoding {
     pub(super) documents: Vec<Document>,
-    pub(super) decode: Option<Found>,
+    pub(super) decode: Option<PointerCount>,
     pub(super) is_base64: bool,
 }
 
-impl Decoded {
-    /// The documents as they are, then with each text decoded that holds JSON in at least a third of them.
+impl Decoding {
+    /// The unchanged documents, then one variant for each field that holds embedded JSON in at least a third of them.
     pub(super) fn all(documents: Vec<Document>) -> Vec<Self> {
         let places = find(&documents, |value| decoded(value).is_some());
         let mut all = vec![Self { documents, decode: None, is_base64: false }];
@@ -61,8 +61,8 @@ impl Decoded {
         all
     }
 
-    /// Places of arrays of objects. A text is JSON only by chance if it has none.
-    pub(super) fn arrays(&self) -> Vec<Found> {
+    /// The pointers to arrays of objects.
+    pub(super) fn arrays(&self) -> Vec<PointerCount> {
         find(&self.documents, |value| value.as_array().is_some_and(|it| it.iter().any(Value::is_object)))
     }
 }
@@ -79,8 +79,8 @@ fn decoded(value: &Value) -> Option<(Value, bool)> {
     json(&from_base64(text)?).map(|value| (value, true))
 }
 
-/// Places at which at least a third of the documents have such a value: samples hold damaged ones too.
-fn find(documents: &[Document], is_such: impl Fn(&Value) -> bool) -> Vec<Found> {
+/// The pointers whose value matches in at least a third of the documents. The threshold allows for damaged records.
+fn find(documents: &[Document], is_such: impl Fn(&Value) -> bool) -> Vec<PointerCount> {
     let mut places = Vec::new();
     for document in documents {
         add_places(&document.value, String::new(), &is_such, &mut places);
@@ -90,11 +90,11 @@ fn find(documents: &[Document], is_such: impl Fn(&Value) -> bool) -> Vec<Found> 
     places
 }
 
-fn add_places(value: &Value, pointer: String, is_such: &impl Fn(&Value) -> bool, places: &mut Vec<Found>) {
+fn add_places(value: &Value, pointer: String, is_such: &impl Fn(&Value) -> bool, places: &mut Vec<PointerCount>) {
     if is_such(value) {
         match places.iter_mut().find(|known| known.pointer == pointer) {
             Some(known) => known.documents += 1,
-            None => places.push(Found { pointer: pointer.clone(), documents: 1 }),
+            None => places.push(PointerCount { pointer: pointer.clone(), documents: 1 }),
         }
     }
     let depth = pointer.matches('/').count();
@@ -103,7 +103,7 @@ fn add_places(value: &Value, pointer: String, is_such: &impl Fn(&Value) -> bool,
     }
 }
 
-/// What is read on its own, with what is around it.
+/// A body with its document and record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Body<'v> {
     pub(super) value: &'v Value,
@@ -111,22 +111,22 @@ pub(super) struct Body<'v> {
     pub(super) record: &'v SampleRecord,
 }
 
-/// Bodies as a configuration would have them.
+/// The sample bodies under one choice of `input.records`.
 #[derive(Debug)]
 pub(super) struct View<'v> {
     pub(super) sample: &'v Sample,
     /// The array that the bodies are in.
-    pub(super) records: Option<Found>,
-    /// Objects that stand there alone.
+    pub(super) records: Option<PointerCount>,
+    /// Objects found at `records` in place of an array.
     pub(super) single_objects: Vec<&'v Value>,
     pub(super) bodies: Vec<Body<'v>>,
     pub(super) body: Fields,
-    /// The places of the whole documents, where bodies are parts of them.
+    /// The field statistics of the whole documents. `None` if each document is one body.
     pub(super) document: Option<Fields>,
 }
 
 impl<'v> View<'v> {
-    pub(super) fn of(sample: &'v Sample, documents: &'v [Document], records: Option<Found>) -> Self {
+    pub(super) fn of(sample: &'v Sample, documents: &'v [Document], records: Option<PointerCount>) -> Self {
         let (mut bodies, mut single_objects) = (Vec::new(), Vec::new());
         for Document { record, value: document } in documents {
             let record = &sample.records[*record];
@@ -148,13 +148,13 @@ impl<'v> View<'v> {
         Self { sample, records, single_objects, bodies, body, document }
     }
 
-    /// The pointer from the document, which tells more than that from the body.
-    pub(super) fn whole(&self, pointer: &str) -> String {
+    /// Prefixes a body pointer with the pointer of its array, whose names add context.
+    pub(super) fn document_pointer(&self, pointer: &str) -> String {
         self.records.as_ref().map_or("", |found| found.pointer.as_str()).to_owned() + pointer
     }
 }
 
-/// The whole document, or a part of it that is read on its own.
+/// The root that a pointer is relative to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Body,

@@ -1,26 +1,26 @@
-//! The proposal for line protocol as TOML.
+//! Writes the proposal for line protocol.
 
 use serde_json::Value;
 
-use super::apart::{self, Compared};
+use super::apart::{self, ComparedBody};
 use super::field::Fields;
 use super::sample::Sample;
-use super::tables::Tables;
+use super::tables::TomlWriter;
 use super::{device, time};
 use crate::settings::Format;
 
 pub(super) fn influx(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) -> String {
     let fields = Fields::of(lines);
     let comment = format!("{} lines of line protocol, {bad} that are none", fields.bodies);
-    let mut tables = Tables::new(topic, Format::Influx, &comment);
+    let mut tables = TomlWriter::new(topic, Format::Influx, &comment);
     let tags = only(&fields, |pointer| pointer.starts_with("/tags/"));
     let mut device = device::of_tags(sample, &tags);
     let numeric = |pointer: &&str| fields.by_pointer.get(*pointer).is_some_and(super::field::Field::is_numeric);
     let values: Vec<_> = fields.by_pointer.keys().map(String::as_str).filter(|it| it.starts_with("/fields/")).collect();
     let values: Vec<_> = values.into_iter().filter(numeric).collect();
-    // The name of the measurement is in the metric.
+    // The measurement is part of the metric name, so different measurements never clash.
     let same = |line: &Value| format!("{:?} {:?}", line.get("timestamp"), line.get("name"));
-    let bodies: Vec<_> = lines.iter().map(|line| Compared { place: line, body: line, same: same(line) }).collect();
+    let bodies: Vec<_> = lines.iter().map(|line| ComparedBody { place: line, body: line, group: same(line) }).collect();
     if device.from == "body"
         && let Some(apart) = apart::find(&bodies, &tags, &device, &values)
     {

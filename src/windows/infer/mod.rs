@@ -1,4 +1,4 @@
-//! `hotspare config init`: a proposal for `[input]` from sample records, with how sure it is, tried on the sample.
+//! `hotspare config init`: infers an `[input]` section from sample records and tests it on the sample.
 
 mod apart;
 mod device;
@@ -16,88 +16,90 @@ mod trial;
 mod values;
 mod zone;
 
-use json::{Decoded, Document, View};
+use json::{Decoding, Document, View};
 pub(crate) use sample::Sample;
 use serde_json::Value;
-use text::{Proposal, Records};
+use text::{Proposal, RecordCounts};
 use trial::Outcomes;
 
 use crate::formats::influx_to_json;
 
-/// A file that is one JSON array with more elements than this holds records, not one record.
+/// If the file is one JSON array with more elements than this, each element is a record.
 const ARRAY_OF_ONE_RECORD_MAX: usize = 100;
-/// Records on which each way to read them is tried.
+/// The number of records on which each alternative proposal is tested.
 const TRIED_MAX: usize = 500;
 
-/// Why there is no proposal.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// There is nothing to look at.
     #[error(
         "the sample has no record with a value; give some records as hotspare try reads them, or payloads one a line"
     )]
     Empty,
-    /// No format reads most of the records.
+    /// No format can parse the majority of the records.
     #[error(
         "of {records} records {json} are JSON and {influx} hold lines of line protocol; most must be of one format: json, senml or influx (CSV is not read)"
     )]
     UnknownFormat {
         /// Records with a value.
         records: usize,
-        /// So many of them are JSON.
+        /// Records that are valid JSON.
         json: usize,
-        /// So many of them have lines of line protocol.
+        /// Records that contain valid line protocol.
         influx: usize,
     },
-    /// The proposal itself is refused: a defect, please report it with the sample.
+    /// The generated settings are invalid. This is a bug.
     #[error("the proposal is refused: {0}")]
     Refused(String),
 }
 
-/// What the records of the sample are.
-enum Documents {
-    Json { documents: Vec<Document>, records: Records },
+/// The sample, parsed in its detected format.
+enum ParsedSample {
+    Json { documents: Vec<Document>, records: RecordCounts },
     Senml { documents: Vec<Value>, records: usize },
     Influx { lines: Vec<Value>, bad: usize },
 }
 
-/// Proposes a configuration from a file of samples: records as `hotspare try` reads them, payloads one a line, or one
-/// JSON document. `topic` is the name of the input topic. The text is TOML with a comment at each line.
-///
-/// # Errors
-/// [`ProposeError`] when the records are of no format.
+/// Proposes an `[input]` section for `topic`, as commented TOML. The file holds records in the format of `hotspare
+/// try`, one payload per line, or one JSON document.
 pub fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
     let sample = Sample::read(file, |elements| elements <= ARRAY_OF_ONE_RECORD_MAX);
-    let (tables, is_record_time) = match documents(&sample)? {
-        Documents::Json { documents, records } => {
+    let (tables, is_record_time) = match detect_format(&sample)? {
+        ParsedSample::Json { documents, records } => {
             let best = best(topic, &sample, records, documents)?;
             (best.text, best.is_record_time)
         }
-        Documents::Senml { documents, records } => (senml::text(topic, records, &senml::Packs::of(&documents)), false),
-        Documents::Influx { lines, bad } => (lines::influx(topic, bad, &sample, &lines), false),
+        ParsedSample::Senml { documents, records } => {
+            (senml::text(topic, records, &senml::Packs::of(&documents)), false)
+        }
+        ParsedSample::Influx { lines, bad } => (lines::influx(topic, bad, &sample, &lines), false),
     };
     let outcomes = Outcomes::of(&tables, &sample, is_record_time, usize::MAX)?;
-    Ok(trial::head(&sample, &outcomes) + &tables)
+    Ok(trial::header(&sample, &outcomes) + &tables)
 }
 
-/// Of the ways to read the documents the one that counts the most readings with measurements.
-fn best(topic: &str, sample: &Sample, records: Records, documents: Vec<Document>) -> Result<Proposal, ProposeError> {
+/// Tries each choice of `decode` and `records`, and returns the proposal that yields the most readings.
+fn best(
+    topic: &str,
+    sample: &Sample,
+    records: RecordCounts,
+    documents: Vec<Document>,
+) -> Result<Proposal, ProposeError> {
     let mut best: Option<(u64, Proposal)> = None;
-    for decoded in Decoded::all(documents) {
+    for decoded in Decoding::all(documents) {
         let arrays = std::iter::once(None).chain(decoded.arrays().into_iter().map(Some));
         for found in arrays {
             let is_array = found.is_some();
             let view = View::of(sample, &decoded.documents, found);
             let proposal = text::json(topic, records, &decoded, &view);
             let outcomes = Outcomes::of(&proposal.text, sample, proposal.is_record_time, TRIED_MAX)?;
-            // Elements that say whose or when they are, are readings; others may be details of one reading.
-            let weight = match (proposal.has_values, is_array, proposal.has_own) {
+            // Array elements with their own device or time are readings. Other elements may be details of one reading.
+            let weight = match (proposal.has_values, is_array, proposal.has_own_identity) {
                 (false, ..) => 0,
                 (true, false, _) => 10,
                 (true, true, true) => 15,
                 (true, true, false) => 5,
             };
-            let worth = outcomes.read() * weight;
+            let worth = outcomes.valid_readings() * weight;
             if best.as_ref().is_none_or(|(most, _)| worth > *most) {
                 best = Some((worth, proposal));
             }
@@ -106,7 +108,7 @@ fn best(topic: &str, sample: &Sample, records: Records, documents: Vec<Document>
     best.map(|(_, proposal)| proposal).ok_or(ProposeError::Empty)
 }
 
-fn documents(sample: &Sample) -> Result<Documents, ProposeError> {
+fn detect_format(sample: &Sample) -> Result<ParsedSample, ProposeError> {
     let values = || sample.records.iter().enumerate().filter_map(|(at, record)| Some((at, record.value.as_deref()?)));
     let records = values().count();
     if records == 0 {
@@ -120,9 +122,9 @@ fn documents(sample: &Sample) -> Result<Documents, ProposeError> {
         let documents: Vec<_> = documents.map(|(record, value)| Document { record, value }).collect();
         let packs = documents.iter().filter(|document| senml::is_pack(&document.value)).count();
         return Ok(if packs * 2 > json {
-            Documents::Senml { documents: documents.into_iter().map(|it| it.value).collect(), records }
+            ParsedSample::Senml { documents: documents.into_iter().map(|it| it.value).collect(), records }
         } else {
-            Documents::Json { documents, records: Records { records, json, many } }
+            ParsedSample::Json { documents, records: RecordCounts { records, json, many } }
         });
     }
     let (mut lines, mut bad, mut influx) = (Vec::new(), 0, 0);
@@ -132,7 +134,7 @@ fn documents(sample: &Sample) -> Result<Documents, ProposeError> {
         lines.extend(good);
     }
     if influx * 2 > records && lines.len() * 2 > bad {
-        return Ok(Documents::Influx { lines, bad });
+        return Ok(ParsedSample::Influx { lines, bad });
     }
     Err(ProposeError::UnknownFormat { records, json, influx })
 }

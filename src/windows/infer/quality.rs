@@ -1,30 +1,30 @@
-//! A field that says whether a reading is good.
+//! Infers a filter from a quality field.
 
-use super::field::{Field, has, last_token, plain, tokens};
+use super::field::{Field, has_word, last_token, normalized, tokens};
 use super::json::View;
 
 const NAMES: &str = "\
     quality q qualitycode isgood good isvalid valid validity statuscode opcquality dataquality valuequality \
     qualitystatus";
-/// Of OPC 192 is good; of OPC UA the status code 0 is.
+/// Values that mean good quality. Classic OPC uses 192. The OPC UA status code 0 is handled separately.
 const GOOD: &str = "good valid ok 192 true";
 
-/// Readings to keep.
+/// The inferred `[[input.keep]]` filter.
 #[derive(Debug)]
 pub(super) struct Quality {
     pub(super) pointer: String,
-    /// As TOML: what stands there for good readings.
+    /// The values that mark a good reading.
     pub(super) good: Vec<toml::Value>,
-    /// So many bodies have something else there.
+    /// The number of bodies with any other value.
     pub(super) bad: usize,
 }
 
-/// The place of the quality, if it is known what stands there for good readings.
+/// Finds a quality field that has a recognized good value.
 pub(super) fn of(view: &View<'_>) -> Option<Quality> {
     let of = |(pointer, field): (&str, &Field)| {
-        let name = plain(&last_token(pointer));
+        let name = normalized(&last_token(pointer));
         let is_whole = field.present == view.body.bodies && !field.is_in_array;
-        (has(NAMES, &name) && is_whole).then(|| at(view, pointer, name == "statuscode")).flatten()
+        (has_word(NAMES, &name) && is_whole).then(|| at(view, pointer, name == "statuscode")).flatten()
     };
     let mut all: Vec<_> = view.body.in_order().into_iter().filter_map(of).collect();
     all.sort_by_key(|quality| tokens(&quality.pointer).len());
@@ -34,8 +34,8 @@ pub(super) fn of(view: &View<'_>) -> Option<Quality> {
 fn at(view: &View<'_>, pointer: &str, is_status: bool) -> Option<Quality> {
     let (mut good, mut bad) = (Vec::new(), 0);
     for found in view.bodies.iter().filter_map(|body| body.value.pointer(pointer)) {
-        let text = plain(&found.to_string());
-        let is_good = has(GOOD, &text) || (is_status && text == "0");
+        let text = normalized(&found.to_string());
+        let is_good = has_word(GOOD, &text) || (is_status && text == "0");
         if !is_good {
             bad += 1;
             continue;

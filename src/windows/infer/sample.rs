@@ -1,4 +1,4 @@
-//! A file of samples to records: lines as `hotspare try` reads them, payloads one a line, or one JSON document.
+//! Reads a sample file: records in the format of `hotspare try`, one payload per line, or one JSON document.
 
 use std::convert::Infallible;
 use std::io;
@@ -7,19 +7,17 @@ use hotspare_types::Offset;
 
 use crate::formats::InputRecord;
 use crate::payload_file;
-use crate::record_file::{Line, OwnRecord};
+use crate::record_file::{FileRecord, Line};
 
-/// The records of a file.
 #[derive(Debug)]
 pub(crate) struct Sample {
     pub(crate) records: Vec<SampleRecord>,
-    /// How the file was read, for people.
+    /// A description of the detected file layout.
     pub(crate) how: &'static str,
     /// Whether the file has timestamps, keys and headers, not payloads only.
-    pub(super) is_whole: bool,
+    pub(super) has_metadata: bool,
 }
 
-/// A record with bytes of its own.
 #[derive(Debug)]
 pub(crate) struct SampleRecord {
     pub(super) timestamp_ms: i64,
@@ -33,8 +31,8 @@ impl SampleRecord {
         Self { timestamp_ms: -1, key: None, headers: Vec::new(), value: Some(value) }
     }
 
-    fn of(record: OwnRecord<'_>) -> Self {
-        let OwnRecord { timestamp_ms, key, value, headers, .. } = record;
+    fn of(record: FileRecord<'_>) -> Self {
+        let FileRecord { timestamp_ms, key, value, headers, .. } = record;
         Self { timestamp_ms, key: key.map(Into::into), headers, value: value.map(Into::into) }
     }
 
@@ -51,24 +49,24 @@ impl SampleRecord {
 }
 
 impl Sample {
-    /// The function says of a file that is one JSON array of so many elements whether that is one record.
+    /// If the file is one JSON array, `is_one_record` decides from its length whether it is a single record.
     pub(crate) fn read(bytes: &[u8], is_one_record: impl Fn(usize) -> bool) -> Self {
-        // kcat prints the bytes of headers as they are, and those of Azure are no text.
+        // kcat prints raw header bytes, and Azure headers are not UTF-8.
         let text = String::from_utf8_lossy(bytes);
         let text_lines = text.as_bytes().split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         let parsed: Result<Vec<_>, _> = text_lines.map(Line::parse).collect();
         if let Ok(parsed) = parsed {
             let record = |line| if let Line::Record(_, record) = line { Some(SampleRecord::of(*record)) } else { None };
             let records = parsed.into_iter().filter_map(record).collect();
-            return Self { records, how: "records, as hotspare try reads them", is_whole: true };
+            return Self { records, how: "records, as hotspare try reads them", has_metadata: true };
         }
         let mut records = Vec::new();
         let how = payload_file::read(&mut io::Cursor::new(bytes), is_one_record, |payload| {
             records.push(SampleRecord::payload(payload.to_vec()));
             Ok::<_, Infallible>(())
         });
-        // Bytes in memory can always be read.
+        // Reading from memory cannot fail.
         let Ok(how) = how.unwrap_or(Ok("payloads"));
-        Self { records, how, is_whole: false }
+        Self { records, how, has_metadata: false }
     }
 }

@@ -4,27 +4,27 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::tables::{Tables, quoted};
+use super::tables::{TomlWriter, quoted};
 use crate::settings::Format;
 
-/// Texts at which full names are cut, tried in this order.
+/// The separators to try between device and metric, in order.
 const SEPARATORS: [&str; 5] = ["::", "/", ":", "_", "-"];
-/// Fields that make an object a record of a pack.
+/// Fields that identify an object as a SenML record.
 const FIELDS: [&str; 9] = ["bn", "bt", "bu", "bv", "v", "vb", "vs", "vd", "s"];
 
-/// What is in some packs.
+/// Statistics of the sample packs.
 #[derive(Debug, Default)]
 pub(super) struct Packs {
     pub(super) packs: usize,
     pub(super) with_base_name: usize,
     pub(super) with_time: usize,
-    /// Names without a base name, with how often.
+    /// The frequency of each value of `n`.
     pub(super) names: BTreeMap<String, usize>,
     pub(super) booleans: usize,
     pub(super) numbers: usize,
 }
 
-/// Whether that is a pack, and not another array.
+/// Whether the document looks like a SenML pack.
 pub(super) fn is_pack(document: &Value) -> bool {
     let is_field = |object: &Value, names: &[&str]| names.iter().any(|name| object.get(name).is_some());
     document.as_array().is_some_and(|records| {
@@ -55,7 +55,7 @@ impl Packs {
         packs
     }
 
-    /// The text at which full names are to be cut; None: base names are the devices.
+    /// The separator between device and metric. `None` if the base name is the device.
     pub(super) fn split(&self) -> Option<&'static str> {
         if self.with_base_name * 2 > self.packs {
             return None;
@@ -72,10 +72,10 @@ impl Packs {
     }
 }
 
-/// The proposal for packs as TOML.
+/// Writes the proposal for SenML.
 pub(super) fn text(topic: &str, records: usize, packs: &Packs) -> String {
     let comment = format!("packs of SenML: {} of {records} values are JSON", packs.packs);
-    let mut tables = Tables::new(topic, Format::Senml, &comment);
+    let mut tables = TomlWriter::new(topic, Format::Senml, &comment);
     if packs.booleans > 0 {
         tables.note(&format!("booleans = true would count {} values vb as 1 and 0", packs.booleans));
     }

@@ -1,4 +1,4 @@
-//! A TOML text, line by line, with a comment at each line that says what speaks for it.
+//! Writes a proposal as TOML, with the evidence for each setting in a comment.
 
 use super::device::Device;
 use super::field::Field;
@@ -6,10 +6,9 @@ use super::names;
 use super::time::Time;
 use crate::settings::{Encoding, Format, TimeUnit};
 
-/// A configuration that grows.
-pub(super) struct Tables(pub(super) String);
+pub(super) struct TomlWriter(pub(super) String);
 
-impl Tables {
+impl TomlWriter {
     pub(super) fn new(topic: &str, format: Format, comment: &str) -> Self {
         let name = match format {
             Format::Json => "json",
@@ -111,7 +110,7 @@ impl Tables {
         self.set("zone", &quoted(&zone.name), &comment);
     }
 
-    /// What means that nothing was measured.
+    /// Writes `missing` and `missing_text`.
     pub(super) fn missing(&mut self, field: &Field) {
         let (sentinels, numbers) = (field.sentinels(), field.numbers.len());
         if !sentinels.is_empty() {
@@ -121,9 +120,9 @@ impl Tables {
             );
             self.set("missing", &toml::Value::from(sentinels).to_string(), &comment);
         }
-        // Where most texts are no numbers, other things send their states there.
-        let is_odd = |text: &&str| field.is_numeric() || names::is_no_value(text);
-        let odd: Vec<_> = field.odd_texts().into_iter().filter(is_odd).take(10).map(str::to_owned).collect();
+        // In a mostly non-numeric field, strings are states such as "on". Only known markers mean "missing" there.
+        let is_odd = |text: &&str| field.is_numeric() || names::is_missing_marker(text);
+        let odd: Vec<_> = field.non_numeric_texts().into_iter().filter(is_odd).take(10).map(str::to_owned).collect();
         if !odd.is_empty() {
             self.set("missing_text", &toml::Value::from(odd).to_string(), "UNSURE: texts beside the numbers");
         }

@@ -1,43 +1,42 @@
-//! The proposal for JSON records as TOML.
+//! Writes the proposal for JSON records.
 
-use super::apart::{self, Compared};
+use super::apart::{self, ComparedBody};
 use super::device::{self, Device};
-use super::json::{Body, Decoded, Part, View};
+use super::json::{Body, Decoding, Part, View};
 use super::quality;
-use super::tables::{Tables, quoted};
+use super::tables::{TomlWriter, quoted};
 use super::time::{self, Time};
 use super::values::{self, Value, Values};
 use crate::settings::Format;
 
-/// Pointers of numbers that are left out, as far as they are listed.
-const ASIDES_LISTED: usize = 12;
+/// The maximum number of excluded fields listed per reason.
+const EXCLUSIONS_LISTED_MAX: usize = 12;
 
-/// How the records of a sample hold JSON.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Records {
+pub(super) struct RecordCounts {
     pub(super) records: usize,
-    /// So many are JSON.
+    /// Records that are valid JSON.
     pub(super) json: usize,
-    /// So many hold several documents.
+    /// Records that hold several documents.
     pub(super) many: usize,
 }
 
-/// A configuration and what speaks for it.
+/// Proposed TOML, with the facts used to rank it.
 pub(super) struct Proposal {
     pub(super) text: String,
-    /// Whether the values are measurements as far as one can tell.
+    /// Whether any field looks like a measurement.
     pub(super) has_values: bool,
     /// Whether each body has a device, a time or a metric of its own.
-    pub(super) has_own: bool,
+    pub(super) has_own_identity: bool,
     pub(super) is_record_time: bool,
 }
 
-pub(super) fn json(topic: &str, records: Records, decoded: &Decoded, view: &View<'_>) -> Proposal {
+pub(super) fn json(topic: &str, records: RecordCounts, decoded: &Decoding, view: &View<'_>) -> Proposal {
     let (device, time) = (device::of_json(view), time::of_json(view));
     let values = values::of(view, &device, &time);
-    let device = whole_device(view, device, &time, &values);
-    let Records { records, json, many } = records;
-    let mut tables = Tables::new(topic, Format::Json, &format!("{json} of {records} values are JSON"));
+    let device = disambiguate_device(view, device, &time, &values);
+    let RecordCounts { records, json, many } = records;
+    let mut tables = TomlWriter::new(topic, Format::Json, &format!("{json} of {records} values are JSON"));
     let documents = decoded.documents.len();
     if many > 0 {
         tables.set("documents", "\"many\"", &format!("{many} of {records} values hold several documents"));
@@ -66,18 +65,20 @@ pub(super) fn json(topic: &str, records: Records, decoded: &Decoded, view: &View
     write_absent_times(&mut tables, view, &time, &values);
     write_values(&mut tables, view, &values);
     write_quality(&mut tables, view);
-    write_asides(&mut tables, &values);
+    write_exclusions(&mut tables, &values);
     Proposal {
         text: tables.0,
         has_values: !values.values.is_empty(),
-        has_own: values.name_pointer.is_some() || (device.is_found && device.from == "body") || time.from == "body",
+        has_own_identity: values.name_pointer.is_some()
+            || (device.is_found && device.from == "body")
+            || time.from == "body",
         is_record_time: time.from == "record",
     }
 }
 
-/// The device with all that tells readings apart which the values' names do not.
-fn whole_device(view: &View<'_>, device: Device, time: &Time, values: &Values<'_>) -> Device {
-    let device = if values.are_nameless() { device.whole() } else { device };
+/// Extends the device name if readings of different series would otherwise be merged.
+fn disambiguate_device(view: &View<'_>, device: Device, time: &Time, values: &Values<'_>) -> Device {
+    let device = if values.are_nameless() { device.without_shared_segment() } else { device };
     let (part, fields) = match (device.from.as_str(), &view.document) {
         ("document", Some(fields)) => (Part::Document, fields),
         ("body", _) => (Part::Body, &view.body),
@@ -87,9 +88,9 @@ fn whole_device(view: &View<'_>, device: Device, time: &Time, values: &Values<'_
         && let Some(name) = values::name_beside(fields, pointer)
     {
         let comment = format!("{}; {name:?} says what was measured, and stands outside of the array", device.comment);
-        return device.and(name, comment);
+        return device.with_pointer(name, comment);
     }
-    // The name of the metric tells the readings apart already.
+    // The metric name already separates the series.
     if values.name_pointer.is_some() {
         return device;
     }
@@ -98,10 +99,10 @@ fn whole_device(view: &View<'_>, device: Device, time: &Time, values: &Values<'_
         Some(pointer) => body.at(time_part, pointer).map_or(String::new(), ToString::to_string),
         None => body.record.timestamp_ms.to_string(),
     };
-    let bodies = view.bodies.iter().map(|body| Compared {
+    let bodies = view.bodies.iter().map(|body| ComparedBody {
         place: if part == Part::Document { body.document } else { body.value },
         body: body.value,
-        same: same(body),
+        group: same(body),
     });
     let pointers: Vec<_> = values.values.iter().map(|value| value.pointer).collect();
     match apart::find(&bodies.collect::<Vec<_>>(), fields, &device, &pointers) {
@@ -110,7 +111,7 @@ fn whole_device(view: &View<'_>, device: Device, time: &Time, values: &Values<'_
     }
 }
 
-fn write_absent_times(tables: &mut Tables, view: &View<'_>, time: &Time, values: &Values<'_>) {
+fn write_absent_times(tables: &mut TomlWriter, view: &View<'_>, time: &Time, values: &Values<'_>) {
     let Some(pointer) = &time.pointer else { return };
     let part = if time.from == "document" { Part::Document } else { Part::Body };
     let is_absent = |body: &&Body<'_>| body.at(part, pointer).is_none_or(serde_json::Value::is_null);
@@ -120,7 +121,7 @@ fn write_absent_times(tables: &mut Tables, view: &View<'_>, time: &Time, values:
     }
 }
 
-fn write_values(tables: &mut Tables, view: &View<'_>, values: &Values<'_>) {
+fn write_values(tables: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
     if let Some(object) = &values.members_of {
         tables.table("[[input.value]]");
         tables.set("pointer", &quoted(object), "the object with the measurements");
@@ -156,7 +157,7 @@ fn write_values(tables: &mut Tables, view: &View<'_>, values: &Values<'_>) {
     }
 }
 
-fn write_value(tables: &mut Tables, view: &View<'_>, value: &Value<'_>, values: &Values<'_>) {
+fn write_value(tables: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, values: &Values<'_>) {
     let Value { metric, pointer, field } = value;
     let sentinels = field.sentinels();
     tables.table("[[input.value]]");
@@ -177,13 +178,13 @@ fn write_value(tables: &mut Tables, view: &View<'_>, value: &Value<'_>, values: 
     };
     let (numbers, bodies) = (field.numbers.len(), view.body.bodies);
     tables.set("pointer", &quoted(pointer), &format!("a number in {numbers} of {bodies} bodies{in_texts}{range}"));
-    // Metrics of one place have different ranges: what is far from one is usual for another.
+    // Skip sentinel detection if several metrics share the field: an outlier for one may be normal for another.
     if values.name_pointer.is_none() {
         tables.missing(field);
     }
 }
 
-fn write_quality(tables: &mut Tables, view: &View<'_>) {
+fn write_quality(tables: &mut TomlWriter, view: &View<'_>) {
     let Some(quality) = quality::of(view) else { return };
     let good = toml::Value::from(quality.good).to_string();
     if quality.bad > 0 {
@@ -200,16 +201,16 @@ fn write_quality(tables: &mut Tables, view: &View<'_>) {
     }
 }
 
-fn write_asides(tables: &mut Tables, values: &Values<'_>) {
-    if !values.asides.is_empty() {
+fn write_exclusions(tables: &mut TomlWriter, values: &Values<'_>) {
+    if !values.excluded.is_empty() {
         tables.note("");
         tables.note("Numbers that are left out:");
     }
-    for (why, pointers) in &values.asides {
-        let mut listed = pointers.iter().take(ASIDES_LISTED).copied().collect::<Vec<_>>().join(" ");
-        if pointers.len() > ASIDES_LISTED {
-            listed += &format!(" and {} more", pointers.len() - ASIDES_LISTED);
+    for (why, pointers) in &values.excluded {
+        let mut listed = pointers.iter().take(EXCLUSIONS_LISTED_MAX).copied().collect::<Vec<_>>().join(" ");
+        if pointers.len() > EXCLUSIONS_LISTED_MAX {
+            listed += &format!(" and {} more", pointers.len() - EXCLUSIONS_LISTED_MAX);
         }
-        tables.note(&format!("  {}: {listed}", why.what()));
+        tables.note(&format!("  {}: {listed}", why.description()));
     }
 }

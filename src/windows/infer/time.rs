@@ -1,8 +1,8 @@
-//! Which place holds the time of a reading, in which unit, and of which zone.
+//! Infers the time field, its unit and its zone.
 
 use jiff::tz::TimeZone;
 
-use super::field::{Field, Fields, has, last_token, plain, position, text_of, tokens};
+use super::field::{Field, Fields, has_word, last_token, normalized, position, text_of, tokens};
 use super::json::{Body, Part, View};
 use super::names;
 use super::zone::{self, Zone};
@@ -10,57 +10,57 @@ use crate::formats::instant::TimeError;
 use crate::formats::{instant, number};
 use crate::settings::TimeUnit;
 
-/// Names of times, the surest first.
+/// Names of time fields, most reliable first.
 const TIME_NAMES: &str = "\
     ts timestamp time datetime eventtime devicetime fixtime measuredat observedat recordedat readat sampledat sourcetimestamp \
     phenomenontime resulttime timeinseconds lastupdated lastchanged lastseen timefired receivedat publishedat \
     publishreceivedat updatedat enqueuedtime eventenqueuedutctime enqueuedtimeutc servertimestamp createdat created updated modified inserted date \
     epoch tsms timestampms t at when";
-/// After the ranks of all known names, and after all of these.
+/// Unknown names rank after all `TIME_NAMES`, and metadata fields rank last.
 const UNKNOWN_RANK: usize = 100;
-const ASIDE_RANK: usize = 200;
+const METADATA_RANK: usize = 200;
 /// 2000-01-01 and 2100-01-01.
 const PLAUSIBLE_MS: std::ops::Range<i64> = 946_684_800_000..4_102_444_800_000;
-/// A time that is so far from that of its record is perhaps that of something else. Local times are up to 14 hours away.
+/// A time further than this from the Kafka timestamp is probably not the event time. Zone offsets add up to 14 hours.
 const NEAR_MS: u64 = 36 * 3_600_000;
-/// Bodies that are compared with their records.
+/// The maximum number of bodies whose time is compared with the Kafka timestamp.
 const COMPARED_MAX: usize = 500;
 
-/// Where the time stands.
+/// The inferred `[input.time]` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Time {
     pub(super) from: String,
     pub(super) pointer: Option<String>,
     pub(super) unit: Option<TimeUnit>,
-    /// So many texts are without an offset.
+    /// The number of times without an offset.
     pub(super) local: usize,
     pub(super) zone: Option<Zone>,
     pub(super) comment: String,
 }
 
 impl Time {
-    /// Whether it stands there in the body.
+    /// Whether the time uses this pointer into the body.
     pub(super) fn is_at(&self, pointer: &str) -> bool {
         self.from == "body" && self.pointer.as_deref() == Some(pointer)
     }
 }
 
-/// How the texts and numbers of a field read as times.
-struct Readable {
+/// How many values of a field parse as times, and in which units.
+struct TimeStats {
     times: usize,
     local: usize,
     units: Vec<(TimeUnit, usize)>,
 }
 
-impl Readable {
-    /// Numbers as large as times in milliseconds are hardly ever anything else.
-    fn is_long(&self) -> bool {
+impl TimeStats {
+    /// Whether all numbers are in milliseconds or finer. Numbers that large are almost always times.
+    fn is_subsecond(&self) -> bool {
         !self.units.is_empty() && self.units.iter().all(|(unit, _)| *unit != TimeUnit::S)
     }
 }
 
-fn readable(field: &Field) -> Readable {
-    let mut found = Readable { times: 0, local: 0, units: Vec::new() };
+fn time_stats(field: &Field) -> TimeStats {
+    let mut found = TimeStats { times: 0, local: 0, units: Vec::new() };
     for (text, count) in &field.texts {
         let text = text.trim();
         if !number::is_number_text(text) {
@@ -85,31 +85,33 @@ fn readable(field: &Field) -> Readable {
     found
 }
 
-/// The unit by which a number is of this century.
+/// Finds the unit that puts the number between the years 2000 and 2100.
 fn of_number(text: &str) -> Option<(TimeUnit, i64)> {
     let units = [TimeUnit::S, TimeUnit::Ms, TimeUnit::Us, TimeUnit::Ns];
     let times = units.into_iter().filter_map(|unit| Some((unit, instant::from_number(text, unit).ok()?)));
     times.into_iter().find(|(_, time_ms)| PLAUSIBLE_MS.contains(time_ms))
 }
 
-/// A place of times.
+/// A field that may hold the event time.
 struct Candidate<'f> {
     from: Part,
     pointer: &'f str,
     field: &'f Field,
     fields: &'f Fields,
-    readable: Readable,
-    /// The less the better.
+    readable: TimeStats,
+    /// A lower rank means higher confidence.
     rank: (bool, usize, bool, usize),
 }
 
-/// The time, from the body or elsewhere.
+/// Looks for the time in the body, then in the document, and falls back to the Kafka timestamp.
 pub(super) fn of_json(view: &View<'_>) -> Time {
     let mut all = candidates(view, Part::Body, &view.body);
     if all.is_empty() {
         all.extend(view.document.iter().flat_map(|document| candidates(view, Part::Document, document)));
     }
-    all.into_iter().min_by_key(|candidate| candidate.rank).map_or_else(|| of_record(view), |best| found(view, &best))
+    all.into_iter()
+        .min_by_key(|candidate| candidate.rank)
+        .map_or_else(|| of_record(view), |best| of_candidate(view, &best))
 }
 
 fn of_record(view: &View<'_>) -> Time {
@@ -128,33 +130,33 @@ fn of_record(view: &View<'_>) -> Time {
 
 fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields) -> Vec<Candidate<'f>> {
     let of = |(pointer, field): (&'f str, &'f Field)| {
-        let readable = readable(field);
+        let readable = time_stats(field);
         let texts: usize = field.texts.values().sum();
         if readable.times * 2 <= texts || field.present * 2 <= fields.bodies {
             return None;
         }
-        let name = plain(&last_token(pointer));
+        let name = normalized(&last_token(pointer));
         let is_near = is_near(view, from, pointer);
         let is_named = name.contains("time") || name.contains("date") || name.contains("stamp") || name.ends_with("at");
         let rank = match position(TIME_NAMES, &name) {
             Some(rank) => rank,
             None if is_named => UNKNOWN_RANK,
-            // Another number that is by chance as large as a time is not that of its record.
-            None if readable.units.is_empty() || readable.is_long() || is_near == Some(true) => UNKNOWN_RANK + 1,
+            // Any number may look like epoch seconds by chance, so it must also be near the Kafka timestamp.
+            None if readable.units.is_empty() || readable.is_subsecond() || is_near == Some(true) => UNKNOWN_RANK + 1,
             None => return None,
         };
         let is_aside = field.is_in_array || names::is_about_message(pointer);
-        let rank = if is_aside { rank + ASIDE_RANK } else { rank };
-        let is_outside = names::within(pointer) == names::Within::Nothing;
+        let rank = if is_aside { rank + METADATA_RANK } else { rank };
+        let is_outside = names::container(pointer) == names::Container::Nothing;
         let rank = (is_near == Some(false), rank, is_outside, tokens(pointer).len());
         Some(Candidate { from, pointer, field, fields, readable, rank })
     };
     fields.in_order().into_iter().filter_map(of).collect()
 }
 
-/// Whether most of the times are near those of their records; None when there is nothing to compare with.
+/// Whether most times are near their Kafka timestamps. `None` if the sample has no timestamps.
 fn is_near(view: &View<'_>, from: Part, pointer: &str) -> Option<bool> {
-    let times = compared(view, from, pointer);
+    let times = with_record_times(view, from, pointer);
     let near = |(text, record_ms): &&(String, i64)| {
         let time_ms = of_number(text).map(|(_, time_ms)| time_ms);
         let time_ms = time_ms.or_else(|| instant::from_iso(text, Some(&TimeZone::UTC)).ok());
@@ -163,8 +165,8 @@ fn is_near(view: &View<'_>, from: Part, pointer: &str) -> Option<bool> {
     (!times.is_empty()).then(|| times.iter().filter(near).count() * 2 > times.len())
 }
 
-/// Texts with the times of their records.
-fn compared(view: &View<'_>, from: Part, pointer: &str) -> Vec<(String, i64)> {
+/// Pairs the values of a field with their Kafka timestamps.
+fn with_record_times(view: &View<'_>, from: Part, pointer: &str) -> Vec<(String, i64)> {
     let step = view.bodies.len() / COMPARED_MAX + 1;
     let of = |body: &Body<'_>| {
         let text = text_of(body.at(from, pointer)?)?;
@@ -173,7 +175,7 @@ fn compared(view: &View<'_>, from: Part, pointer: &str) -> Vec<(String, i64)> {
     view.bodies.iter().step_by(step).filter_map(of).collect()
 }
 
-fn found(view: &View<'_>, best: &Candidate<'_>) -> Time {
+fn of_candidate(view: &View<'_>, best: &Candidate<'_>) -> Time {
     let Candidate { from, pointer, field, fields, readable, .. } = best;
     let unit = match readable.units.as_slice() {
         [] => None,
@@ -191,7 +193,7 @@ fn found(view: &View<'_>, best: &Candidate<'_>) -> Time {
         "{} of {texts} read as times, {kind}; in {} of {} {parts}",
         readable.times, field.present, fields.bodies
     );
-    let zone = if readable.local > 0 { zone::find(&compared(view, *from, pointer)) } else { None };
+    let zone = if readable.local > 0 { zone::find(&with_record_times(view, *from, pointer)) } else { None };
     Time {
         from: from.name().to_owned(),
         pointer: Some((*pointer).to_owned()),
@@ -202,10 +204,10 @@ fn found(view: &View<'_>, best: &Candidate<'_>) -> Time {
     }
 }
 
-/// The time of lines of line protocol.
+/// Infers the time unit of line protocol.
 pub(super) fn of_lines(timestamps: Option<&Field>, lines: usize) -> Time {
     let with = timestamps.map_or(0, |field| field.present);
-    let units = timestamps.map(|field| readable(field).units).unwrap_or_default();
+    let units = timestamps.map(|field| time_stats(field).units).unwrap_or_default();
     let unit = match units.as_slice() {
         [] => None,
         [(unit, _)] => Some(*unit),
@@ -216,12 +218,12 @@ pub(super) fn of_lines(timestamps: Option<&Field>, lines: usize) -> Time {
     Time { from: "body".to_owned(), pointer, unit, local: 0, zone: None, comment }
 }
 
-/// Whether all that stands there are times, under a name of times or by their size.
+/// Whether the field holds times, judging by its values and by its name or magnitude.
 pub(super) fn is_other_time(pointer: &str, field: &Field) -> bool {
-    let name = plain(&last_token(pointer));
-    let is_named = has(TIME_NAMES, &name)
+    let name = normalized(&last_token(pointer));
+    let is_named = has_word(TIME_NAMES, &name)
         || ["time", "date", "stamp"].iter().any(|part| name.contains(part))
         || name.ends_with("at");
-    let readable = readable(field);
-    (is_named || readable.is_long()) && readable.times * 2 > field.texts.values().sum::<usize>()
+    let readable = time_stats(field);
+    (is_named || readable.is_subsecond()) && readable.times * 2 > field.texts.values().sum::<usize>()
 }

@@ -1,4 +1,4 @@
-//! A proposal is tried on the records that it was made from.
+//! Tests a proposal on its sample.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use super::sample::Sample;
 use crate::settings::{Semantics, SemanticsError};
 use crate::store::Store;
 
-/// As many records as `hotspare try` commits at once.
+/// The same batch size as in `hotspare try`.
 const BATCH_RECORDS: u64 = 1000;
-/// Payloads have no timestamp of a record: any time will do to see whether all else is right.
-const SOME_TIME_MS: i64 = 1_704_067_200_000;
+/// Stands in for the Kafka timestamp, which bare payloads lack.
+const PLACEHOLDER_TIME_MS: i64 = 1_704_067_200_000;
 
-/// What became of the sample's readings under a proposal.
+/// The outcomes of the sample's readings under a proposal.
 pub(super) struct Outcomes {
     records: u64,
-    /// By name.
+    /// Keyed by outcome or rejection reason.
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Outcomes {
-    /// Tries a proposal on the first records. `is_record_time`: the readings get the times of their records.
+    /// Runs a proposal on the first `records_max` records. `is_record_time` says that it uses the Kafka timestamp.
     pub(super) fn of(
         tables: &str,
         sample: &Sample,
@@ -38,8 +38,8 @@ impl Outcomes {
         let mut store = Store::new(Arc::new(semantics), PartitionId(0));
         for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
             let mut record = record.at(offset);
-            if is_record_time && !sample.is_whole {
-                record.timestamp_ms = SOME_TIME_MS;
+            if is_record_time && !sample.has_metadata {
+                record.timestamp_ms = PLACEHOLDER_TIME_MS;
             }
             store.apply(&record);
             if store.pending().records >= BATCH_RECORDS {
@@ -61,14 +61,14 @@ impl Outcomes {
         Ok(Self { records: counters.records, counts })
     }
 
-    /// Readings with device, time and value.
-    pub(super) fn read(&self) -> u64 {
+    /// The number of readings with a valid device, time and value.
+    pub(super) fn valid_readings(&self) -> u64 {
         ["counted", "late"].iter().filter_map(|name| self.counts.get(name)).sum()
     }
 }
 
-/// What the proposal is made of and what it gave.
-pub(super) fn head(sample: &Sample, outcomes: &Outcomes) -> String {
+/// The comment above the proposal, which summarizes the sample and the test result.
+pub(super) fn header(sample: &Sample, outcomes: &Outcomes) -> String {
     let counts: Vec<_> = outcomes.counts.iter().map(|(name, count)| format!("{name} {count}")).collect();
     let total: u64 = outcomes.counts.values().sum();
     let mut head = format!(
@@ -77,7 +77,7 @@ pub(super) fn head(sample: &Sample, outcomes: &Outcomes) -> String {
         sample.how,
         counts.join(", ")
     );
-    if !sample.is_whole {
+    if !sample.has_metadata {
         head += "# The sample has no keys, headers and timestamps of records: future times were not looked for.\n";
     }
     head + "# Look at each line, above all at those that are UNSURE; then see each reading with `hotspare try --explain`.\n\n"

@@ -1,17 +1,17 @@
-//! Which places hold measurements, and what the metrics are called.
+//! Infers the measurement fields and their metric names.
 
 use std::collections::BTreeMap;
 
 use super::device::Device;
-use super::field::{Field, Fields, last_token, parent, plain, tokens};
+use super::field::{Field, Fields, last_token, normalized, parent, tokens};
 use super::json::View;
-use super::names::{self, Aside, Within};
+use super::names::{self, Container, Exclusion};
 use super::time::{self, Time};
 
-/// An object whose members are at least so many is not listed.
+/// An object with more measurements than this gets `members = true` instead of a list.
 const LISTED_MAX: usize = 30;
 
-/// A place with a measurement.
+/// A field that holds a measurement.
 #[derive(Clone, Debug)]
 pub(super) struct Value<'f> {
     pub(super) metric: String,
@@ -19,18 +19,18 @@ pub(super) struct Value<'f> {
     pub(super) field: &'f Field,
 }
 
-/// The measurements of bodies.
+/// The inferred `[[input.value]]` settings.
 #[derive(Debug, Default)]
 pub(super) struct Values<'f> {
     pub(super) values: Vec<Value<'f>>,
-    /// A place that says what was measured.
+    /// The field that holds the metric name.
     pub(super) name_pointer: Option<(&'f str, &'f Field)>,
-    /// All values are members of this object, and other devices may have others.
+    /// The object to read with `members = true`, because devices may send different members.
     pub(super) members_of: Option<String>,
-    /// True and false, which count only if the configuration says so.
+    /// Boolean fields, which count only with `booleans = true`.
     pub(super) booleans: Vec<Value<'f>>,
-    /// Numbers that are no measurements.
-    pub(super) asides: BTreeMap<Aside, Vec<&'f str>>,
+    /// Numeric fields that are not measurements, by reason.
+    pub(super) excluded: BTreeMap<Exclusion, Vec<&'f str>>,
 }
 
 impl Values<'_> {
@@ -39,7 +39,7 @@ impl Values<'_> {
         self.values.iter().any(|value| body.pointer(value.pointer).is_some())
     }
 
-    /// Whether nothing in the bodies says what the values are.
+    /// Whether all values have generic names and no field holds the metric name.
     pub(super) fn are_nameless(&self) -> bool {
         let is_nameless =
             |value: &Value<'_>| value.pointer.is_empty() || names::is_value_name(&last_token(value.pointer));
@@ -49,37 +49,39 @@ impl Values<'_> {
     }
 }
 
-type Place<'f> = (&'f str, &'f Field);
+type FieldRef<'f> = (&'f str, &'f Field);
 
-/// The measurements that the names and the numbers speak for.
+/// Selects the measurements by field names and values.
 pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values<'f> {
     let devices: usize =
         device.pointers.first().and_then(|it| view.body.by_pointer.get(it)).map_or(1, |it| it.texts.len());
-    let all: Vec<Place<'f>> = view.body.in_order();
-    let is_free = |(pointer, field): &Place<'f>| !device.is_at(pointer) && !time.is_at(pointer) && !field.is_in_array;
-    let free: Vec<Place<'f>> = all.iter().copied().filter(is_free).collect();
+    let all: Vec<FieldRef<'f>> = view.body.in_order();
+    let is_free =
+        |(pointer, field): &FieldRef<'f>| !device.is_at(pointer) && !time.is_at(pointer) && !field.is_in_array;
+    let free: Vec<FieldRef<'f>> = all.iter().copied().filter(is_free).collect();
     let mut found = Values::default();
     let mut places = Vec::new();
     for (pointer, field) in free.iter().copied().filter(is_numeric) {
-        match why_aside(view, (pointer, field), devices) {
-            Some(why) => found.asides.entry(why).or_default().push(pointer),
+        match why_excluded(view, (pointer, field), devices) {
+            Some(why) => found.excluded.entry(why).or_default().push(pointer),
             None => places.push((pointer, field)),
         }
     }
-    let is_best = best(&places, &all);
+    let is_best = measurement_filter(&places, &all);
     let (best, others): (Vec<_>, Vec<_>) = places.into_iter().partition(|place| is_best(place));
-    found.asides.entry(Aside::Beside).or_default().extend(others.iter().map(|(pointer, _)| *pointer));
-    found.asides.retain(|_, pointers| !pointers.is_empty());
+    found.excluded.entry(Exclusion::OutsidePayload).or_default().extend(others.iter().map(|(pointer, _)| *pointer));
+    found.excluded.retain(|_, pointers| !pointers.is_empty());
     found.name_pointer = name_pointer(&best, &free);
     found.members_of = members_of(view, &best, found.name_pointer.is_some());
-    let is_flag = |(pointer, field): &Place<'_>| {
-        field.booleans * 2 > field.present && names::aside(&view.whole(pointer), field).is_none()
+    let is_flag = |(pointer, field): &FieldRef<'_>| {
+        field.booleans * 2 > field.present && names::exclusion(&view.document_pointer(pointer), field).is_none()
     };
-    let is_within =
-        |(pointer, _): &Place<'_>| best.iter().all(|(value, _)| names::within(value) <= names::within(pointer));
+    let is_within = |(pointer, _): &FieldRef<'_>| {
+        best.iter().all(|(value, _)| names::container(value) <= names::container(pointer))
+    };
     let flags: Vec<_> = free.iter().copied().filter(is_flag).filter(is_within).collect();
     let mut metrics = metrics(&best.iter().chain(&flags).map(|(pointer, _)| *pointer).collect::<Vec<_>>()).into_iter();
-    let mut named = |places: Vec<Place<'f>>| -> Vec<Value<'f>> {
+    let mut named = |places: Vec<FieldRef<'f>>| -> Vec<Value<'f>> {
         let named = places.into_iter().zip(metrics.by_ref());
         named.map(|((pointer, field), metric)| Value { metric, pointer, field }).collect()
     };
@@ -88,31 +90,31 @@ pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values
     found
 }
 
-/// Under a name such as `value` or `state` things send what they have: numbers, `on` and `off`.
-fn is_numeric((pointer, field): &Place<'_>) -> bool {
+/// Also accepts fields such as `value` or `state`, which often mix numbers with `on` and `off`.
+fn is_numeric((pointer, field): &FieldRef<'_>) -> bool {
     let name = last_token(pointer);
     field.is_numeric() || (!field.numbers.is_empty() && (name == "state" || names::is_value_name(&name)))
 }
 
-fn why_aside(view: &View<'_>, (pointer, field): Place<'_>, devices: usize) -> Option<Aside> {
+fn why_excluded(view: &View<'_>, (pointer, field): FieldRef<'_>, devices: usize) -> Option<Exclusion> {
     if time::is_other_time(pointer, field) {
-        return Some(Aside::Time);
+        return Some(Exclusion::Time);
     }
-    let name = plain(&last_token(pointer));
+    let name = normalized(&last_token(pointer));
     let is_place = ["lat", "latitude", "lon", "lng", "long", "longitude", "alt", "altitude"].contains(&name.as_str());
     if is_place && field.texts.len() <= devices && field.numbers.len() > devices {
-        return Some(Aside::Position);
+        return Some(Exclusion::Position);
     }
-    // Of a sound level meter it is the measurement.
+    // `noise` is radio data only next to `rssi` or `snr`. For a sound level meter it is the measurement.
     let is_heard = |name: &str| view.body.by_pointer.contains_key(&format!("{}/{name}", parent(pointer)));
     if name == "noise" && (is_heard("rssi") || is_heard("snr")) {
-        return Some(Aside::Radio);
+        return Some(Exclusion::Radio);
     }
-    names::aside(&view.whole(pointer), field)
+    names::exclusion(&view.document_pointer(pointer), field)
 }
 
-/// Which places are left when others are surely measurements.
-fn best<'f>(places: &[Place<'f>], free: &[Place<'f>]) -> impl Fn(&Place<'f>) -> bool + use<'f> {
+/// Returns a predicate that keeps only the fields with the strongest evidence of being measurements.
+fn measurement_filter<'f>(places: &[FieldRef<'f>], free: &[FieldRef<'f>]) -> impl Fn(&FieldRef<'f>) -> bool + use<'f> {
     // Home Assistant: the state is the measurement, the attributes describe it.
     let has_entity = |pointer: &str| {
         let entity = format!("{}/entity_id", parent(pointer));
@@ -120,29 +122,29 @@ fn best<'f>(places: &[Place<'f>], free: &[Place<'f>]) -> impl Fn(&Place<'f>) -> 
     };
     let mut states = places.iter().map(|(pointer, _)| *pointer).filter(|pointer| last_token(pointer) == "state");
     let state = states.find(|pointer| has_entity(pointer) || parent(pointer).ends_with("/new_state"));
-    let most = places.iter().map(|(pointer, _)| names::within(pointer)).max().unwrap_or(Within::Nothing);
-    move |(pointer, _): &Place<'f>| match state {
+    let most = places.iter().map(|(pointer, _)| names::container(pointer)).max().unwrap_or(Container::Nothing);
+    move |(pointer, _): &FieldRef<'f>| match state {
         Some(state) => *pointer == state,
         None => match most {
-            Within::Decoded => names::within(pointer) == Within::Decoded,
-            Within::Payload => names::within(pointer) == most || names::is_quantity(&last_token(pointer)),
-            Within::Nothing => true,
+            Container::Decoded => names::container(pointer) == Container::Decoded,
+            Container::Payload => names::container(pointer) == most || names::is_quantity(&last_token(pointer)),
+            Container::Nothing => true,
         },
     }
 }
 
-/// The text that says what a single value is.
-fn name_pointer<'f>(values: &[Place<'f>], free: &[Place<'f>]) -> Option<Place<'f>> {
+/// Finds the field that holds the metric name of a generically named value.
+fn name_pointer<'f>(values: &[FieldRef<'f>], free: &[FieldRef<'f>]) -> Option<FieldRef<'f>> {
     if values.is_empty() || !values.iter().all(|(pointer, _)| names::is_value_name(&last_token(pointer))) {
         return None;
     }
     let present = values.iter().map(|(_, field)| field.present).max()?;
-    let rank = |(pointer, field): &Place<'f>| {
+    let rank = |(pointer, field): &FieldRef<'f>| {
         let texts: usize = field.texts.values().sum();
-        let is_id = plain(&last_token(pointer)) == "id";
+        let is_id = normalized(&last_token(pointer)) == "id";
         let is_text = texts * 10 >= present * 9 && (is_id || field.numbers.len() * 2 <= texts);
         let is_told = field.texts.len() * 2 <= texts || (texts < 10 && !is_id);
-        // Of readings that all have the same name this may be that of their table.
+        // A constant name in a different object may be a table name instead.
         let is_near = field.texts.len() > 1 || values.iter().all(|(value, _)| parent(value) == parent(pointer));
         let is_name = is_text && is_told && is_near;
         let rank = names::metric_rank(&last_token(pointer), field.texts.len()).filter(|_| is_name)?;
@@ -152,7 +154,7 @@ fn name_pointer<'f>(values: &[Place<'f>], free: &[Place<'f>]) -> Option<Place<'f
     Some(best.2)
 }
 
-/// The pointer to a text beside the device that says what was measured.
+/// Finds a sibling of the device field that holds the metric name.
 pub(super) fn name_beside<'f>(fields: &'f Fields, device: &str) -> Option<&'f str> {
     let rank = |(pointer, field): (&'f str, &'f Field)| {
         let is_beside = parent(pointer) == parent(device) && pointer != device && field.numbers.is_empty();
@@ -163,14 +165,15 @@ pub(super) fn name_beside<'f>(fields: &'f Fields, device: &str) -> Option<&'f st
     fields.in_order().into_iter().filter_map(rank).min().map(|(_, pointer)| pointer)
 }
 
-/// The object of all values, if not every body has all of them: a list would leave out what the sample does not have.
-fn members_of(view: &View<'_>, values: &[Place<'_>], has_names: bool) -> Option<String> {
+/// The object to read with `members = true`. If members vary between bodies, a fixed list would miss those not in the
+/// sample.
+fn members_of(view: &View<'_>, values: &[FieldRef<'_>], has_names: bool) -> Option<String> {
     let object = parent(values.first()?.0);
     let is_of = |pointer: &str| parent(pointer) == object;
     let bodies = view.bodies.iter().filter(|body| body.value.pointer(object).is_some_and(serde_json::Value::is_object));
     let bodies = bodies.count();
     let is_varied = values.iter().filter(|(_, field)| field.present * 10 < bodies * 9).count() * 2 >= values.len();
-    // All numbers there must be measurements, and none a sign that nothing was measured.
+    // Every number in the object must be a measurement without sentinel values.
     let is_clean = |(pointer, field): (&str, &Field)| {
         !is_of(pointer)
             || field.numbers.is_empty()
@@ -181,7 +184,7 @@ fn members_of(view: &View<'_>, values: &[Place<'_>], has_names: bool) -> Option<
     (all && values.len() > 1 && (is_varied || values.len() > LISTED_MAX) && is_clean()).then(|| object.to_owned())
 }
 
-/// The last parts of the pointers, as many as make them differ; without `value` and the like at the end.
+/// Names each metric after the shortest unique suffix of its pointer, without a generic ending such as `value`.
 fn metrics(pointers: &[&str]) -> Vec<String> {
     let parts_of = |pointer: &&str| {
         let mut parts = tokens(pointer);
@@ -194,7 +197,7 @@ fn metrics(pointers: &[&str]) -> Vec<String> {
         parts
     };
     let parts: Vec<Vec<String>> = pointers.iter().map(parts_of).collect();
-    // The index of an element says nothing alone.
+    // An array index alone is not a useful name.
     let least = |parts: &Vec<String>| {
         1 + parts.iter().rev().take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit())).count()
     };
@@ -212,7 +215,7 @@ fn metrics(pointers: &[&str]) -> Vec<String> {
     }
 }
 
-/// Names that are still equal or empty become those of the whole pointers.
+/// Replaces duplicate or empty names with the full pointer path.
 fn unique(names: Vec<String>, pointers: &[&str]) -> Vec<String> {
     let mut unique: Vec<String> = Vec::new();
     for (name, pointer) in names.into_iter().zip(pointers) {

@@ -1,4 +1,4 @@
-//! Which time zone makes local times agree with the timestamps of their records.
+//! Infers the time zone by comparing local times with Kafka timestamps.
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
@@ -6,7 +6,7 @@ use crate::formats::instant;
 
 /// Offsets are whole quarter hours.
 const QUARTER_MS: i64 = 15 * 60_000;
-/// Of zones that fit equally well the first here is proposed: those where most people live.
+/// Populous zones. If several zones match, the first in this list is proposed.
 const WELL_KNOWN: &str = "\
     UTC Europe/Berlin Europe/London Europe/Athens Europe/Istanbul Europe/Moscow Asia/Dubai Asia/Tehran Asia/Kabul \
     Asia/Karachi Asia/Kolkata Asia/Kathmandu Asia/Dhaka Asia/Yangon Asia/Bangkok Asia/Shanghai Asia/Singapore \
@@ -16,17 +16,17 @@ const WELL_KNOWN: &str = "\
     America/Anchorage Pacific/Honolulu America/Bogota America/Caracas America/Santiago America/Mexico_City \
     Africa/Cairo Africa/Johannesburg Africa/Lagos Africa/Nairobi Asia/Jerusalem Asia/Riyadh Asia/Tashkent";
 
-/// A zone that fits.
+/// A zone that matches the sample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Zone {
     pub(super) name: String,
-    /// Such as `+01:00`; several where the sample has summer and winter.
+    /// Such as `+01:00`. There are several if the sample spans a daylight saving change.
     pub(super) offsets: Vec<String>,
-    /// Some others that fit as well.
+    /// Up to three other matching zones.
     pub(super) others: Vec<String>,
 }
 
-/// The zone of local times, from texts and the timestamps of their records.
+/// Finds the zone from pairs of a local time and its Kafka timestamp.
 pub(super) fn find(times: &[(String, i64)]) -> Option<Zone> {
     let local = |(text, record_ms): &(String, i64)| {
         let local_ms = instant::from_iso(text, Some(&TimeZone::UTC)).ok()?;
@@ -37,7 +37,7 @@ pub(super) fn find(times: &[(String, i64)]) -> Option<Zone> {
         let fits = |(text, local_ms, offset): &&(String, i64, i64)| {
             instant::from_iso(text, Some(zone)).is_ok_and(|time_ms| quarters(local_ms - time_ms) == *offset)
         };
-        // A few readings may have waited on their way.
+        // An 80 % match is enough, because some readings arrive late.
         !times.is_empty() && times.iter().filter(fits).count() * 10 >= times.len() * 8
     };
     let database = TimeZoneDatabase::bundled();
@@ -56,15 +56,15 @@ pub(super) fn find(times: &[(String, i64)]) -> Option<Zone> {
     offsets.sort_unstable();
     offsets.dedup();
     let others = names.into_iter().skip(1).take(3).collect();
-    Some(Zone { name, offsets: offsets.into_iter().map(written).collect(), others })
+    Some(Zone { name, offsets: offsets.into_iter().map(format_offset).collect(), others })
 }
 
-/// A reading comes a little after its time, so the next whole quarter hour is nearest.
+/// Rounds to the nearest quarter hour, which absorbs the delivery delay.
 fn quarters(difference_ms: i64) -> i64 {
     (difference_ms + QUARTER_MS / 2).div_euclid(QUARTER_MS)
 }
 
-fn written(quarters: i64) -> String {
+fn format_offset(quarters: i64) -> String {
     let sign = if quarters < 0 { '-' } else { '+' };
     format!("{sign}{:02}:{:02}", quarters.abs() / 4, quarters.abs() % 4 * 15)
 }

@@ -1,4 +1,5 @@
-//! Settings that take the place of others while the state goes on: which can, and what of the old ones still holds. SEMANTICS 10.
+//! Changes of settings on a running partition: which changes are compatible, and how old settings still apply to open
+//! windows. SEMANTICS 10.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,33 +13,33 @@ use super::written::Tables;
 use super::{Difference, FormatRules, InputRules, NumberRules, Semantics, WindowKind, WindowRules, lineage, zones};
 use crate::window::Shape;
 
-/// The place in the log of a partition from which on other settings count.
+/// The position in a partition at which new settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The first input record that is read by them.
+    /// The first input record that uses the new settings.
     pub offset: Offset,
-    /// Log time by then, in milliseconds.
+    /// The log time at the change, in milliseconds.
     pub log_time_ms: i64,
-    /// No reading of a later time was counted by then. Windows that begin later follow the new settings.
+    /// An upper bound on the event times counted before the change. Windows that start later use the new settings.
     pub newest_ms: i64,
 }
 
 /// The settings before a change.
 #[derive(Clone, Debug)]
-pub struct Before {
-    /// They.
+pub struct Predecessor {
     pub settings: Arc<Semantics>,
-    /// Where they ended.
+    /// The position at which these settings were replaced.
     pub change: Change,
 }
 
-/// Windows of a definition that began before its grace was changed. From one era to the next, neither time falls.
+/// The windows that started under an earlier grace. `until_ms` and `last_due_ms` never decrease from one era to the
+/// next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Era {
-    /// They began up to this time.
+pub(super) struct GraceEra {
+    /// The era covers windows that start at or before this time.
     pub(super) until_ms: i64,
     pub(super) grace_ms: i64,
-    /// The watermark at which the last of them closes. No later window closes before.
+    /// The watermark at which the era's last window closes. No later window closes earlier.
     pub(super) last_due_ms: i64,
 }
 
@@ -51,25 +52,25 @@ pub(super) struct ZoneEra {
     data: Option<String>,
 }
 
-/// Why the state cannot go on with other settings.
+/// The reason why an existing state cannot switch to new settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// These need a state that has begun with them.
-    #[error("the state cannot go on with {}. Repair: a second cluster beside this one (docs/new-results.md)", listed(.0))]
+pub enum ReconfigureError {
+    /// These settings can only change with an empty state.
+    #[error("the state cannot go on with {}. Repair: a second cluster beside this one (docs/new-results.md)", describe_differences(.0))]
     Settings(Vec<Difference>),
     /// This program cannot compile the settings with the rules of the partition.
     #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
     Rules,
 }
 
-fn listed(differences: &[Difference]) -> String {
+fn describe_differences(differences: &[Difference]) -> String {
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "nothing".to_owned());
     let one = |it: &Difference| format!("another {} ({} → {})", it.key, value(&it.one), value(&it.other));
     differences.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// The old settings with those of the new ones with which a state can go on.
-fn carried(old: &Tables, new: &Tables) -> Tables {
+/// Returns `old` with every compatible change from `new` applied.
+fn with_compatible_changes(old: &Tables, new: &Tables) -> Tables {
     let mut tables = old.clone();
     tables.output.dead_letter.clone_from(&new.output.dead_letter);
     tables.output.emit = new.output.emit;
@@ -80,7 +81,7 @@ fn carried(old: &Tables, new: &Tables) -> Tables {
     input.missing_text.clone_from(&new.input.missing_text);
     input.keep.clone_from(&new.input.keep);
     input.drop.clone_from(&new.input.drop);
-    // Of a session that is under way, the beginning would be missing.
+    // Values cannot be added with session windows, because a running session would lack its first readings.
     let has_sessions = new.window.0.iter().any(|window| window.kind == WindowKind::Session);
     let (known, wanted) = (input.values(), new.input.values());
     let has_all = !known.is_empty() && known.iter().all(|value| wanted.contains(value));
@@ -106,61 +107,58 @@ fn carried(old: &Tables, new: &Tables) -> Tables {
 }
 
 impl Semantics {
-    /// What counted before a change, if there was one.
+    /// The settings before the last change, if there was a change.
     #[must_use]
-    pub fn before(&self) -> Option<&Before> {
-        self.before.as_ref()
+    pub fn predecessor(&self) -> Option<&Predecessor> {
+        self.predecessor.as_ref()
     }
 
-    /// These settings and all that they carry on, the newest first.
+    /// Iterates over these settings and their predecessors, newest first.
     pub fn lineage(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
-        std::iter::successors(Some(self), |settings| settings.before.as_ref().map(|before| &before.settings))
+        std::iter::successors(Some(self), |settings| settings.predecessor.as_ref().map(|before| &before.settings))
     }
 
-    /// Whether a state that was computed by settings with this hash goes on with these.
+    /// Whether these settings or one of their predecessors have this hash.
     #[must_use]
-    pub fn carries_on(self: &Arc<Self>, hash: u64) -> bool {
+    pub fn descends_from(self: &Arc<Self>, hash: u64) -> bool {
         self.lineage().any(|settings| settings.hash == hash)
     }
 
-    /// The same settings and rules for a state that begins with them.
+    /// Returns the same settings and rules for a new, empty state.
     #[must_use]
-    pub fn afresh(&self) -> Option<Self> {
+    pub fn without_lineage(&self) -> Option<Self> {
         self.tables().compile().ok()?.with_rules(self.rules.clone())
     }
 
-    /// The settings of `wanted` with which the state cannot go on.
+    /// Returns the differences from `wanted` that an existing state cannot adopt.
     #[must_use]
-    pub fn refused(&self, wanted: &Self) -> Vec<Difference> {
+    pub fn incompatible_changes(&self, wanted: &Self) -> Vec<Difference> {
         let (old, new) = (self.tables(), wanted.tables());
-        carried(&old, &new).differences(&new)
+        with_compatible_changes(&old, &new).differences(&new)
     }
 
-    /// The settings of `wanted` from this place of the log on. What they were before still holds for windows that have begun.
-    /// The rules stay, whichever rules `wanted` has.
-    ///
-    /// # Errors
-    /// See [`Refusal`].
-    pub fn changed(self: &Arc<Self>, wanted: &Self, change: Change) -> Result<Self, Refusal> {
-        let refused = self.refused(wanted);
+    /// Switches to `wanted` at the position `change`. Windows that have already started keep their old settings. The
+    /// rules version and zone data stay unchanged.
+    pub fn changed(self: &Arc<Self>, wanted: &Self, change: Change) -> Result<Self, ReconfigureError> {
+        let refused = self.incompatible_changes(wanted);
         if !refused.is_empty() {
-            return Err(Refusal::Settings(refused));
+            return Err(ReconfigureError::Settings(refused));
         }
         let wanted = wanted.clone().with_rules(self.rules.with_new_zones(&wanted.rules));
-        wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(Refusal::Rules)
+        wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(ReconfigureError::Rules)
     }
 
     /// Appends `next`, with its own rules, to the lineage. `None` if recorded zone data is invalid.
     pub(super) fn followed_by(self: &Arc<Self>, mut next: Self, change: Change) -> Option<Self> {
         let written = lineage::write(self, &next, change);
         let Change { log_time_ms, newest_ms, .. } = change;
-        next.given_up_ms = self.oldest_end_ms(log_time_ms);
+        next.expired_until_ms = self.oldest_end_ms(log_time_ms);
         // A restored replica does not know the times of forgotten series, but the changelog may still hold their windows.
-        let begun_ms = newest_ms.max(next.given_up_ms.saturating_sub(1));
+        let begun_ms = newest_ms.max(next.expired_until_ms.saturating_sub(1));
         for (index, window) in next.windows.iter_mut().enumerate() {
             match self.windows.get(index) {
                 Some(before) => {
-                    window.follow(before, newest_ms);
+                    window.inherit(before, newest_ms);
                     window.set_zone_eras(before.zone_eras_after(&self.rules, &next.rules, begun_ms))?;
                 }
                 None => window.since_ms = newest_ms,
@@ -171,13 +169,14 @@ impl Semantics {
         for (name, since_ms) in next.input.sinces() {
             *since_ms = known.get(name).map_or(newest_ms, |known| **known);
         }
-        // Silence counts from when it first matters. What is known of a series is not forgotten later.
-        let is_first = next.judges_silence() && !self.judges_silence();
+        // Idle time counts from when expiry is turned on. Once series entries exist, they are kept under all later
+        // settings.
+        let is_first = next.has_expiry() && !self.has_expiry();
         next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
         next.changes = self.changes.checked_add(1)?;
         let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
-        (next.written, next.before) = (written, Some(Before { settings: Arc::clone(self), change }));
+        (next.serialized, next.predecessor) = (written, Some(Predecessor { settings: Arc::clone(self), change }));
         Some(next)
     }
 }
@@ -200,8 +199,8 @@ impl InputRules {
 }
 
 impl WindowRules {
-    /// Goes on with windows of these rules: those that have begun keep their grace.
-    fn follow(&mut self, before: &Self, newest_ms: i64) {
+    /// Inherits the history of the previous definition, so that windows that have already started keep their grace.
+    fn inherit(&mut self, before: &Self, newest_ms: i64) {
         self.since_ms = before.since_ms;
         self.eras.clone_from(&before.eras);
         if self.grace_ms == before.grace_ms || newest_ms == i64::MIN {
@@ -214,7 +213,7 @@ impl WindowRules {
         let last_due_ms = self.eras.last().map_or(last_due_ms, |last| last.last_due_ms.max(last_due_ms));
         match self.eras.last_mut() {
             Some(last) if last.until_ms >= newest_ms => last.last_due_ms = last_due_ms,
-            _ => self.eras.push(Era { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms }),
+            _ => self.eras.push(GraceEra { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms }),
         }
     }
 
@@ -247,7 +246,7 @@ impl WindowRules {
         self.eras.partition_point(|era| start_ms > era.until_ms)
     }
 
-    /// The grace of the windows that begin there.
+    /// Returns the grace of the window that starts at `start_ms`.
     #[inline]
     pub(crate) fn grace_of(&self, start_ms: i64) -> i64 {
         self.eras.get(self.era_of(start_ms)).map_or(self.grace_ms, |era| era.grace_ms)
@@ -298,32 +297,33 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_tells_all_that_led_to_it() {
+    fn serialized_settings_include_their_lineage() {
         let added = "[[input.value]]\nname = \"b\"\npointer = \"/b\"\n";
         let first = semantics(MINUTES);
         let kept = semantics(&format!("{MINUTES}idle_close = \"1h\"\nretention = \"1d\"\n{added}"));
         let second = Arc::new(first.changed(&kept, change(90_000)).unwrap());
         let third = second.changed(&semantics(&format!("{MINUTES}{added}")), change(95_000)).unwrap();
-        assert!(third.keeps_series() && !third.judges_silence(), "what is known of a series stays");
-        assert_eq!((third.series_since_ms(), third.given_up_ms), (Some(1_000_000), 1_000_000 - 86_400_000));
+        assert!(third.has_series_entries() && !third.has_expiry(), "what is known of a series stays");
+        assert_eq!((third.series_since_ms(), third.expired_until_ms), (Some(1_000_000), 1_000_000 - 86_400_000));
         assert_eq!(
             third.clone().input.sinces().iter().map(|(_, since)| **since).collect::<Vec<_>>(),
             [i64::MIN, 90_000]
         );
-        let (read, third) = (Arc::new(Semantics::read(third.written()).unwrap()), Arc::new(third));
-        assert_eq!((read.hash(), read.written()), (third.hash(), third.written()));
+        let (read, third) = (Arc::new(Semantics::from_serialized(third.serialized()).unwrap()), Arc::new(third));
+        assert_eq!((read.hash(), read.serialized()), (third.hash(), third.serialized()));
         assert_eq!(read.input.clone().sinces(), third.input.clone().sinces());
         assert_eq!(read.windows, third.windows);
         assert!(
-            [&first, &second].iter().all(|before| read.carries_on(before.hash())) && !first.carries_on(read.hash())
+            [&first, &second].iter().all(|before| read.descends_from(before.hash()))
+                && !first.descends_from(read.hash())
         );
         assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).hash(), "as a file says it");
     }
 
     #[test]
-    fn what_needs_another_state_is_refused_by_name() {
+    fn incompatible_changes_are_refused_by_key() {
         let from = |old: &str, new: &str| {
-            let refused = semantics(old).refused(&semantics(new));
+            let refused = semantics(old).incompatible_changes(&semantics(new));
             refused.into_iter().map(|it| it.key).collect::<Vec<_>>()
         };
         let with = |text: &str| format!("{MINUTES}{text}");

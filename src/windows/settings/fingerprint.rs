@@ -1,13 +1,14 @@
-//! The hash that tells whether two configurations mean the same.
+//! The settings hash, which is equal for equivalent configurations.
 //!
-//! Only settings that differ from their defaults go in, in a fixed order, as what they mean and not as they are
-//! written: so a later version with more settings gives the same hash to a configuration that does not use them.
+//! The hash covers the compiled values of non-default settings in a fixed order. Adding a setting therefore does not
+//! change the hash of configurations that do not use it.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    Chosen, DeadLetterOutcome, DedupBy, DedupRules, Emit, Encoding, FormatRules, InputRules, Naming, NumberRules,
-    OutputFormat, OutputRules, Plain, Pointer, Semantics, Source, Split, TimeSource, TimeUnit, ValueRules, Variance,
+    Chosen, DeadLetterOutcome, DedupBy, DedupRules, Emit, Encoding, FormatRules, InputRules, Literal, Naming,
+    NumberRules, OutputFormat, OutputRules, Pointer, Semantics, Source, Split, TimeSource, TimeUnit, ValueRules,
+    Variance,
 };
 use crate::window::Shape;
 
@@ -32,7 +33,7 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
     xxh3_64(&canonical.0)
 }
 
-/// Names and contents, each with its length before it.
+/// The bytes that are hashed: a sequence of length-prefixed names and values.
 #[derive(Default)]
 struct Canonical(Vec<u8>);
 
@@ -99,9 +100,9 @@ impl Canonical {
             self.source(if filter.keeps { "input.keep" } else { "input.drop" }, &filter.source, "");
             for plain in &filter.equals {
                 match plain {
-                    Plain::Flag(flag) => self.number("flag", i64::from(*flag), -1),
-                    Plain::Number(number) => self.bytes("number", &(number + 0.0).to_bits().to_be_bytes()),
-                    Plain::Text(text) => self.text("text", text),
+                    Literal::Flag(flag) => self.number("flag", i64::from(*flag), -1),
+                    Literal::Number(number) => self.bytes("number", &(number + 0.0).to_bits().to_be_bytes()),
+                    Literal::Text(text) => self.text("text", text),
                 }
             }
         }
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn every_other_meaning_has_another_hash() {
+    fn different_settings_have_different_hashes() {
         let texts = [
             "",
             "booleans = true\n",

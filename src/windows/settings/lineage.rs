@@ -1,4 +1,4 @@
-//! The text in which each progress record names its settings and the changes that led to them.
+//! Serializes the settings and their history of changes (the lineage) for the progress record.
 //!
 //! The text is a JSON object with the three tables and, where needed, `rules`, `changes` (oldest first) and `summary`. The summary
 //! replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
@@ -9,24 +9,24 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Change, Era, Semantics, ZoneEra};
+use super::{Change, GraceEra, Semantics, ZoneEra};
 
-/// The max number of changes in the text. Programs of format level 4 read no more.
+/// The maximum number of listed changes. Releases at format level 4 refuse longer lists.
 const CHANGES_MAX: usize = 100;
 /// The number of changes that stay in the text when older ones are folded into the summary.
 const CHANGES_KEPT: usize = 50;
 
-type Text = Map<String, Value>;
+type JsonObject = Map<String, Value>;
 
 #[derive(Serialize, Deserialize)]
 struct ChangeEntry {
     #[serde(flatten)]
     change: Change,
     /// The old value of each table that changed.
-    was: Text,
+    was: JsonObject,
 }
 
-/// What folded changes left in force. It holds no input offsets.
+/// The lasting effects of old changes that are no longer listed. The summary holds no input offsets.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Summary {
@@ -59,9 +59,9 @@ impl Summary {
         });
         Some(Self {
             changes: settings.changes,
-            hash_delta: settings.hash ^ settings.afresh()?.hash,
+            hash_delta: settings.hash ^ settings.without_lineage()?.hash,
             series_since_ms: settings.series_since_ms,
-            given_up_ms: settings.given_up_ms,
+            given_up_ms: settings.expired_until_ms,
             values_since_ms: added.map(|(name, since_ms)| (name.to_owned(), *since_ms)).collect(),
             windows: windows.collect(),
         })
@@ -69,17 +69,17 @@ impl Summary {
 
     /// Applies the summary to settings that have no lineage.
     fn apply(self, mut settings: Semantics) -> Option<Semantics> {
-        let mut text = parse(&settings.written);
+        let mut text = parse(&settings.serialized);
         text.insert("summary".to_owned(), json!(self));
-        settings.written = Value::Object(text).to_string();
+        settings.serialized = Value::Object(text).to_string();
         settings.hash ^= self.hash_delta;
         settings.changes = self.changes;
-        (settings.series_since_ms, settings.given_up_ms) = (self.series_since_ms, self.given_up_ms);
+        (settings.series_since_ms, settings.expired_until_ms) = (self.series_since_ms, self.given_up_ms);
         for (name, since_ms) in settings.input.sinces() {
             *since_ms = self.values_since_ms.get(name).copied().unwrap_or(i64::MIN);
         }
         for (window, summary) in settings.windows.iter_mut().zip(self.windows) {
-            let era = |[until_ms, grace_ms, last_due_ms]: [i64; 3]| Era { until_ms, grace_ms, last_due_ms };
+            let era = |[until_ms, grace_ms, last_due_ms]: [i64; 3]| GraceEra { until_ms, grace_ms, last_due_ms };
             window.since_ms = summary.since_ms;
             window.eras = summary.graces.into_iter().map(era).collect();
             window.set_zone_eras(summary.zones)?;
@@ -88,24 +88,24 @@ impl Summary {
     }
 }
 
-fn parse(written: &str) -> Text {
+fn parse(written: &str) -> JsonObject {
     serde_json::from_str(written).unwrap_or_default()
 }
 
 /// Compiles the three tables with the recorded rules.
-fn compile(mut text: Text) -> Option<Semantics> {
+fn compile(mut text: JsonObject) -> Option<Semantics> {
     let rules = text.remove("rules").map(serde_json::from_value).transpose().ok()?;
     Semantics::from_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
 }
 
-/// The text of `new` with the lineage of `old` and the change between them.
+/// Serializes `new` with the lineage of `old` and the change between them.
 pub(super) fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
-    let (mut before, mut text) = (parse(&old.written), parse(&new.written));
+    let (mut before, mut text) = (parse(&old.serialized), parse(&new.serialized));
     let mut changes = match before.remove("changes") {
         Some(Value::Array(changes)) => changes,
         _ => Vec::new(),
     };
-    let table = |text: &Text, name: &str| text.get(name).cloned().unwrap_or_else(|| json!({}));
+    let table = |text: &JsonObject, name: &str| text.get(name).cloned().unwrap_or_else(|| json!({}));
     let differs = |name: &&str| table(&before, name) != table(&text, name);
     let was = ["input", "window", "output", "rules"].into_iter().filter(differs);
     let was = was.map(|name| (name.to_owned(), table(&before, name))).collect();
@@ -116,10 +116,10 @@ pub(super) fn write(old: &Semantics, new: &Semantics, change: Change) -> String 
 }
 
 impl Semantics {
-    /// Parses the text of [`Semantics::written`]. `None` if the text is invalid or needs a newer program.
+    /// Parses the result of [`Semantics::serialized`]. Returns `None` if the text is invalid or needs a newer release.
     #[must_use]
-    pub fn read(written: &str) -> Option<Self> {
-        let mut text: Text = serde_json::from_str(written).ok()?;
+    pub fn from_serialized(written: &str) -> Option<Self> {
+        let mut text: JsonObject = serde_json::from_str(written).ok()?;
         let summary: Option<Summary> = text.remove("summary").map(serde_json::from_value).transpose().ok()?;
         let changes = text.remove("changes").unwrap_or_else(|| json!([]));
         let changes: Vec<ChangeEntry> = serde_json::from_value(changes).ok()?;
@@ -136,7 +136,7 @@ impl Semantics {
             settings = summary.apply(settings)?;
         }
         for (next, change) in steps.into_iter().rev() {
-            if !settings.refused(&next).is_empty() {
+            if !settings.incompatible_changes(&next).is_empty() {
                 return None;
             }
             settings = Arc::new(settings).followed_by(next, change)?;
@@ -144,27 +144,28 @@ impl Semantics {
         Some(settings)
     }
 
-    /// The same settings, with the old changes folded into the summary if the lineage is too long. The hash stays.
+    /// Folds old changes into the summary if the lineage is too long. The hash does not change.
     pub(super) fn folded(self) -> Option<Self> {
         if self.changes - self.folded_changes() <= CHANGES_MAX {
             return Some(self);
         }
-        let mut text = parse(&self.written);
+        let mut text = parse(&self.serialized);
         let changes = text.get_mut("changes")?.as_array_mut()?;
         changes.drain(..changes.len().checked_sub(CHANGES_KEPT)?);
         let summary = Summary::of(Arc::new(self).lineage().nth(CHANGES_KEPT)?)?;
         text.insert("summary".to_owned(), json!(summary));
-        Self::read(&Value::Object(text).to_string())
+        Self::from_serialized(&Value::Object(text).to_string())
     }
 
     /// The number of old changes whose offsets and settings are no longer recorded.
     #[must_use]
     pub fn folded_changes(&self) -> usize {
-        let oldest = self.before.as_ref().and_then(|before| before.settings.lineage().last());
+        let oldest = self.predecessor.as_ref().and_then(|before| before.settings.lineage().last());
         oldest.map_or(self.changes, |oldest| oldest.changes)
     }
 
-    /// Whether a commit with this text is older than the summary, so that [`Semantics::carries_on`] cannot know its hash.
+    /// Whether the serialized settings predate the summary, so that [`Semantics::descends_from`] cannot know their
+    /// hash.
     #[must_use]
     pub fn supersedes(&self, written: &str) -> bool {
         let text = Value::Object(parse(written));
@@ -179,8 +180,8 @@ impl Semantics {
         self.rules != before.rules || (self.folded_changes() > 0 && before.folded_changes() == 0)
     }
 
-    /// The same settings for a state that moves to this input topic, at any offsets. What earlier changes left in force stays.
-    /// `None` if the topic name is invalid.
+    /// Returns the settings for a state that moves to another input topic with unrelated offsets. The effects of
+    /// earlier changes are kept. Returns `None` if the topic name is invalid.
     #[must_use]
     pub fn rebased(&self, topic: &str) -> Option<Self> {
         let mut tables = self.tables();

@@ -1,4 +1,4 @@
-//! What a reading, a window and an output mean: the tables `[input]`, `[window]` and `[output]`, checked and compiled.
+//! Validates and compiles the `[input]`, `[window]` and `[output]` settings, which together determine all results.
 
 mod change;
 mod compile;
@@ -12,8 +12,8 @@ mod sections;
 mod written;
 mod zones;
 
-pub use change::{Before, Change, Refusal};
-use change::{Era, ZoneEra};
+pub use change::{Change, Predecessor, ReconfigureError};
+use change::{GraceEra, ZoneEra};
 use hotspare_types::text_file::quotes_hint;
 use jiff::tz::TimeZone;
 pub(crate) use output::{Chosen, OutputRules, Parts, Percentile, PointRules};
@@ -21,9 +21,9 @@ pub(crate) use pointer::{Pointer, Token};
 pub use rules::{RULES_FORMAT_LEVEL, program_rules};
 pub use sections::{
     CalendarUnit, DeadLetterOutcome, DedupSection, DeviceSection, Documents, Emit, Encoding, FilterSection, Format,
-    IncreaseSection, InputSection, InputStart, LabelSection, LimitsSection, OutputFormat, OutputSection,
-    PercentilesSection, Plain, SenmlSection, TimeFallback, TimeSection, TimeUnit, TimeWeightedMeanSection,
-    ValueSection, Variance, WindowKind, WindowSection, WindowsSection,
+    IncreaseSection, InputSection, InputStart, LabelSection, LimitsSection, Literal, OutputFormat, OutputSection,
+    PercentilesSection, SenmlSection, TimeFallback, TimeSection, TimeUnit, TimeWeightedMeanSection, ValueSection,
+    Variance, WindowKind, WindowSection, WindowsSection,
 };
 use serde::Deserialize;
 pub use written::Difference;
@@ -31,17 +31,17 @@ pub use written::Difference;
 use crate::formats::Outcome;
 use crate::window::Shape;
 
-/// A setting that is refused.
+/// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{}{message}", key, if key.is_empty() { "" } else { ": " })]
 pub struct SemanticsError {
-    /// The setting's full name, such as `input.time.zone`; empty when the text is no TOML.
+    /// The full key, such as `input.time.zone`. Empty if the text could not be parsed.
     pub key: String,
-    /// What is wrong with it and what to do.
+    /// Describes the problem and how to fix it.
     pub message: String,
 }
 
-/// The three tables, checked and compiled. Cheap to share, never changed.
+/// The compiled, immutable `[input]`, `[window]` and `[output]` settings.
 #[derive(Clone, Debug)]
 pub struct Semantics {
     topic: String,
@@ -52,38 +52,39 @@ pub struct Semantics {
     output: OutputRules,
     dead_letter: Vec<DeadLetterOutcome>,
     hash: u64,
-    /// The same without what counted before.
+    /// The hash of the settings alone, without the rules version and earlier changes.
     settings_hash: u64,
-    written: String,
-    before: Option<Before>,
+    serialized: String,
+    predecessor: Option<Predecessor>,
     /// The number of changes that led to these settings, folded ones included.
     changes: usize,
     rules: rules::Rules,
-    /// Where settings before kept series, or silence did not always matter: no series counts as active before this log time.
+    /// Set by a change of settings that inherits series entries or turns expiry on. Idle time is not counted before
+    /// this log time.
     series_since_ms: Option<i64>,
-    /// Windows with ends up to this one were given up by a retention before.
-    given_up_ms: i64,
+    /// Windows that end at or before this time expired under an earlier retention.
+    expired_until_ms: i64,
 }
 
-/// How records become readings.
+/// The compiled `[input]` settings that all formats share.
 #[derive(Clone, Debug)]
 pub struct InputRules {
     pub(crate) format: FormatRules,
     pub(crate) device: DeviceRules,
     pub(crate) time: TimeRules,
-    /// For values that no `[[input.value]]` names.
+    /// Applies to values that no `[[input.value]]` selects.
     pub(crate) other_values: NumberRules,
-    /// None: copies are not looked for.
+    /// `None` if deduplication is off.
     pub(crate) dedup: Option<DedupRules>,
     pub(crate) filters: Vec<FilterRules>,
-    /// In the order of the outputs' fields.
+    /// In the order of the output fields.
     pub(crate) labels: Vec<Source>,
-    /// None: not checked.
+    /// `None` if `max_future` is off.
     pub(crate) future_max_ms: Option<i64>,
-    /// None: not checked.
+    /// `None` if `max_past` is off.
     pub past_max_ms: Option<i64>,
     pub time_min_ms: i64,
-    /// Of devices, and of metrics whose names come from the data.
+    /// The length limit for device names, and for metric names that come from the data.
     pub(crate) name_bytes_max: usize,
     pub(crate) readings_max: usize,
 }
@@ -104,76 +105,73 @@ pub(crate) enum FormatRules {
     Influx { values: Vec<ValueRules<Pointer>> },
 }
 
-/// Where a text stands that holds JSON.
+/// The location of a string that holds embedded JSON.
 #[derive(Clone, Debug)]
 pub(crate) struct DecodeRules {
     pub(crate) pointer: Pointer,
     pub(crate) is_base64: bool,
 }
 
-/// Where the array stands whose elements are the bodies.
+/// The location of the array whose elements are the bodies.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordsRules {
     pub(crate) pointer: Pointer,
-    /// An object there is the only body.
+    /// Whether a single object is accepted in place of the array.
     pub(crate) takes_object: bool,
 }
 
-/// Readings that are left out.
+/// One `[[input.keep]]` or `[[input.drop]]` filter.
 #[derive(Clone, Debug)]
 pub(crate) struct FilterRules {
     pub(crate) source: Source,
-    pub(crate) equals: Vec<Plain>,
-    /// Whether readings that fit are counted, or those that do not.
+    pub(crate) equals: Vec<Literal>,
+    /// `true` keeps only matching readings, and `false` drops them.
     pub(crate) keeps: bool,
 }
 
-/// How the names of SenML are cut into device and metric.
+/// How a SenML name is split into device and metric.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Split {
     /// The base name is the device.
     Base,
-    /// At the last occurrence of this text in the full name.
+    /// Split the full name at the last occurrence of this separator.
     Last(String),
 }
 
-/// Where a device or a time stands.
+/// The location of a device, time, label or filter value in a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Body(Pointer),
     Document(Pointer),
-    /// In the fields that SenML has for it.
+    /// The fields that the format itself defines, such as `bn` and `n` in SenML.
     Pack,
     Key,
     Header(String),
 }
 
-/// Where the device's name stands.
 #[derive(Clone, Debug)]
 pub(crate) struct DeviceRules {
     pub(crate) source: Source,
-    /// Further places, whose texts follow.
+    /// Further sources. All parts are joined with `/`.
     pub(crate) more: Vec<Source>,
     pub(crate) encoding: Encoding,
     pub(crate) segment: Option<usize>,
 }
 
-/// Where a time stands: the record's own timestamp, or elsewhere.
 #[derive(Clone, Debug)]
 pub(crate) enum TimeSource {
     Record,
     From(Source),
 }
 
-/// Where the time stands and how it is written.
 #[derive(Clone, Debug)]
 pub(crate) struct TimeRules {
     pub(crate) source: TimeSource,
-    /// The record's timestamp is taken where nothing stands at the source.
+    /// Whether a missing time falls back to the Kafka timestamp.
     pub(crate) record_time_if_absent: bool,
     pub(crate) unit: TimeUnit,
     pub(crate) zone: Option<TimeZone>,
-    /// The zone's name, for the hash.
+    /// The IANA name, for the settings hash.
     pub(crate) zone_name: Option<String>,
     pub(crate) record_time_if_implausible: bool,
 }
@@ -194,7 +192,6 @@ impl<Place> ValueRules<Place> {
     }
 }
 
-/// Where the metric's name comes from.
 #[derive(Clone, Debug)]
 pub(crate) enum Naming {
     /// From the configuration.
@@ -205,20 +202,19 @@ pub(crate) enum Naming {
     Members,
 }
 
-/// What counts as a number.
+/// How values are converted to numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct NumberRules {
     pub(crate) missing: Vec<f64>,
     pub(crate) missing_text: Vec<String>,
     pub(crate) booleans: bool,
     pub(crate) numeric_strings: bool,
-    /// Factor and summand; None: the values stay as they are.
+    /// Scale and offset. `None` leaves the values unchanged.
     pub(crate) linear: Option<(f64, f64)>,
-    /// Only windows that begin after this time count such values.
+    /// Only windows that start after this time count these values.
     pub(crate) since_ms: i64,
 }
 
-/// How copies of a reading are recognised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DedupRules {
     pub(crate) by: DedupBy,
@@ -226,40 +222,37 @@ pub(crate) struct DedupRules {
     pub(crate) keep_ms: i64,
 }
 
-/// What tells a reading apart from others of its series.
+/// The deduplication key of a reading within its series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DedupBy {
-    /// The text or number at a pointer in the body.
+    /// The string or number at this pointer in the body.
     Id(Pointer),
-    /// The last header of that name, and the body's position in the record.
+    /// The last header with this name, plus the index of the body in the record.
     Header(String),
-    /// Time and value.
+    /// The time and value of the reading.
     Reading,
 }
 
-/// One definition of windows over the input. Its index stands in changelog keys.
+/// One compiled window definition. Changelog keys refer to it by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WindowRules {
-    /// In the outputs.
+    /// The value of the `window` field in outputs.
     pub(crate) name: Option<String>,
     pub shape: Shape,
-    /// Of windows that begin now; see [`WindowRules::grace_of`].
+    /// The grace of new windows. Older windows may differ: see [`WindowRules::grace_of`].
     grace_ms: i64,
-    /// Windows with other graces, the oldest first.
-    eras: Vec<Era>,
+    /// The earlier grace settings, oldest first.
+    eras: Vec<GraceEra>,
     /// Calendar windows with older zone data, the oldest first.
     zone_eras: Vec<ZoneEra>,
-    /// There are only windows that begin after this time.
+    /// Only windows that start after this time exist. Set when a definition is added to a running cluster.
     pub(crate) since_ms: i64,
-    /// Open windows of a silent series are closed after so much log time; None: never.
+    /// The idle log time after which the open windows of a series close, or `None` for never.
     pub(crate) idle_close_ms: Option<i64>,
 }
 
 impl Semantics {
-    /// Checks and compiles the three tables.
-    ///
-    /// # Errors
-    /// All that is wrong, each with the name of its setting.
+    /// Validates and compiles the settings. Reports all invalid settings at once.
     pub fn compile(
         input: &InputSection,
         window: &WindowsSection,
@@ -268,10 +261,8 @@ impl Semantics {
         compile::compile(input, window, output)
     }
 
-    /// Reads the three tables of a TOML text; other tables are ignored.
-    ///
-    /// # Errors
-    /// As [`Semantics::compile`]; one error without a key when the text is no TOML, or names an unknown setting.
+    /// Compiles the `[input]`, `[window]` and `[output]` tables of a TOML text, and ignores other tables. A syntax
+    /// error or an unknown setting yields one error with an empty key.
     pub fn from_toml(text: &str) -> Result<Self, Vec<SemanticsError>> {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -304,67 +295,65 @@ impl Semantics {
         }
     }
 
-    /// When outputs are given.
     #[must_use]
     pub fn emit(&self) -> Emit {
         self.emit
     }
 
-    /// A number that differs when the meaning differs: a hash of all settings that are not at their defaults, of the
-    /// recorded rules and of earlier changes. How a setting is written does not matter.
+    /// A hash of everything that affects results: non-default settings, the recorded rules and earlier changes.
+    /// Equivalent spellings such as `60m` and `1h` hash equally.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The same number for the settings alone, without rules and earlier changes. Every program gives it to a file that says the same.
+    /// The hash of the settings alone, without rules and earlier changes. It is stable across releases.
     #[must_use]
     pub fn settings_hash(&self) -> u64 {
         self.settings_hash
     }
 
-    /// Whether every window of a series that is silent for good is closed one day.
+    /// Whether all windows of a series eventually close if the series stops sending.
     #[must_use]
-    pub fn closes_the_silent(&self) -> bool {
+    pub fn closes_idle_windows(&self) -> bool {
         self.retention_ms.is_some() || self.windows.iter().all(|rules| rules.idle_close_ms.is_some())
     }
 
-    /// Whether log time closes or forgets anything.
+    /// Whether `idle_close` or `retention` is set.
     #[must_use]
-    pub fn judges_silence(&self) -> bool {
+    pub fn has_expiry(&self) -> bool {
         self.retention_ms.is_some() || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
     }
 
-    /// A series that is silent for so much log time is forgotten; None: never.
+    /// The idle log time after which a series is removed, or `None` for never.
     pub(crate) fn retention_ms(&self) -> Option<i64> {
         self.retention_ms
     }
 
-    /// What is computed for a window and how that is written.
     pub fn output(&self) -> &OutputRules {
         &self.output
     }
 
-    /// For how long, in log time, identities of counted readings are kept; None if duplicates are not looked for.
+    /// How long identities are kept, in log time, or `None` if deduplication is off.
     pub(crate) fn dedup_keep_ms(&self) -> Option<i64> {
         self.input.dedup.as_ref().map(|rules| rules.keep_ms)
     }
 
-    /// Whether series know more than their open windows tell (see the note on this in the changelog room).
-    pub(crate) fn keeps_series(&self) -> bool {
+    /// Whether series need their own changelog entries. The `changelog` module explains when open windows are enough.
+    pub(crate) fn has_series_entries(&self) -> bool {
         let has_sessions = self.windows.iter().any(|rules| rules.shape.is_session());
-        let is_needed = self.judges_silence() || self.dedup_keep_ms().is_some() || self.output.has_points();
+        let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.output.has_points();
         has_sessions || is_needed || self.series_since_ms.is_some()
     }
 
-    /// Where series are kept: the log time before which no silence counts, the smallest i64 if all does.
+    /// The log time from which idle time counts (`i64::MIN` for always), or `None` if there are no series entries.
     pub(crate) fn series_since_ms(&self) -> Option<i64> {
-        self.keeps_series().then_some(self.series_since_ms.unwrap_or(i64::MIN))
+        self.has_series_entries().then_some(self.series_since_ms.unwrap_or(i64::MIN))
     }
 
-    /// The ends up to which windows were given up for their age at this log time.
+    /// Returns the retention cutoff at this log time. Windows that end at or before the cutoff have expired.
     pub(crate) fn oldest_end_ms(&self, log_time_ms: i64) -> i64 {
-        self.retention_ms.map_or(i64::MIN, |ms| log_time_ms.saturating_sub(ms)).max(self.given_up_ms)
+        self.retention_ms.map_or(i64::MIN, |ms| log_time_ms.saturating_sub(ms)).max(self.expired_until_ms)
     }
 
     pub fn input(&self) -> &InputRules {
@@ -375,8 +364,8 @@ impl Semantics {
         &self.windows
     }
 
-    /// Whether records with a candidate of that outcome become dead letters.
-    pub(crate) fn keeps(&self, outcome: Outcome) -> bool {
+    /// Whether this outcome sends a record to the dead-letter topic.
+    pub(crate) fn is_dead_letter(&self, outcome: Outcome) -> bool {
         let kind = match outcome {
             Outcome::Counted => return false,
             Outcome::Rejected(crate::formats::Reason::InternalError) => return true,

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-/// A pointer that was cut into its tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pointer {
     text: String,
     tokens: Arc<[Token]>,
 }
 
-/// One step of a pointer: the name of an object's member, which may be the index of an array's element too.
+/// One step of a pointer: an object key, which may also be a valid array index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Token {
     pub(crate) name: String,
@@ -17,7 +16,7 @@ pub(crate) struct Token {
 }
 
 impl Pointer {
-    /// None when the text is neither empty nor begins with `/`.
+    /// `None` unless the text is empty or starts with `/`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let tokens = match text.strip_prefix('/') {
             Some(rest) => rest.split('/').map(Token::parse).collect(),

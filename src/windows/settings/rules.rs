@@ -1,6 +1,7 @@
-//! What results depend on besides the settings: the version of the computation and the time zone data. SEMANTICS 10.
+//! The rules: the version of the computation and the time zone data. Results depend on both, in addition to the
+//! settings. SEMANTICS 10.
 //!
-//! Commits record both with the settings, so every program computes a partition alike, whichever zone database it was built with.
+//! Commits record the rules, so all releases compute the same results regardless of their bundled zone database.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::window::Shape;
 /// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
 const RULES_VERSION: u32 = 1;
 
-/// The format level from which a cluster may switch to this program's rules. No program that lacks them can then join.
+/// The format level at which a cluster may switch to this release's rules. Releases without these rules cannot join at
+/// that level.
 pub const RULES_FORMAT_LEVEL: u32 = 5;
 
 /// The rules version and the zone database of this program, such as `1/2027a`.
@@ -66,7 +68,7 @@ impl Rules {
         rules
     }
 
-    /// These rules with whatever the program has that is newer. Older zone data never replaces newer data.
+    /// Upgrades these rules to those of this release. Older zone data never replaces newer data.
     fn upgraded(&self, program: Self, tzdb: &str) -> Self {
         if program.zones != self.zones && tzdb >= self.tzdb.as_str() {
             Self { tzdb: tzdb.to_owned(), ..program }
@@ -83,7 +85,7 @@ impl Semantics {
         self.rules.version
     }
 
-    /// The rules in force, for people: `rules version 1, zone data 2027a`.
+    /// Describes the current rules, such as `rules version 1, zone data 2027a`.
     #[must_use]
     pub fn describe_rules(&self) -> String {
         let Rules { version, tzdb, .. } = &self.rules;
@@ -102,13 +104,15 @@ impl Semantics {
     /// The same settings with this program's rules from `change` on. `None` if the settings do not compile with these rules.
     #[must_use]
     pub fn upgraded(self: &Arc<Self>, change: Change) -> Option<Self> {
-        self.followed_by(self.afresh()?.with_rules(self.upgraded_rules())?, change)?.folded()
+        self.followed_by(self.without_lineage()?.with_rules(self.upgraded_rules())?, change)?.folded()
     }
 
-    /// The settings for a commit or checkpoint that has only a hash: one of the lineage, or these settings with the baseline rules.
+    /// Finds the settings for a commit or checkpoint that records only a hash. Tries the lineage, then these settings
+    /// with the baseline rules.
     #[must_use]
     pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
-        let baseline = || self.afresh()?.with_rules(Rules::default()).filter(|it| it.hash == hash).map(Arc::new);
+        let baseline =
+            || self.without_lineage()?.with_rules(Rules::default()).filter(|it| it.hash == hash).map(Arc::new);
         self.lineage().find(|settings| settings.hash == hash).cloned().or_else(baseline)
     }
 
@@ -124,7 +128,7 @@ impl Semantics {
         calendars.chain(&self.input.time.zone).filter_map(zones::name_of)
     }
 
-    /// Gives other rules to settings that have no lineage. `None` if this program cannot compute with these rules.
+    /// Replaces the rules of settings that have no lineage. Returns `None` if this release does not support the rules.
     pub(super) fn with_rules(mut self, rules: Rules) -> Option<Self> {
         if rules == self.rules {
             return Some(self);
@@ -155,7 +159,7 @@ impl Semantics {
             self.hash = xxh3_64_with_seed(canonical.as_bytes(), self.settings_hash);
             text["rules"] = json!(rules);
         }
-        (self.written, self.rules) = (text.to_string(), rules);
+        (self.serialized, self.rules) = (text.to_string(), rules);
     }
 }
 

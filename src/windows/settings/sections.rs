@@ -7,7 +7,7 @@ mod window;
 
 pub use input::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, LabelSection, LimitsSection,
-    Plain, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
+    Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
 pub use output::{
     DeadLetterOutcome, Emit, IncreaseSection, OutputFormat, OutputSection, PercentilesSection, TimeWeightedMeanSection,

@@ -1,4 +1,4 @@
-//! The three tables as one text without what is at its default: so each commit tells by which settings it was computed.
+//! Serializes settings without their defaults, for commits to record, and compares settings key by key.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -13,19 +13,19 @@ pub(super) struct Tables {
     pub(super) output: OutputSection,
 }
 
-/// A setting that is not the same in two configurations.
+/// A setting that differs between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Difference {
-    /// The key, such as `window.grace`, or `window.day.grace` of the `[[window]]` with this name.
+    /// The key, such as `window.grace`, or `window.day.grace` for the `[[window]]` named `day`.
     pub key: String,
-    /// The value in the one, as JSON; none if it has no such setting.
+    /// The JSON value in the first configuration, if it is set.
     pub one: Option<String>,
-    /// The value in the other.
+    /// The JSON value in the second configuration, if it is set.
     pub other: Option<String>,
 }
 
 pub(super) fn write(input: &InputSection, window: &WindowsSection, output: &OutputSection) -> String {
-    // Where a cluster begins does not matter to those who go on with it.
+    // `input.start` matters only for a cluster's first start, so it is not recorded.
     let input = InputSection { start: InputStart::Earliest, ..input.clone() };
     let tables = Tables { input, window: window.clone(), output: output.clone() };
     let written = [&tables, &Tables::default()].map(|tables| serde_json::to_value(tables).unwrap_or_default());
@@ -53,10 +53,10 @@ impl Tables {
         Semantics::compile(&self.input, &self.window, &self.output)
     }
 
-    /// The settings that differ, by name; none only if all are the same.
+    /// Lists the differing settings by key. The list is empty only if the tables are equal.
     pub(super) fn differences(&self, other: &Self) -> Vec<Difference> {
         let (mut one, mut found) = (self.clone(), Vec::new());
-        // A single [window] needs no name until others stand beside it.
+        // A single [window] may be unnamed, and gets a name when a second definition is added.
         if let ([only], [first, ..]) = (one.window.0.as_mut_slice(), other.window.0.as_slice())
             && only.name.is_none()
             && first.name.is_some()
@@ -73,21 +73,21 @@ impl Tables {
         found
     }
 
-    /// All settings, with the elements of lists under their names.
+    /// Converts the tables to JSON, with windows and values keyed by name instead of position.
     fn by_name(&self) -> Value {
         let mut tables = serde_json::to_value(self).unwrap_or_default();
         if self.window.0.iter().all(|window| window.name.is_some()) {
-            tables["window"] = named(&self.window.0, |window| window.name.as_deref().unwrap_or_default());
+            tables["window"] = keyed_by_name(&self.window.0, |window| window.name.as_deref().unwrap_or_default());
         }
         let values = &self.input.value;
         if !values.is_empty() && values.iter().all(|value| !value.name.is_empty()) {
-            tables["input"]["value"] = named(values, |value| &value.name);
+            tables["input"]["value"] = keyed_by_name(values, |value| &value.name);
         }
         tables
     }
 }
 
-fn named<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a Section) -> &'a str) -> Value {
+fn keyed_by_name<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a Section) -> &'a str) -> Value {
     let one = |section| {
         let mut fields = serde_json::to_value(section).unwrap_or_default();
         if let Value::Object(fields) = &mut fields {
@@ -101,14 +101,14 @@ fn named<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a Section) 
 impl Semantics {
     /// The text that commits record: the settings without their defaults, the rules and the lineage.
     #[must_use]
-    pub fn written(&self) -> &str {
-        &self.written
+    pub fn serialized(&self) -> &str {
+        &self.serialized
     }
 
-    /// The three tables alone, as [`Semantics::from_json`] takes them.
+    /// Returns the settings without rules and lineage, in the form that [`Semantics::from_json`] accepts.
     #[must_use]
     pub fn settings_json(&self) -> Value {
-        let mut text: Map<String, Value> = serde_json::from_str(&self.written).unwrap_or_default();
+        let mut text: Map<String, Value> = serde_json::from_str(&self.serialized).unwrap_or_default();
         text.retain(|name, _| ["input", "window", "output"].contains(&name.as_str()));
         Value::Object(text)
     }
@@ -117,16 +117,14 @@ impl Semantics {
         serde_json::from_value(self.settings_json()).unwrap_or_default()
     }
 
-    /// Reads the three tables from a JSON object.
-    ///
-    /// # Errors
-    /// As [`Semantics::from_toml`].
+    /// Compiles a JSON object with the members `input`, `window` and `output`. Errors are as for
+    /// [`Semantics::from_toml`].
     pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
         let error = |error: serde_json::Error| vec![SemanticsError { key: String::new(), message: error.to_string() }];
         serde_json::from_value::<Tables>(tables).map_err(error)?.compile()
     }
 
-    /// The settings that differ, by name.
+    /// Lists the differing settings by key.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<Difference> {
         self.tables().differences(&other.tables())
@@ -159,15 +157,16 @@ mod tests {
         name = \"day\"\nkind = \"calendar\"\nunit = \"day\"\nzone = \"Europe/Berlin\"\n[output]\ndead_letter = []\n";
 
     #[test]
-    fn what_is_written_means_the_same() {
+    fn serialized_settings_round_trip() {
         for text in [SHORT, LONG] {
             let semantics = Semantics::from_toml(text).unwrap();
-            let read = Semantics::read(semantics.written()).unwrap_or_else(|| panic!("{}", semantics.written()));
-            assert_eq!((read.hash(), read.written()), (semantics.hash(), semantics.written()));
+            let read = Semantics::from_serialized(semantics.serialized())
+                .unwrap_or_else(|| panic!("{}", semantics.serialized()));
+            assert_eq!((read.hash(), read.serialized()), (semantics.hash(), semantics.serialized()));
         }
         let short = Semantics::from_toml(SHORT).unwrap();
-        assert_eq!(short.written(), r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#);
-        assert!(Semantics::read("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
+        assert_eq!(short.serialized(), r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#);
+        assert!(Semantics::from_serialized("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
     }
 
     fn found(one: &str, other: &str) -> Vec<[String; 3]> {

@@ -37,7 +37,8 @@ pub(super) fn name_of(zone: &TimeZone) -> Option<&str> {
     zone.iana_name().filter(|name| *name != "UTC")
 }
 
-/// The same zone with the recorded data, or else with the baseline. `None` if the data is missing or invalid.
+/// Reloads a zone from the recorded data, or from the baseline if none is recorded. Returns `None` if the data is
+/// missing or invalid.
 pub(super) fn load(zone: &TimeZone, recorded: Option<&str>) -> Option<TimeZone> {
     let Some(name) = name_of(zone) else { return Some(zone.clone()) };
     TimeZone::tzif(name, &STANDARD.decode(recorded.or_else(|| baseline(name))?).ok()?).ok()

@@ -1,42 +1,43 @@
-//! Pieces of bytes, many millions of them, in cells of a few sizes. An allocator would add some 16 bytes to each, which is
-//! much beside a window of 50.
+//! A slab allocator for millions of small byte strings. A general allocator would add about 16 bytes to each, and a
+//! window takes only about 50.
 
-use super::room::{Backing, Chunk, Room};
+use super::room::{Backing, Chunk, ChunkAllocator};
 
-/// Cells up to `STEPPED_MAX` are multiples of this; from there on each size is an eighth larger than the one before, or less.
+/// Cell sizes up to `STEPPED_MAX` are multiples of this step. Above that, each size is at most one eighth larger than
+/// the previous one.
 const STEP: usize = 8;
 const STEPPED_MAX: usize = 128;
 const STEPPED: usize = STEPPED_MAX / STEP;
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// Where a piece lies.
+/// The address of a cell in the arena.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
-    /// Which of the sizes its cell has.
+pub(super) struct Location {
+    /// The index of the size class.
     pub(super) size: u8,
     pub(super) cell: u32,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Arena {
-    room: Room,
-    sizes: Vec<Cells>,
+    allocator: ChunkAllocator,
+    sizes: Vec<SizeClass>,
     used_bytes: usize,
 }
 
-/// All cells of one size. Freed ones are used again; their memory is not given back.
+/// All cells of one size. Freed cells are reused, and their memory is never released.
 #[derive(Debug)]
-struct Cells {
+struct SizeClass {
     bytes: usize,
-    /// Of the number of cells in a chunk, which is a power of two.
+    /// The base-2 logarithm of the number of cells per chunk.
     chunk_bits: u32,
     chunks: Vec<Chunk>,
     free: Vec<u32>,
-    /// Cells from this one on were never used.
+    /// The first cell that has never been used.
     next: u32,
 }
 
-/// The smallest size of a cell that takes so many bytes.
+/// Returns the smallest size class that holds `bytes` bytes.
 fn size_for(bytes: usize) -> u8 {
     let last = bytes.max(1) - 1;
     let size = if last < STEPPED_MAX {
@@ -56,22 +57,22 @@ fn bytes_of(size: u8) -> usize {
     }
 }
 
-impl Cells {
+impl SizeClass {
     fn of(size: u8) -> Self {
         let bytes = bytes_of(size);
         let chunk_bits = (CHUNK_BYTES / bytes).max(1).ilog2();
         Self { bytes, chunk_bits, chunks: Vec::new(), free: Vec::new(), next: 0 }
     }
 
-    fn place(&self, cell: u32) -> (usize, std::ops::Range<usize>) {
+    fn locate(&self, cell: u32) -> (usize, std::ops::Range<usize>) {
         let begin = (cell & ((1 << self.chunk_bits) - 1)) as usize * self.bytes;
         ((cell >> self.chunk_bits) as usize, begin..begin + self.bytes)
     }
 
-    fn put(&mut self, room: &mut Room, cell: u32, piece: &[u8], filler: u8) {
-        let (chunk, range) = self.place(cell);
+    fn put(&mut self, room: &mut ChunkAllocator, cell: u32, piece: &[u8], filler: u8) {
+        let (chunk, range) = self.locate(cell);
         if chunk == self.chunks.len() {
-            self.chunks.push(room.take(self.bytes << self.chunk_bits));
+            self.chunks.push(room.allocate(self.bytes << self.chunk_bits));
         }
         let (kept, rest) = room.get_mut(&mut self.chunks[chunk])[range].split_at_mut(piece.len());
         kept.copy_from_slice(piece);
@@ -81,7 +82,7 @@ impl Cells {
 
 impl Arena {
     pub(super) fn new(backing: &Backing) -> Self {
-        Self { room: Room::new(backing), ..Self::default() }
+        Self { allocator: ChunkAllocator::new(backing), ..Self::default() }
     }
 
     /// Bytes in use.
@@ -89,41 +90,41 @@ impl Arena {
         self.used_bytes
     }
 
-    /// The piece with the filler after it, up to the end of its cell.
-    pub(super) fn get(&self, place: Place) -> &[u8] {
+    /// Returns a whole cell, including its padding.
+    pub(super) fn get(&self, place: Location) -> &[u8] {
         let Some(cells) = self.sizes.get(usize::from(place.size)) else { return &[] };
-        let (chunk, range) = cells.place(place.cell);
-        cells.chunks.get(chunk).and_then(|chunk| self.room.get(chunk).get(range)).unwrap_or(&[])
+        let (chunk, range) = cells.locate(place.cell);
+        cells.chunks.get(chunk).and_then(|chunk| self.allocator.get(chunk).get(range)).unwrap_or(&[])
     }
 
-    pub(super) fn put(&mut self, piece: &[u8], filler: u8) -> Place {
+    pub(super) fn put(&mut self, piece: &[u8], filler: u8) -> Location {
         let size = size_for(piece.len());
         for missing in self.sizes.len()..=usize::from(size) {
-            self.sizes.push(Cells::of(u8::try_from(missing).unwrap_or(u8::MAX)));
+            self.sizes.push(SizeClass::of(u8::try_from(missing).unwrap_or(u8::MAX)));
         }
         let cells = &mut self.sizes[usize::from(size)];
         let cell = cells.free.pop().unwrap_or_else(|| {
             cells.next += 1;
             cells.next - 1
         });
-        cells.put(&mut self.room, cell, piece, filler);
+        cells.put(&mut self.allocator, cell, piece, filler);
         self.used_bytes += cells.bytes;
-        Place { size, cell }
+        Location { size, cell }
     }
 
-    /// Puts another piece in the place of one; it may have to lie elsewhere.
-    pub(super) fn replace(&mut self, place: Place, piece: &[u8], filler: u8) -> Place {
+    /// Replaces the content of a cell. The location changes if the new content needs another size class.
+    pub(super) fn replace(&mut self, place: Location, piece: &[u8], filler: u8) -> Location {
         if size_for(piece.len()) == place.size
             && let Some(cells) = self.sizes.get_mut(usize::from(place.size))
         {
-            cells.put(&mut self.room, place.cell, piece, filler);
+            cells.put(&mut self.allocator, place.cell, piece, filler);
             return place;
         }
         self.free(place);
         self.put(piece, filler)
     }
 
-    pub(super) fn free(&mut self, place: Place) {
+    pub(super) fn free(&mut self, place: Location) {
         if let Some(cells) = self.sizes.get_mut(usize::from(place.size)) {
             cells.free.push(place.cell);
             self.used_bytes -= cells.bytes;
@@ -152,7 +153,7 @@ mod tests {
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
-        fn pieces_stay_what_they_are(
+        fn cells_keep_their_content(
             steps in prop::collection::vec((0u8..20, 0usize..3_000, any::<u8>()), 1..300),
             in_files: bool,
         ) {

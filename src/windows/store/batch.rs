@@ -1,21 +1,21 @@
-//! What one transaction writes.
+//! The records of one transaction.
 
 use std::sync::Arc;
 
 use super::DeadLetter;
 use crate::changelog::Progress;
 
-/// Room for records that grew beyond this is not kept for the next batch.
+/// Buffers that grow beyond this size are freed instead of being reused.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
 /// The size of the open batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
-    /// Changed entries.
+    /// The number of changed entries.
     pub entries: usize,
-    /// About how many bytes the transaction will have.
+    /// The approximate size of the transaction.
     pub bytes: usize,
-    /// Records applied.
+    /// The number of applied input records.
     pub records: u64,
 }
 
@@ -27,65 +27,63 @@ impl Pending {
     }
 }
 
-/// What one transaction writes.
+/// The records of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    pub(super) written: Written,
-    /// Dead letters by offset.
+    pub(super) buffers: BatchBuffers,
+    /// Sorted by input offset.
     pub dead_letters: Vec<Arc<DeadLetter>>,
-    /// The progress record, to be written to the changelog with the entries, after them.
+    /// Written to the changelog after the entries.
     pub progress: Progress,
 }
 
 impl Batch {
-    /// The changed entries in full, and tombstones.
+    /// The full values of changed entries, and tombstones for deleted entries.
     #[must_use]
     pub fn entries<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
-        self.written.entries.changelog()
+        self.buffers.entries.changelog()
     }
 
-    /// Final outputs in their order, then changes.
+    /// The final outputs in closing order, followed by the non-final outputs.
     #[must_use]
     pub fn outputs(&self) -> impl DoubleEndedIterator<Item = Output<'_>> + ExactSizeIterator {
-        self.written.outputs.iter().map(|(key, value)| Output { key, value })
+        self.buffers.outputs.iter().map(|(key, value)| Output { key, value })
     }
 }
 
-/// A record of the changelog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChangelogRecord<'a> {
-    /// The key.
     pub key: &'a [u8],
-    /// The value; None for a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<&'a [u8]>,
 }
 
 /// A record of the output topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Output<'a> {
-    /// The device.
+    /// The device name.
     pub key: &'a [u8],
-    /// The object of SEMANTICS 8.
+    /// The rendered window (SEMANTICS 8).
     pub value: &'a [u8],
 }
 
-/// The records of a batch. Their room is used again for the next one, unless somebody still holds it.
+/// The record buffers of a batch. The next batch reuses them unless they are still shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Written {
+pub(super) struct BatchBuffers {
     pub(super) entries: Arc<Records>,
     pub(super) outputs: Arc<Records>,
 }
 
-/// Records one after the other in one piece of memory.
+/// Key-value records packed into one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Records {
     bytes: Vec<u8>,
-    /// Where each record's key begins, its value begins and it ends.
+    /// The key start, value start and end of each record.
     ends: Vec<(usize, usize, usize)>,
 }
 
 impl Records {
-    /// Adds a record whose value is written in place, and gives its key and value in one piece.
+    /// Appends a record whose value is written in place. Returns the key and value as one slice.
     pub(super) fn put(&mut self, key: &[u8], write_value: impl FnOnce(&mut Vec<u8>)) -> &[u8] {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
@@ -102,21 +100,20 @@ impl Records {
         self.ends.clear();
     }
 
-    /// Becomes the same as others, in its own room.
-    pub(super) fn copy(&mut self, others: &Records) {
+    /// Replaces the contents with a copy of `others`, reusing the allocation.
+    pub(super) fn copy_from(&mut self, others: &Records) {
         self.clear();
         self.bytes.extend_from_slice(&others.bytes);
         self.ends.extend_from_slice(&others.ends);
     }
 
-    /// As records of the changelog: an empty value is a tombstone.
+    /// Iterates over the records, treating an empty value as a tombstone.
     pub(super) fn changelog<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
         let record =
             |(key, value): (_, &'a [u8])| ChangelogRecord { key, value: Some(value).filter(|it| !it.is_empty()) };
         self.iter().map(record)
     }
 
-    /// Keys and values.
     fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
         self.ends.iter().map(|(start, middle, end)| (&self.bytes[*start..*middle], &self.bytes[*middle..*end]))
     }

@@ -1,4 +1,4 @@
-//! The open batch: what was changed since the last commit, how it is undone and what of it is written.
+//! Tracks the changes since the last commit, encodes them as a batch, and commits them or rolls them back.
 
 use std::sync::Arc;
 
@@ -6,46 +6,46 @@ use hotspare_types::{Epoch, Offset};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::DeadLetter;
-use super::active::Active;
-use super::batch::{Batch, Records, Written};
-use super::series::{SeriesId, ahead, show};
-use crate::changelog::{Entry, Progress, VERSION, log_time_value};
+use super::active::Engine;
+use super::batch::{Batch, BatchBuffers, Records};
+use super::series::{SeriesId, prefetching, render_window};
+use crate::changelog::{EntryKey, Progress, VERSION, log_time_value};
 use crate::formats::Identity;
 use crate::settings::{Emit, Semantics};
 
-/// About how many bytes an entry takes besides the names.
+/// The approximate size of an entry without its device and metric names.
 const ENTRY_BYTES: usize = 96;
 
-/// What was done since the last commit, besides what the series that are awake tell.
+/// The changes since the last commit, except those held in the loaded series.
 #[derive(Debug, Default)]
 pub(super) struct OpenBatch {
     /// How many entries were changed.
     pub(super) entries: usize,
-    /// Identities in the order of first touch, with what they were at the last commit; None: not there.
+    /// The changed identities in order of first change, each with its committed value (`None` if it is new).
     pub(super) identities: Vec<(SeriesId, Identity, Option<i64>)>,
-    /// The same of log-time facts.
+    /// The changed log-time facts, each with its committed value.
     pub(super) facts: Vec<(Offset, Option<i64>)>,
     pub(super) outputs: Records,
     pub(super) dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) records: u64,
     pub(super) bytes: usize,
-    /// Set by `batch()`, invalid as soon as anything is applied.
-    pub(super) prepared: Option<(Progress, Pieces)>,
-    /// The entries that the last batch wrote, as they were before it.
-    pub(super) before: Records,
-    /// Room that is used again.
-    spare: Pieces,
-    written: Written,
+    /// Set by `batch()` and cleared by any later change.
+    pub(super) prepared: Option<(Progress, StagedSeries)>,
+    /// The previous values of the entries that the last batch wrote.
+    pub(super) undo_log: Records,
+    /// A buffer that the next batch reuses.
+    spare: StagedSeries,
+    written: BatchBuffers,
 }
 
-/// The bytes in which the series that are awake will rest, by their places.
+/// The new encodings of the series that a batch touched, in order of first access.
 #[derive(Debug, Default)]
-pub(super) struct Pieces {
+pub(super) struct StagedSeries {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-impl Pieces {
+impl StagedSeries {
     fn get(&self, index: usize) -> Option<&[u8]> {
         let begin = if index == 0 { 0 } else { *self.ends.get(index - 1)? };
         self.bytes.get(begin..*self.ends.get(index)?)
@@ -54,17 +54,17 @@ impl Pieces {
 
 impl OpenBatch {
     /// Counts the first change of an entry.
-    pub(super) fn note(&mut self, names_bytes: usize) {
+    pub(super) fn count_entry(&mut self, names_bytes: usize) {
         self.entries += 1;
         self.bytes += ENTRY_BYTES + names_bytes;
     }
 
-    /// Adds an output for a device.
-    pub(super) fn give(&mut self, device: &str, write: impl FnOnce(&mut Vec<u8>)) {
+    /// Adds an output record with the device as its key.
+    pub(super) fn emit(&mut self, device: &str, write: impl FnOnce(&mut Vec<u8>)) {
         self.bytes += self.outputs.put(device.as_bytes(), write).len();
     }
 
-    /// Ready for the next batch, in the same room.
+    /// Resets the batch but keeps its allocations.
     fn clear(&mut self) {
         self.identities.clear();
         self.facts.clear();
@@ -74,9 +74,9 @@ impl OpenBatch {
     }
 }
 
-/// The changed entries, with what they make of digest and number of entries.
+/// Writes changed entries and their undo records, and updates the digest and the entry count.
 #[derive(Debug)]
-struct Ledger<'a> {
+struct EntryWriter<'a> {
     records: &'a mut Records,
     before: &'a mut Records,
     digest: u128,
@@ -84,9 +84,9 @@ struct Ledger<'a> {
     scratch: Vec<u8>,
 }
 
-impl Ledger<'_> {
-    /// An entry with its value as of the last commit and as it is now.
-    fn change(&mut self, entry: &Entry<'_>, was: Option<&[u8]>, now: Option<&[u8]>) {
+impl EntryWriter<'_> {
+    /// Records that an entry changed from its committed value to a new one. `None` means absent.
+    fn change(&mut self, entry: &EntryKey<'_>, was: Option<&[u8]>, now: Option<&[u8]>) {
         self.scratch.clear();
         entry.write_key(&mut self.scratch);
         let key_bytes = self.scratch.len();
@@ -103,8 +103,8 @@ impl Ledger<'_> {
         }
     }
 
-    /// The same of one whose value is a log time.
-    fn change_time(&mut self, entry: &Entry<'_>, was_ms: Option<i64>, now_ms: Option<i64>) {
+    /// Records a change of an entry whose value is a log time.
+    fn change_time(&mut self, entry: &EntryKey<'_>, was_ms: Option<i64>, now_ms: Option<i64>) {
         if was_ms.is_some() || now_ms.is_some() {
             let [was, now] = [was_ms, now_ms].map(|time_ms| time_ms.map(log_time_value));
             self.change(entry, was.as_ref().map(|value| &value[..]), now.as_ref().map(|value| &value[..]));
@@ -112,8 +112,8 @@ impl Ledger<'_> {
     }
 }
 
-/// The first bytes of the device's name, which tell most names apart, as a number with the same order.
-fn begin_of(device: &str) -> u128 {
+/// Returns the first 16 bytes of a device name as an integer that sorts like the name.
+fn sort_prefix(device: &str) -> u128 {
     let mut begin = [0; 16];
     for (begin, byte) in begin.iter_mut().zip(device.bytes()) {
         *begin = byte;
@@ -121,17 +121,18 @@ fn begin_of(device: &str) -> u128 {
     u128::from_be_bytes(begin)
 }
 
-impl Active {
-    /// What the open batch comes to: digest and number of entries after it, and the bytes in which series will rest.
-    fn compile(&mut self, records: &mut Records) -> (u128, u64, Pieces) {
+impl Engine {
+    /// Writes the changed entries to `records`. Returns the new digest, the new entry count and the re-encoded series.
+    fn encode_changes(&mut self, records: &mut Records) -> (u128, u64, StagedSeries) {
         let (mut pieces, mut value) = (std::mem::take(&mut self.open.spare), Vec::new());
         pieces.bytes.clear();
         pieces.ends.clear();
         records.clear();
-        let before = &mut self.open.before;
+        let before = &mut self.open.undo_log;
         before.clear();
-        let mut ledger = Ledger { records, before, digest: self.digest, entries: self.entries, scratch: Vec::new() };
-        for series in self.state.awake() {
+        let mut ledger =
+            EntryWriter { records, before, digest: self.digest, entries: self.entries, scratch: Vec::new() };
+        for series in self.state.touched() {
             series.write(&mut pieces.bytes, &mut value, |entry, was, now| {
                 ledger.change(entry, was, now);
             });
@@ -140,19 +141,19 @@ impl Active {
         for (id, identity, was_ms) in &self.open.identities {
             if let Some(series) = self.state.get(*id) {
                 ledger.change_time(
-                    &Entry::Identity(series.key(), *identity),
+                    &EntryKey::Identity(series.key(), *identity),
                     *was_ms,
                     self.identities.since_ms(*id, identity),
                 );
             }
         }
         for (before, was_ms) in &self.open.facts {
-            ledger.change_time(&Entry::LogTime(*before), *was_ms, self.facts.get(before).copied());
+            ledger.change_time(&EntryKey::LogTime(*before), *was_ms, self.facts.get(before).copied());
         }
         (ledger.digest, ledger.entries, pieces)
     }
 
-    /// What one transaction writes. One pass over the changes.
+    /// Builds the records of one transaction in a single pass over the changes.
     pub(super) fn batch(
         &mut self,
         semantics: &Semantics,
@@ -162,7 +163,7 @@ impl Active {
     ) -> Batch {
         self.check_conservation();
         let mut written = std::mem::take(&mut self.open.written);
-        let (digest, entries, pieces) = self.compile(Arc::make_mut(&mut written.entries));
+        let (digest, entries, pieces) = self.encode_changes(Arc::make_mut(&mut written.entries));
         let progress = Progress {
             format: VERSION,
             epoch,
@@ -176,65 +177,72 @@ impl Active {
         };
         self.open.prepared = Some((progress.clone(), pieces));
         let outputs = Arc::make_mut(&mut written.outputs);
-        outputs.copy(&self.open.outputs);
+        outputs.copy_from(&self.open.outputs);
         if semantics.emit() == Emit::Changes {
-            self.show_changes(semantics, outputs);
+            self.emit_changes(semantics, outputs);
         }
         self.open.written = written.clone();
-        Batch { written, dead_letters: self.open.dead_letters.clone(), progress }
+        Batch { buffers: written, dead_letters: self.open.dead_letters.clone(), progress }
     }
 
-    /// The open windows that were counted into, by device, metric and start.
-    fn show_changes(&self, semantics: &Semantics, outputs: &mut Records) {
-        let mut changed: Vec<_> = self.state.awake().map(|series| (begin_of(series.device()), series)).collect();
+    /// Writes a non-final output for each open window that received a reading, sorted by device, metric and start.
+    fn emit_changes(&self, semantics: &Semantics, outputs: &mut Records) {
+        let mut changed: Vec<_> = self.state.touched().map(|series| (sort_prefix(series.device()), series)).collect();
         changed.sort_unstable_by(|(begin, series), (other_begin, other)| {
             begin.cmp(other_begin).then_with(|| series.key().cmp(&other.key()))
         });
-        for series in ahead(changed.len(), |number| changed[number].1) {
+        for series in prefetching(changed.len(), |number| changed[number].1) {
             for window in series.windows() {
                 if let Some(aggregate) = window.counted() {
-                    let (place, end_ms) = (window.place(), window.end_ms);
+                    let (place, end_ms) = (window.id(), window.end_ms);
                     outputs.put(series.device().as_bytes(), |text| {
-                        show(text, (semantics, self.partition()), series.key(), (place, end_ms), aggregate, false);
+                        render_window(
+                            text,
+                            (semantics, self.partition()),
+                            series.key(),
+                            (place, end_ms),
+                            aggregate,
+                            false,
+                        );
                     });
                 }
             }
         }
     }
 
-    /// Ends the batch that `batch()` gave last; None, and nothing is done, when there is none.
+    /// Commits the batch last returned by `batch()`. Returns `None` and does nothing if there is no such batch.
     pub(super) fn committed(&mut self) -> Option<Progress> {
         let (progress, pieces) = self.open.prepared.take()?;
-        self.take_in(pieces, progress.digest, progress.entries);
+        self.commit_staged(pieces, progress.digest, progress.entries);
         self.committed = self.totals.clone();
         Some(progress)
     }
 
-    /// Makes what was changed the state that an undo goes back to, without a commit: standby only.
-    pub(super) fn settle(&mut self) {
-        self.put_waiting();
+    /// Makes the applied changelog records part of the committed state. Standby only.
+    pub(super) fn flush(&mut self) {
+        self.apply_buffered();
         self.state.remove_emptied();
-        let (digest, entries, pieces) = self.compile(&mut Records::default());
-        self.take_in(pieces, digest, entries);
+        let (digest, entries, pieces) = self.encode_changes(&mut Records::default());
+        self.commit_staged(pieces, digest, entries);
     }
 
-    fn take_in(&mut self, pieces: Pieces, digest: u128, entries: u64) {
+    fn commit_staged(&mut self, pieces: StagedSeries, digest: u128, entries: u64) {
         for (id, identity, _) in self.open.identities.drain(..) {
             let since_ms = self.identities.since_ms(id, &identity);
-            self.identities.settle(id, identity, since_ms);
+            self.identities.finalize(id, identity, since_ms);
         }
-        self.state.rest(|index| pieces.get(index), |id| self.identities.has_any(id));
+        self.state.end_batch(|index| pieces.get(index), |id| self.identities.has_any(id));
         self.open.clear();
         self.open.spare = pieces;
         (self.digest, self.entries) = (digest, entries);
     }
 
-    /// Back to the last commit.
+    /// Rolls back to the last commit.
     pub(super) fn undo(&mut self) {
         for (id, identity, was_ms) in self.open.identities.drain(..) {
-            self.identities.settle(id, identity, was_ms);
+            self.identities.finalize(id, identity, was_ms);
             if let Some(since_ms) = was_ms {
-                self.silence.remember(since_ms, id, identity);
+                self.timers.schedule_identity(since_ms, id, identity);
             }
         }
         for (before, was_ms) in self.open.facts.drain(..) {
@@ -243,13 +251,13 @@ impl Active {
                 None => drop(self.facts.remove(&before)),
             }
         }
-        if self.state.keeps() {
-            for series in self.state.awake() {
-                self.silence.look_soon(series.id);
+        if self.state.has_series_entries() {
+            for series in self.state.touched() {
+                self.timers.schedule_now(series.id);
             }
         }
-        self.state.rest(|_| None, |id| self.identities.has_any(id));
-        self.state.rest_all();
+        self.state.end_batch(|_| None, |id| self.identities.has_any(id));
+        self.state.unload_all();
         self.open.clear();
         self.totals = self.committed.clone();
     }
@@ -259,13 +267,13 @@ impl Active {
 mod tests {
     use proptest::prelude::*;
 
-    use super::begin_of;
+    use super::sort_prefix;
 
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
-        fn beginnings_have_the_order_of_their_names(one in "[a\u{0}b]{0,20}", other in "[a\u{0}b]{0,20}") {
-            prop_assert!(begin_of(&one) == begin_of(&other) || (begin_of(&one) < begin_of(&other)) == (one < other));
+        fn prefixes_sort_like_their_names(one in "[a\u{0}b]{0,20}", other in "[a\u{0}b]{0,20}") {
+            prop_assert!(sort_prefix(&one) == sort_prefix(&other) || (sort_prefix(&one) < sort_prefix(&other)) == (one < other));
         }
     }
 }

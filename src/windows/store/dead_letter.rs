@@ -1,4 +1,4 @@
-//! Records that did not count, kept for a repair. SEMANTICS 9.
+//! Dead letters: copies of input records whose readings were not counted. SEMANTICS 9.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use hotspare_types::{Offset, PartitionId};
 use crate::formats::{InputRecord, Outcome};
 use crate::window::text::{write_integer, write_string};
 
-/// Headers that are added to those of the record.
-const OURS: usize = 6;
-/// More readings of one record than these are not listed.
+/// The number of `hotspare.*` headers added to the original headers.
+const ADDED_HEADERS: usize = 6;
+/// The maximum number of readings listed for one record.
 const LISTED_MAX: u64 = 100;
 
 /// A record for the dead-letter topic.
@@ -17,20 +17,19 @@ const LISTED_MAX: u64 = 100;
 pub struct DeadLetter {
     /// The record's offset in the input partition.
     pub offset: Offset,
-    /// The record's key.
     pub key: Option<Vec<u8>>,
-    /// The record's value.
     pub value: Option<Vec<u8>>,
-    /// The record's headers, then those that begin with `hotspare.`.
+    /// The original headers, followed by the `hotspare.*` headers.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// What became of it, with numbers: `late=2,not_numeric=1`.
+    /// The number of readings per outcome, such as `late=2,not_numeric=1`.
     pub reasons: String,
-    /// A JSON array of `[body, metric, reason]`, the first 100 at most.
+    /// A JSON array with `[body, metric, reason]` for the first 100 readings.
     pub readings: String,
 }
 
 impl DeadLetter {
-    /// The same without its value, for when the broker refuses the size: `hotspare.value_omitted` is its length.
+    /// Returns a copy without the value, for a record that is too large for the broker. The header
+    /// `hotspare.value_omitted` holds the value's length.
     #[must_use]
     pub fn without_value(&self) -> Self {
         let mut letter = Self { value: None, ..self.clone() };
@@ -39,14 +38,14 @@ impl DeadLetter {
         letter
     }
 
-    /// The same without key and headers of the record too, for when even that is refused: `hotspare.key_omitted` is the
-    /// key's length, `hotspare.headers_omitted` the number of headers.
+    /// Returns a copy that also omits the original key and headers. `hotspare.key_omitted` holds the key's length, and
+    /// `hotspare.headers_omitted` the number of headers.
     #[must_use]
     pub fn without_record(&self) -> Self {
         let mut letter = self.without_value();
         let key = letter.key.take();
-        // Ours are the last ones; the record may have some of the same names.
-        let ours = letter.headers.len().min(OURS + 1);
+        // Select the added headers by position, because original headers may have the same names.
+        let ours = letter.headers.len().min(ADDED_HEADERS + 1);
         let theirs = letter.headers.len() - ours;
         letter.headers.drain(..theirs);
         let omitted = [("hotspare.key_omitted", key.map_or(0, |key| key.len())), ("hotspare.headers_omitted", theirs)];
@@ -56,7 +55,7 @@ impl DeadLetter {
         letter
     }
 
-    /// About how many bytes it takes in a batch.
+    /// The approximate size in a batch.
     pub fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
@@ -64,15 +63,15 @@ impl DeadLetter {
     }
 }
 
-/// What of a record is to be in its dead letter.
+/// Collects the uncounted readings of one record for its dead letter.
 #[derive(Debug, Default)]
-pub(super) struct Lost {
+pub(super) struct DeadLetterBuilder {
     reasons: BTreeMap<&'static str, u64>,
     listed: u64,
     readings: Vec<u8>,
 }
 
-impl Lost {
+impl DeadLetterBuilder {
     pub(super) fn add(&mut self, body: Option<u32>, metric: Option<&str>, outcome: Outcome) {
         *self.reasons.entry(outcome.label()).or_insert(0) += 1;
         if self.listed == LISTED_MAX {
@@ -101,7 +100,7 @@ impl Lost {
         let own = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         let mut headers: Vec<_> =
             record.headers.iter().map(|(name, value)| (name.clone().into_owned(), own(*value))).collect();
-        let ours: [_; OURS] = [
+        let ours: [_; ADDED_HEADERS] = [
             ("hotspare.topic", topic.to_owned()),
             ("hotspare.partition", partition.to_string()),
             ("hotspare.offset", record.offset.to_string()),
@@ -120,7 +119,7 @@ impl Lost {
 mod tests {
     use hotspare_types::{Offset, PartitionId};
 
-    use super::Lost;
+    use super::DeadLetterBuilder;
     use crate::formats::{InputRecord, Outcome, Reason};
 
     fn record() -> InputRecord<'static> {
@@ -130,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_record_is_unchanged_and_headers_are_added() {
-        let mut lost = Lost::default();
+        let mut lost = DeadLetterBuilder::default();
         lost.add(Some(3), Some("m\""), Outcome::Rejected(Reason::NotNumeric));
         lost.add(Some(4), None, Outcome::Late);
         lost.add(Some(5), None, Outcome::Late);
@@ -163,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_hundred_readings_are_listed_and_all_are_counted() {
-        let mut lost = Lost::default();
+        let mut lost = DeadLetterBuilder::default();
         (0..250).for_each(|body| lost.add(Some(body), None, Outcome::Late));
         let letter = lost.into_letter("iot", PartitionId(0), &record());
         assert_eq!(letter.reasons, "late=250");

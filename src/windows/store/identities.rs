@@ -1,65 +1,65 @@
-//! The identities of counted readings, where duplicates are looked for.
+//! The identities of counted readings, for deduplication.
 
 use std::collections::HashMap;
 
 use super::series::SeriesId;
 use crate::formats::Identity;
 
-/// By series, the log time at which each identity's reading was counted.
+/// Maps each series and identity to the log time at which the reading was counted.
 #[derive(Debug, Default)]
 pub(super) struct Identities {
-    of_series: HashMap<SeriesId, HashMap<Identity, Remembered>>,
+    by_series: HashMap<SeriesId, HashMap<Identity, IdentityState>>,
     count: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Remembered {
-    /// None: it was forgotten in the open batch.
+struct IdentityState {
+    /// `None` if the open batch has removed the identity.
     since_ms: Option<i64>,
-    /// Whether the open batch changed it.
+    /// Whether the open batch has changed the identity.
     is_touched: bool,
 }
 
 impl Identities {
-    /// About how many bytes of memory they take; a hash table has an eighth free at least.
+    /// The approximate memory use, assuming a load factor of 7/8.
     pub(super) fn bytes(&self) -> usize {
-        self.count * size_of::<(Identity, Remembered)>() * 8 / 7
+        self.count * size_of::<(Identity, IdentityState)>() * 8 / 7
     }
 
     pub(super) fn since_ms(&self, id: SeriesId, identity: &Identity) -> Option<i64> {
-        self.of_series.get(&id)?.get(identity)?.since_ms
+        self.by_series.get(&id)?.get(identity)?.since_ms
     }
 
     pub(super) fn has_any(&self, id: SeriesId) -> bool {
-        self.of_series.contains_key(&id)
+        self.by_series.contains_key(&id)
     }
 
-    /// Those of a series that are not forgotten.
+    /// Returns the live identities of a series with their log times.
     pub(super) fn of(&self, id: SeriesId) -> impl Iterator<Item = (Identity, i64)> {
-        let all = self.of_series.get(&id).into_iter().flatten();
+        let all = self.by_series.get(&id).into_iter().flatten();
         all.filter_map(|(identity, remembered)| Some((*identity, remembered.since_ms?)))
     }
 
-    /// Remembers or forgets one in the open batch. Gives what it was at the last commit if this is the batch's first change of it.
+    /// Adds or removes an identity in the open batch. The first change in a batch returns the committed value.
     pub(super) fn change(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) -> Option<Option<i64>> {
-        let remembered = self.of_series.entry(id).or_default().entry(identity).or_insert_with(|| {
+        let remembered = self.by_series.entry(id).or_default().entry(identity).or_insert_with(|| {
             self.count += 1;
-            Remembered { since_ms: None, is_touched: false }
+            IdentityState { since_ms: None, is_touched: false }
         });
         let before = (!remembered.is_touched).then_some(remembered.since_ms);
-        *remembered = Remembered { since_ms, is_touched: true };
+        *remembered = IdentityState { since_ms, is_touched: true };
         before
     }
 
-    /// The open batch is over, and this is what became of one that it changed.
-    pub(super) fn settle(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) {
-        let Some(all) = self.of_series.get_mut(&id) else { return };
+    /// Sets the final value of a changed identity after a commit or a rollback.
+    pub(super) fn finalize(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) {
+        let Some(all) = self.by_series.get_mut(&id) else { return };
         if since_ms.is_some() {
-            all.insert(identity, Remembered { since_ms, is_touched: false });
+            all.insert(identity, IdentityState { since_ms, is_touched: false });
         } else if all.remove(&identity).is_some() {
             self.count -= 1;
             if all.is_empty() {
-                self.of_series.remove(&id);
+                self.by_series.remove(&id);
             }
         }
     }

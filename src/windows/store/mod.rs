@@ -1,7 +1,7 @@
-//! One partition's whole state, with undo of what was not committed.
+//! The state of one partition, with rollback of uncommitted changes.
 //!
-//! The active applies records, takes the batch that one transaction writes, and then says that it was committed or
-//! undoes it. A standby applies changelog records. Both end in the same state, which the digest shows.
+//! The active applies input records, builds the batch for one transaction, and then commits the batch or rolls it back.
+//! A standby applies changelog records. Equal digests prove that both reach the same state.
 
 mod active;
 mod arena;
@@ -22,274 +22,272 @@ mod state;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use active::Active;
+use active::Engine;
 pub use batch::{Batch, ChangelogRecord, Output, Pending};
 pub use dead_letter::DeadLetter;
-use dead_letter::Lost;
-use explain::Judged;
+use dead_letter::DeadLetterBuilder;
+use explain::AppliedCandidate;
 use hotspare_types::{Epoch, Offset, PartitionId};
-use query::show_open;
-pub use query::{Cursor, FoundSeries, OpenWindow, OtherState, Query};
+use query::with_view;
+pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
 pub use room::Backing;
 pub use series::SeriesId;
-pub use state::DeviceMove;
+pub use state::SeriesEvent;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::changelog::{
-    ChangelogError, Counters, Entry, Fields, Progress, SeriesKey, WindowKey, decode_log_time, decode_series,
+    ChangelogError, Counters, EntryKey, Progress, SeriesKey, WindowKey, WindowValue, decode_log_time, decode_series,
     decode_window, log_time_value,
 };
 use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
-use crate::settings::{Change, Refusal, Semantics};
+use crate::settings::{Change, ReconfigureError, Semantics};
 use crate::window::text::as_string;
 use crate::window::write_output;
 
-/// What a changelog record was.
+/// The effect of applying a changelog record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// An entry was put in place.
+    /// An entry was inserted or replaced.
     Entry,
-    /// An entry was taken away, or was not there.
+    /// An entry was deleted, or did not exist.
     Tombstone,
-    /// How far the input was consumed. Its digest and entries are to be compared with those of the store.
+    /// A progress record. The caller should compare its digest and entry count with the store's.
     Progress(Box<Progress>),
-    /// A kind of record that this version does not know. It was left out.
+    /// A record of an unknown kind was skipped.
     Unknown,
 }
 
-/// One partition's whole state.
+/// The complete state of one partition.
 #[derive(Debug)]
 pub struct Store {
-    /// Tells this state from others: in another one the same series have other numbers.
+    /// A random id that ties query cursors to this store, because series ids differ between stores.
     id: u64,
     semantics: Arc<Semantics>,
     reader: Reader,
-    active: Active,
+    engine: Engine,
     progress: Option<Progress>,
-    /// The rules of the last batch, where the open one has others.
-    rules_before: Option<Arc<Semantics>>,
-    before: Option<Before>,
+    /// The previous settings, if the open batch changes the settings.
+    previous_settings: Option<Arc<Semantics>>,
+    previous_commit: Option<PreviousCommit>,
 }
 
-/// What the last batch took the place of, while that can be taken back; the open batch has the entries.
+/// The data needed to revert the last commit, apart from the old entries, which [`changes::OpenBatch`] keeps.
 #[derive(Debug)]
-struct Before {
+struct PreviousCommit {
     progress: Option<Progress>,
-    /// The rules, if that batch was the first one by others.
+    /// The previous settings, if the last commit changed the settings.
     rules: Option<Arc<Semantics>>,
 }
 
 impl Store {
-    /// An empty state in memory.
+    /// Creates an empty store in memory.
     #[must_use]
     pub fn new(semantics: Arc<Semantics>, partition: PartitionId) -> Self {
-        Self::backed(semantics, partition, &Backing::Memory)
+        Self::with_backing(semantics, partition, &Backing::Memory)
     }
 
-    /// An empty state that rests there.
+    /// Creates an empty store that keeps its series in memory or in files.
     #[must_use]
-    pub fn backed(semantics: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
+    pub fn with_backing(semantics: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
         Self {
             id: RandomState::new().hash_one(0),
-            active: Active::new(&semantics, partition, backing),
+            engine: Engine::new(&semantics, partition, backing),
             semantics,
             reader: Reader::default(),
             progress: None,
-            rules_before: None,
-            before: None,
+            previous_settings: None,
+            previous_commit: None,
         }
     }
 
-    /// Goes on by other rules, which carry on those before, and gives those. Between two batches only.
-    pub fn go_on_by(&mut self, semantics: Arc<Semantics>) -> Arc<Semantics> {
+    /// Switches to compatible new settings and returns the old ones. Call it only between batches.
+    pub fn reconfigure(&mut self, semantics: Arc<Semantics>) -> Arc<Semantics> {
         debug_assert!(!self.has_changes(), "other rules in an open batch");
-        self.active.go_on_by(&semantics);
+        self.engine.reconfigure(&semantics);
         std::mem::replace(&mut self.semantics, semantics)
     }
 
-    /// The same from the next batch on, and taken back with it: active only.
-    pub fn change_rules(&mut self, semantics: Arc<Semantics>) {
-        self.rules_before = Some(self.go_on_by(semantics));
+    /// Switches settings as part of the next batch, so that reverting the batch restores the old settings. Active only.
+    pub fn reconfigure_in_batch(&mut self, semantics: Arc<Semantics>) {
+        self.previous_settings = Some(self.reconfigure(semantics));
     }
 
-    /// The rules by which this state goes on from an input offset on, if these are wanted.
-    ///
-    /// # Errors
-    /// See [`Refusal`].
-    pub fn changed_rules(&self, wanted: &Semantics, offset: Offset) -> Result<Arc<Semantics>, Refusal> {
+    /// Returns the settings that result from switching to `wanted` at this input offset, or the reason why the state
+    /// cannot switch.
+    pub fn plan_reconfiguration(&self, wanted: &Semantics, offset: Offset) -> Result<Arc<Semantics>, ReconfigureError> {
         self.semantics.changed(wanted, self.change_at(offset)).map(Arc::new)
     }
 
     /// The position of a change of settings or rules before the input record with this offset.
     #[must_use]
     pub fn change_at(&self, offset: Offset) -> Change {
-        Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.active.newest_ms }
+        Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.engine.newest_ms }
     }
 
-    /// Makes room for so many entries, which are about to come.
+    /// Reserves capacity for this many additional entries.
     pub fn reserve(&mut self, entries: u64) {
-        self.active.state.reserve(usize::try_from(entries).unwrap_or(0));
+        self.engine.state.reserve(usize::try_from(entries).unwrap_or(0));
     }
 
-    /// A record with this key comes a few places after the next one. It is read faster then, if the key is its device.
+    /// Prefetches the series of an upcoming record into the CPU cache. This helps only if the record key is the device
+    /// name.
     #[inline]
-    pub fn expect(&mut self, key: &[u8]) {
-        self.active.state.expect(key);
+    pub fn prefetch(&mut self, key: &[u8]) {
+        self.engine.state.prefetch_device(key);
     }
 
-    /// Reads a record into the state: active only. Records must come in the order of their offsets.
+    /// Applies an input record. Records must arrive in offset order. Active only.
     pub fn apply(&mut self, record: &InputRecord<'_>) {
         self.apply_watched(record, |_| {});
     }
 
-    /// As [`Store::apply`]; gives for each candidate the position of its body in the record (None for the record as a
-    /// whole) and, in words, what was read, its outcome and why.
+    /// Like [`Store::apply`], but reports each candidate with the index of its body (`None` for the whole record) and
+    /// an explanation of its outcome.
     pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
-        self.apply_watched(record, |judged| each(judged.candidate.body, judged.in_words()));
+        self.apply_watched(record, |judged| each(judged.candidate.body, judged.explain()));
     }
 
-    fn apply_watched(&mut self, record: &InputRecord<'_>, mut watch: impl FnMut(Judged<'_>)) {
-        let Self { semantics, reader, active, .. } = self;
-        active.begin(semantics, record);
+    fn apply_watched(&mut self, record: &InputRecord<'_>, mut watch: impl FnMut(AppliedCandidate<'_>)) {
+        let Self { semantics, reader, engine: active, .. } = self;
+        active.begin_record(semantics, record);
         let mut lost = None;
         reader.read(semantics.input(), record, |candidate| {
-            let outcome = take(semantics, active, &mut lost, &candidate);
-            watch(Judged { semantics, active, candidate: &candidate, value: record.value, outcome });
+            let outcome = apply_candidate(semantics, active, &mut lost, &candidate);
+            watch(AppliedCandidate { semantics, engine: active, candidate: &candidate, value: record.value, outcome });
         });
-        active.end(semantics, record, lost);
+        active.end_record(semantics, record, lost);
     }
 
-    /// Counts a record on which this code panicked as one rejection, `internal_error`, and makes its dead letter: active
-    /// only, after [`Store::undo`] and with the other records of the batch applied again in their order.
+    /// Rejects a record that caused a panic as `internal_error` and creates its dead letter. First call [`Store::undo`]
+    /// and reapply the preceding records of the batch. Active only.
     pub fn reject_internal(&mut self, record: &InputRecord<'_>) {
-        let Self { semantics, active, .. } = self;
-        active.begin(semantics, record);
+        let Self { semantics, engine: active, .. } = self;
+        active.begin_record(semantics, record);
         let mut lost = None;
-        take(semantics, active, &mut lost, &Candidate::whole_record(Fault::Internal));
-        active.end(semantics, record, lost);
+        apply_candidate(semantics, active, &mut lost, &Candidate::whole_record(Fault::Internal));
+        active.end_record(semantics, record, lost);
     }
 
-    /// Raises log time to a record's timestamp before that record is applied: active only. [`Store::apply`] does so too,
-    /// but without a bound: here at most about `acts_max` windows are closed and series and identities forgotten. False
-    /// if there is more to do: commit with this record's offset as the next one, and call it again.
+    /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the
+    /// number of windows, series and identities that expire. If it returns `false`, commit with this record's offset as
+    /// the next offset and call it again. Active only.
     pub fn raise_log_time(&mut self, log_time_ms: i64, acts_max: usize) -> bool {
-        self.active.raise_log_time(&self.semantics, log_time_ms, acts_max)
+        self.engine.raise_log_time(&self.semantics, log_time_ms, acts_max)
     }
 
-    /// Raises log time as a record's timestamp does: a log-time fact (SEMANTICS 7) that stands before the input record
-    /// of this offset: active only. Lower times change nothing. False as in [`Store::raise_log_time`].
-    pub fn log_time_fact(&mut self, before: Offset, log_time_ms: i64, acts_max: usize) -> bool {
-        self.active.log_time_fact(&self.semantics, before, log_time_ms, acts_max)
+    /// Advances log time without a record, and stores this as a log-time fact (SEMANTICS 7) at input offset `before`.
+    /// Earlier times are ignored. The result is as for [`Store::raise_log_time`]. Active only.
+    pub fn record_log_time(&mut self, before: Offset, log_time_ms: i64, acts_max: usize) -> bool {
+        self.engine.record_log_time(&self.semantics, before, log_time_ms, acts_max)
     }
 
-    /// Input records were deleted before they were read: active only.
-    pub fn note_lost(&mut self, records: u64) {
-        self.active.note_lost(records);
+    /// Counts input records that Kafka deleted before they were read. Active only.
+    pub fn count_lost(&mut self, records: u64) {
+        self.engine.count_lost(records);
     }
 
-    /// The log-time facts of the last days of log time, by the input offset before which they stand, in milliseconds.
-    pub fn facts(&self) -> impl Iterator<Item = (Offset, i64)> {
-        self.active.facts.iter().map(|(before, log_time_ms)| (*before, *log_time_ms))
+    /// Returns the recent log-time facts as pairs of input offset and log time in milliseconds.
+    pub fn log_time_facts(&self) -> impl Iterator<Item = (Offset, i64)> {
+        self.engine.facts.iter().map(|(before, log_time_ms)| (*before, *log_time_ms))
     }
 
-    /// Whether silence closes or forgets anything when log time rises to this time in milliseconds: active only.
-    pub fn is_silence_due(&mut self, log_time_ms: i64) -> bool {
-        self.active.is_silence_due(&self.semantics, log_time_ms)
+    /// Whether advancing log time to `log_time_ms` would close a window or expire a series. Active only.
+    pub fn is_expiry_due(&mut self, log_time_ms: i64) -> bool {
+        self.engine.is_expiry_due(&self.semantics, log_time_ms)
     }
 
     /// The size of the open batch.
     #[must_use]
     pub fn pending(&self) -> Pending {
-        self.active.pending()
+        self.engine.pending()
     }
 
     /// Whether anything was applied since the last commit.
     #[must_use]
     pub fn has_changes(&self) -> bool {
-        self.active.has_changes()
+        self.engine.has_changes()
     }
 
-    /// What one transaction writes: everything since the last commit. The batch stays open until [`Store::committed`]
-    /// or [`Store::undo`]; until then this gives the same again.
+    /// Builds the transaction for all changes since the last commit. The batch stays open until [`Store::committed`] or
+    /// [`Store::undo`], and repeated calls return the same batch.
     pub fn batch(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch {
-        self.before = None;
+        self.previous_commit = None;
         let commit = self.progress.as_ref().map_or(0, |progress| progress.commit).saturating_add(1);
-        self.active.batch(&self.semantics, epoch, commit, next_input_offset)
+        self.engine.batch(&self.semantics, epoch, commit, next_input_offset)
     }
 
-    /// The batch that [`Store::batch`] gave last is committed, or will be: [`Store::take_back`] is for when it is not. Nothing
-    /// may have been applied since; if something was, or there was no batch, nothing is committed here.
+    /// Marks the batch last returned by [`Store::batch`] as committed. If the transaction fails later, call
+    /// [`Store::revert_commit`]. Commits nothing if there is no batch or a record was applied since.
     pub fn committed(&mut self) {
-        let progress = self.active.committed();
+        let progress = self.engine.committed();
         debug_assert!(progress.is_some(), "committed without a batch");
         if progress.is_some() {
             let progress = std::mem::replace(&mut self.progress, progress);
-            self.before = Some(Before { progress, rules: self.rules_before.take() });
+            self.previous_commit = Some(PreviousCommit { progress, rules: self.previous_settings.take() });
         }
     }
 
-    /// Back to the commit before the last one, bit for bit. Once after [`Store::committed`], whatever was applied since, but not after
-    /// another [`Store::batch`].
-    pub fn take_back(&mut self) {
+    /// Restores the exact state before the last commit, and discards anything applied since. Valid once after
+    /// [`Store::committed`], until the next [`Store::batch`].
+    pub fn revert_commit(&mut self) {
         self.undo();
-        let Some(Before { progress, rules }) = self.before.take() else {
+        let Some(PreviousCommit { progress, rules }) = self.previous_commit.take() else {
             debug_assert!(false, "nothing to take back");
             return;
         };
-        // As a standby would, if the changelog said so.
-        let entries = std::mem::take(&mut self.active.open.before);
+        // Apply the old entries as if they came from the changelog.
+        let entries = std::mem::take(&mut self.engine.open.undo_log);
         for ChangelogRecord { key, value } in entries.changelog() {
             let applied = self.apply_changelog(key, value);
             debug_assert!(applied.is_ok(), "an entry of this store: {applied:?}");
         }
         if let Some(rules) = rules {
-            self.go_on_by(rules);
+            self.reconfigure(rules);
         }
-        self.active.adopt(&self.semantics, progress.as_ref());
+        self.engine.restore_progress(&self.semantics, progress.as_ref());
         self.progress = progress;
     }
 
-    /// Back to the last commit, bit for bit. Also sound after a panic in [`Store::apply`].
+    /// Restores the exact state of the last commit. This is safe after a panic in [`Store::apply`].
     pub fn undo(&mut self) {
-        self.active.undo();
+        self.engine.undo();
     }
 
-    /// Applies a changelog record: standby only, with no batch open. What the store tells of its state counts it from the next
-    /// progress record on, or from [`Store::settle`], if not before.
+    /// Applies a changelog record. The change may stay buffered until the next progress record or [`Store::flush`].
+    /// Standby only, with no open batch.
     ///
-    /// # Errors
-    /// [`ChangelogError`] when a later version wrote it or it is damaged; the state is as before.
+    /// A corrupt record, or one from a newer version, returns an error and leaves the state unchanged.
     pub fn apply_changelog(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied, ChangelogError> {
         debug_assert!(!self.has_changes(), "a changelog record in an open batch");
         let damaged = || ChangelogError::corrupt(key, value, "no version writes such a key");
-        match Entry::of_key(key).ok_or_else(damaged)? {
-            Entry::Progress => {
+        match EntryKey::decode(key).ok_or_else(damaged)? {
+            EntryKey::Progress => {
                 let value = value.ok_or_else(|| ChangelogError::corrupt(key, None, "progress without a value"))?;
                 let progress = Progress::decode(value)?;
-                self.active.adopt(&self.semantics, Some(&progress));
-                (self.progress, self.before) = (Some(progress.clone()), None);
+                self.engine.restore_progress(&self.semantics, Some(&progress));
+                (self.progress, self.previous_commit) = (Some(progress.clone()), None);
                 Ok(Applied::Progress(Box::new(progress)))
             }
-            Entry::Window(window) => self.apply_window(&window, key, value),
-            // Of other rules: the progress record will say so.
-            _ if !self.semantics.keeps_series() => Ok(Applied::Unknown),
-            Entry::Series(series) => {
+            EntryKey::Window(window) => self.apply_window(&window, key, value),
+            // The entry belongs to different settings. The next progress record will reveal the mismatch.
+            _ if !self.semantics.has_series_entries() => Ok(Applied::Unknown),
+            EntryKey::Series(series) => {
                 let life = value.map(|value| decode_series(key, value)).transpose()?;
-                self.active.note_time(life.as_ref().map(|life| life.watermark_ms));
-                self.active.put_series(&self.semantics, series, life);
+                self.engine.observe_event_time(life.as_ref().map(|life| life.watermark_ms));
+                self.engine.put_series(&self.semantics, series, life);
                 Ok(applied(value))
             }
-            Entry::Identity(series, identity) => {
+            EntryKey::Identity(series, identity) => {
                 let since_ms = value.map(|value| decode_log_time(key, value)).transpose()?;
-                self.active.put_identity(&self.semantics, series, identity, since_ms);
+                self.engine.put_identity(&self.semantics, series, identity, since_ms);
                 Ok(applied(value))
             }
-            Entry::LogTime(before) => {
+            EntryKey::LogTime(before) => {
                 let log_time_ms = value.map(|value| decode_log_time(key, value)).transpose()?;
-                self.active.change_fact(before, log_time_ms);
+                self.engine.change_fact(before, log_time_ms);
                 Ok(applied(value))
             }
-            Entry::Unknown => Ok(Applied::Unknown),
+            EntryKey::Unknown => Ok(Applied::Unknown),
         }
     }
 
@@ -312,67 +310,65 @@ impl Store {
         };
         let parts = semantics.output().parts_of(window.metric);
         let fields = value.map(|value| decode_window(key, value, window.start_ms, &rules.shape, parts)).transpose()?;
-        self.active.note_time(fields.as_ref().map(Fields::last_ms));
-        if !semantics.keeps_series() {
-            self.active.put_value(window, key, value);
+        self.engine.observe_event_time(fields.as_ref().map(WindowValue::last_ms));
+        if !semantics.has_series_entries() {
+            self.engine.buffer_window(window, key, value);
             return Ok(applied(value));
         }
-        let aggregate = fields.and_then(|fields| fields.aggregate());
+        let aggregate = fields.and_then(|fields| fields.to_accumulator());
         let put = aggregate.map(|aggregate| (rules.shape.end_of(window.start_ms, aggregate.last_ms), aggregate));
-        self.active.put_window(semantics, window, put);
+        self.engine.put_window(semantics, window, put);
         Ok(applied(value))
     }
 
-    /// Has the state count what was applied since the last progress record: standby only.
-    pub fn settle(&mut self) {
-        self.active.settle();
+    /// Applies all buffered changelog records. Standby only.
+    pub fn flush(&mut self) {
+        self.engine.flush();
     }
 
-    /// The rules.
     #[must_use]
     pub fn semantics(&self) -> &Arc<Semantics> {
         &self.semantics
     }
 
-    /// The last committed progress record; None before the first.
+    /// The progress record of the last commit, if any.
     #[must_use]
     pub fn progress(&self) -> Option<&Progress> {
         self.progress.as_ref()
     }
 
-    /// The partition.
     #[must_use]
     pub fn partition(&self) -> PartitionId {
-        self.active.partition()
+        self.engine.partition()
     }
 
-    /// The counters, with what the open batch added.
+    /// The counters, including the open batch.
     #[must_use]
     pub fn counters(&self) -> &Counters {
-        self.active.counters()
+        self.engine.counters()
     }
 
-    /// Candidates and null records as they came in up to the last commit: the left side of the law of conservation,
-    /// counted apart from [`Counters::consumed`] since the state was last restored.
+    /// The number of candidates and null records up to the last commit. Since the last restore, it is counted
+    /// independently of [`Counters::consumed`], so that the conservation invariant can compare the two.
     #[must_use]
     pub fn consumed(&self) -> u64 {
-        self.active.consumed()
+        self.engine.consumed()
     }
 
-    /// Log time in milliseconds, with the open batch.
+    /// Log time in milliseconds, including the open batch.
     #[must_use]
     pub fn log_time_ms(&self) -> i64 {
-        self.active.log_time_ms()
+        self.engine.log_time_ms()
     }
 
-    /// The sum of the hashes of all entries as of the last commit: 128 bits, wrapping, of XXH3-128 of key and value.
-    /// Maintained as entries change; a progress record is no entry.
+    /// The wrapping sum of the XXH3-128 hashes of all entries (key and value) at the last commit. It is updated
+    /// incrementally and excludes the progress record.
     #[must_use]
     pub fn digest(&self) -> u128 {
-        self.active.digest()
+        self.engine.digest()
     }
 
-    /// The same sum computed from all entries, with what the open batch changed.
+    /// Computes the digest from scratch, including the open batch.
     #[must_use]
     pub fn recompute_digest(&self) -> u128 {
         let (mut digest, mut entry) = (0u128, Vec::new());
@@ -388,82 +384,81 @@ impl Store {
     /// The number of entries as of the last commit.
     #[must_use]
     pub fn entries(&self) -> u64 {
-        self.active.entries()
+        self.engine.entries()
     }
 
-    /// About how many bytes of memory the state took at the last commit. Costs nothing.
+    /// The approximate memory use at the last commit, in constant time.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.active.bytes()
+        self.engine.bytes()
     }
 
     /// The number of open windows.
     #[must_use]
     pub fn windows_open(&self) -> u64 {
         let mut open = 0;
-        self.active.state.for_each(|_, _, series| open += series.windows().map(|_| 1).sum::<u64>());
+        self.engine.state.for_each(|_, _, series| open += series.windows().map(|_| 1).sum::<u64>());
         open
     }
 
-    /// From now on keeps, for [`Store::take_device_moves`], which series come and go, beginning with those that are there.
+    /// Starts recording added and removed series for [`Store::take_series_events`]. Existing series count as added.
     pub fn watch_devices(&mut self) {
-        self.active.state.watch_moves();
+        self.engine.state.record_events();
     }
 
-    /// Which series came and went since this was asked last.
-    pub fn take_device_moves(&mut self) -> Vec<DeviceMove> {
-        self.active.state.take_moves()
+    /// Returns the series that were added or removed since the last call.
+    pub fn take_series_events(&mut self) -> Vec<SeriesEvent> {
+        self.engine.state.take_events()
     }
 
-    /// The device of a series, if it is still the one of this hash.
+    /// Returns the device name of a series, unless its id has been reused for a device with a different hash.
     #[must_use]
     pub fn device_of(&self, series: SeriesId, device_hash: u64) -> Option<&str> {
-        let device = self.active.state.device(series)?;
+        let device = self.engine.state.device(series)?;
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
     }
 
     /// The number of series.
     #[must_use]
     pub fn series(&self) -> usize {
-        self.active.state.len()
+        self.engine.state.len()
     }
 
-    /// Calls the function with key and value of each entry, the same bytes as in the changelog, in no certain order;
-    /// with what the open batch changed.
+    /// Calls `each` with the changelog key and value of every entry, in arbitrary order. Includes the open batch.
     pub fn for_each_entry(&self, mut each: impl FnMut(&[u8], &[u8])) {
         let mut key = Vec::new();
-        let mut give = |entry: &Entry<'_>, value: &[u8]| {
+        let mut give = |entry: &EntryKey<'_>, value: &[u8]| {
             key.clear();
             entry.write_key(&mut key);
             each(&key, value);
         };
-        self.active.state.for_each(|id, names, series| {
+        self.engine.state.for_each(|id, names, series| {
             let SeriesKey { device, metric } = names;
             for window in series.windows() {
                 let (definition, start_ms) = (window.definition, window.start_ms);
-                give(&Entry::Window(WindowKey { definition, device, metric, start_ms }), window.value);
+                give(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), window.value);
             }
-            if let Some(life) = series.life {
-                give(&Entry::Series(names), life);
+            if let Some(life) = series.metadata {
+                give(&EntryKey::Series(names), life);
             }
-            for (identity, since_ms) in self.active.identities.of(id) {
-                give(&Entry::Identity(names, identity), &log_time_value(since_ms));
+            for (identity, since_ms) in self.engine.identities.of(id) {
+                give(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
             }
         });
-        for (before, log_time_ms) in self.facts() {
-            give(&Entry::LogTime(before), &log_time_value(log_time_ms));
+        for (before, log_time_ms) in self.log_time_facts() {
+            give(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
         }
     }
 
-    /// The open windows as objects of SEMANTICS 8 with `"final":false`, by device, metric and start; with what the open
-    /// batch changed.
+    /// Renders all open windows as non-final outputs (SEMANTICS 8), sorted by device, metric and start. Includes the
+    /// open batch.
     #[must_use]
     pub fn open_windows(&self) -> Vec<String> {
-        let (partition, mut open) = (self.active.partition(), Vec::new());
-        self.active.state.for_each(|_, names, series| {
+        let (partition, mut open) = (self.engine.partition(), Vec::new());
+        self.engine.state.for_each(|_, names, series| {
             for window in series.windows() {
                 let place = (window.definition, window.start_ms);
-                let text = show_open(&self.semantics, partition, names, &window, |shown| {
+                let text = with_view(&self.semantics, partition, names, &window, |shown| {
                     as_string(|text| write_output(text, shown))
                 });
                 open.extend(text.map(|text| ((names.device.to_owned(), names.metric.to_owned(), place), text)));
@@ -478,15 +473,20 @@ fn applied(value: Option<&[u8]>) -> Applied {
     if value.is_some() { Applied::Entry } else { Applied::Tombstone }
 }
 
-/// Gives a candidate its outcome.
-fn take(semantics: &Semantics, active: &mut Active, lost: &mut Option<Lost>, candidate: &Candidate<'_>) -> Outcome {
+/// Applies a candidate, counts its outcome, and adds it to the dead letter if required.
+fn apply_candidate(
+    semantics: &Semantics,
+    active: &mut Engine,
+    lost: &mut Option<DeadLetterBuilder>,
+    candidate: &Candidate<'_>,
+) -> Outcome {
     let outcome = match &candidate.reading {
-        Ok(reading) => active.read(semantics, reading),
+        Ok(reading) => active.apply_reading(semantics, reading),
         Err(outcome) => *outcome,
     };
     active.count(outcome);
-    if semantics.keeps(outcome) {
-        lost.get_or_insert_with(Lost::default).add(candidate.body, candidate.metric, outcome);
+    if semantics.is_dead_letter(outcome) {
+        lost.get_or_insert_with(DeadLetterBuilder::default).add(candidate.body, candidate.metric, outcome);
     }
     outcome
 }

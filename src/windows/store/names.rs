@@ -1,4 +1,4 @@
-//! The names of metrics, which most series share. They may come from the data, so those of no series are dropped.
+//! Interns metric names. Names can come from the data, so they are reference-counted and dropped when unused.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct MetricNames {
     numbers: HashTable<u32>,
-    /// Against names that were chosen to have equal hashes.
+    /// A random seed that protects against hash flooding.
     seed: u64,
-    /// By number: a name, and how many series have it.
+    /// Each name with the number of series that use it, indexed by metric number.
     names: Vec<(Arc<str>, usize)>,
     free: Vec<u32>,
 }
@@ -20,14 +20,14 @@ fn hash(name: &str, seed: u64) -> u64 {
     xxh3_64_with_seed(name.as_bytes(), seed)
 }
 
-impl Default for Names {
+impl Default for MetricNames {
     fn default() -> Self {
         let seed = RandomState::new().hash_one(0);
         Self { numbers: HashTable::new(), seed, names: Vec::new(), free: Vec::new() }
     }
 }
 
-impl Names {
+impl MetricNames {
     pub(super) fn find(&self, name: &str) -> Option<u32> {
         let is_it = |number: &u32| self.get(*number).is_some_and(|it| **it == *name);
         self.numbers.find(hash(name, self.seed), is_it).copied()
@@ -37,13 +37,14 @@ impl Names {
         self.names.get(number as usize).map(|(name, _)| name)
     }
 
-    /// All numbers are below this one.
-    pub(super) fn numbers(&self) -> u32 {
+    /// An exclusive upper bound on metric numbers.
+    pub(super) fn number_limit(&self) -> u32 {
         self.names.len().try_into().unwrap_or(u32::MAX)
     }
 
-    /// The number of a name; a new one is to be counted before any is released. None only with 2^32 names.
-    pub(super) fn number(&mut self, name: &str) -> Option<u32> {
+    /// Returns the number of a name, or `None` if there are already 2^32 names. Retain a new name before releasing any
+    /// name.
+    pub(super) fn intern(&mut self, name: &str) -> Option<u32> {
         if let Some(number) = self.find(name) {
             return Some(number);
         }
@@ -61,14 +62,14 @@ impl Names {
         Some(number)
     }
 
-    /// One more series has it.
-    pub(super) fn count(&mut self, number: u32) {
+    /// Increments the reference count of a name.
+    pub(super) fn retain(&mut self, number: u32) {
         if let Some((_, uses)) = self.names.get_mut(number as usize) {
             *uses += 1;
         }
     }
 
-    /// One series less has it.
+    /// Decrements the reference count of a name, and frees its number at zero.
     pub(super) fn release(&mut self, number: u32) {
         let Some((name, uses)) = self.names.get_mut(number as usize) else { return };
         *uses = uses.saturating_sub(1);
@@ -83,19 +84,19 @@ impl Names {
 
 #[cfg(test)]
 mod tests {
-    use super::Names;
+    use super::MetricNames;
 
     #[test]
     fn a_name_without_series_makes_room_for_another() {
-        let mut names = Names::default();
-        let mut take = |name| names.number(name).inspect(|number| names.count(*number));
+        let mut names = MetricNames::default();
+        let mut take = |name| names.intern(name).inspect(|number| names.retain(*number));
         let numbers = ["a", "b", "a"].map(|name| take(name).expect("a number"));
         assert_eq!(numbers, [0, 1, 0]);
         names.release(0);
         assert_eq!(names.find("a"), Some(0));
         names.release(0);
         assert_eq!((names.find("a"), names.find("b")), (None, Some(1)));
-        assert_eq!(names.number("c"), Some(0));
+        assert_eq!(names.intern("c"), Some(0));
         assert_eq!(names.get(0).map(|name| &**name), Some("c"));
     }
 }

@@ -1,68 +1,68 @@
-//! Open windows as of the last commit, for those who ask. The thread of the partition copies bytes; all else is done by who reads them.
+//! Queries for the open windows at the last commit. The partition thread only copies bytes, and the caller decodes and
+//! renders them.
 
 use std::sync::Arc;
 
 use hotspare_types::PartitionId;
 
-use super::resting::{Resting, RestingWindow};
-use super::state::State;
+use super::resting::{EncodedSeries, EncodedWindow};
+use super::state::SeriesTable;
 use super::{SeriesId, Store};
 use crate::changelog::{SeriesKey, read_window_value};
 use crate::settings::Semantics;
 use crate::window::text::as_string;
-use crate::window::{Shown, write_object};
+use crate::window::{WindowView, write_object};
 
-/// Which open windows are asked for.
+/// Selects open windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
-    /// Of this device; None: of all.
+    /// `None` matches all devices.
     pub device: Option<String>,
-    /// Of this metric; None: of all.
+    /// `None` matches all metrics.
     pub metric: Option<String>,
-    /// Where an earlier answer ended.
+    /// The cursor returned with the previous page.
     pub from: Option<Cursor>,
-    /// About so many windows in one answer: the last series is given whole.
+    /// The approximate page size. A series is never split across pages.
     pub windows_max: usize,
 }
 
-/// Where an answer ended. It means something only to the state that gave it.
+/// The position of the next page. It is valid only for the store that returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// Which state.
+    /// The id of the store.
     pub state: u64,
-    /// The first series that was not looked at.
+    /// The id of the first series that has not been scanned.
     pub series: u32,
 }
 
-/// Series with open windows.
+/// One page of series with open windows.
 #[derive(Clone, Debug)]
-pub struct FoundSeries {
+pub struct QueryPage {
     semantics: Arc<Semantics>,
     partition: PartitionId,
     series: Vec<(Arc<str>, Vec<u8>)>,
-    /// Where the rest begins, if there may be more.
+    /// The cursor of the next page, if there may be one.
     pub next: Option<Cursor>,
 }
 
 /// An open window as of a commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenWindow {
-    /// Its start in milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub start_ms: i64,
-    /// Its end; of a session as it is now.
+    /// Milliseconds since the Unix epoch. The end of a session can still move.
     pub end_ms: i64,
-    /// The object of SEMANTICS 8, with `"final":false`.
+    /// The JSON output (SEMANTICS 8), with `"final":false`.
     pub text: String,
 }
 
-impl FoundSeries {
-    /// The windows.
+impl QueryPage {
     pub fn windows<'a>(&'a self) -> impl Iterator<Item = OpenWindow> + 'a {
-        let resting = |(metric, piece): &'a (Arc<str>, Vec<u8>)| Some((metric, Resting::read(piece)?));
+        let resting = |(metric, piece): &'a (Arc<str>, Vec<u8>)| Some((metric, EncodedSeries::read(piece)?));
         self.series.iter().filter_map(resting).flat_map(move |(metric, series)| {
             let names = SeriesKey { device: series.device(), metric };
             series.windows().filter_map(move |window| {
-                show_open(&self.semantics, self.partition, names, &window, |shown| OpenWindow {
+                with_view(&self.semantics, self.partition, names, &window, |shown| OpenWindow {
                     start_ms: shown.start_ms,
                     end_ms: shown.end_ms,
                     text: as_string(|text| write_object(text, shown)),
@@ -72,56 +72,54 @@ impl FoundSeries {
     }
 }
 
-/// Gives an open window with all that is shown of it; None if its value cannot be read.
-pub(super) fn show_open<T>(
+/// Decodes an open window and passes it to the callback. Returns `None` if its value is invalid.
+pub(super) fn with_view<T>(
     semantics: &Semantics,
     partition: PartitionId,
     SeriesKey { device, metric }: SeriesKey<'_>,
-    window: &RestingWindow<'_>,
-    show: impl FnOnce(&Shown<'_>) -> T,
+    window: &EncodedWindow<'_>,
+    show: impl FnOnce(&WindowView<'_>) -> T,
 ) -> Option<T> {
     let rules = semantics.windows().get(usize::from(window.definition));
     let (start_ms, aggregate) = (window.start_ms, read_window_value(window.value, window.start_ms)?);
     let end_ms = rules.map_or(start_ms, |rules| rules.shape.end_of(start_ms, aggregate.last_ms));
     let name = rules.and_then(|rules| rules.name.as_deref());
     let (aggregate, rules) = (&aggregate, semantics.output());
-    Some(show(&Shown { device, metric, partition, name, start_ms, end_ms, aggregate, rules, is_final: false }))
+    Some(show(&WindowView { device, metric, partition, name, start_ms, end_ms, aggregate, rules, is_final: false }))
 }
 
 impl Store {
-    /// Open windows as of the last commit, whatever the open batch has changed since. Costs a copy of each series that is found.
-    ///
-    /// # Errors
-    /// The cursor is of another state, or of one that was built anew since.
-    pub fn find_open(&self, query: &Query) -> Result<FoundSeries, OtherState> {
+    /// Returns a page of the open windows at the last commit, copying each matching series. Fails if the cursor comes
+    /// from another store, or from before a rebuild.
+    pub fn find_open(&self, query: &Query) -> Result<QueryPage, StaleCursor> {
         let state = self.id;
         if query.from.is_some_and(|from| from.state != state) {
-            return Err(OtherState);
+            return Err(StaleCursor);
         }
         let begin = query.from.map_or(0, |from| from.series);
-        let found = self.active.state.find_open(query, begin);
+        let found = self.engine.state.find_open(query, begin);
         let next = found.next.map(|series| Cursor { state, series });
         let semantics = Arc::clone(&self.semantics);
-        Ok(FoundSeries { semantics, partition: self.partition(), series: found.series, next })
+        Ok(QueryPage { semantics, partition: self.partition(), series: found.series, next })
     }
 }
 
-/// A cursor of another state.
+/// The cursor belongs to a different store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OtherState;
+pub struct StaleCursor;
 
-/// Series as they rest, and the first that was not looked at, if there are more.
+/// The matching encoded series, and the id at which the scan should continue.
 #[derive(Debug, Default)]
-struct Resters {
+struct ScanResult {
     series: Vec<(Arc<str>, Vec<u8>)>,
     next: Option<u32>,
 }
 
-impl State {
-    fn find_open(&self, query: &Query, begin: u32) -> Resters {
+impl SeriesTable {
+    fn find_open(&self, query: &Query, begin: u32) -> ScanResult {
         let metric = match &query.metric {
-            // One that no series has.
-            Some(metric) if self.metric_number(metric).is_none() => return Resters::default(),
+            // No series has this metric.
+            Some(metric) if self.metric_number(metric).is_none() => return ScanResult::default(),
             metric => metric.as_ref().and_then(|metric| self.metric_number(metric)),
         };
         match &query.device {
@@ -135,16 +133,16 @@ impl State {
         }
     }
 
-    fn collect_open(&self, series: impl Iterator<Item = u32>, windows_max: usize, metric: Option<u32>) -> Resters {
-        let (mut found, mut windows) = (Resters::default(), 0);
-        // Who looks for few among many must not keep the thread for long either.
+    fn collect_open(&self, series: impl Iterator<Item = u32>, windows_max: usize, metric: Option<u32>) -> ScanResult {
+        let (mut found, mut windows) = (ScanResult::default(), 0);
+        // Also limit the number of scanned series, so that a selective query cannot block the partition thread.
         for (looked_at, series) in series.enumerate() {
             if windows >= windows_max || looked_at >= windows_max {
                 found.next = Some(series);
                 break;
             }
-            let Some(piece) = self.committed_piece(series) else { continue };
-            let Some(resting) = Resting::read(piece) else { continue };
+            let Some(piece) = self.committed_bytes(series) else { continue };
+            let Some(resting) = EncodedSeries::read(piece) else { continue };
             let count = resting.windows().count();
             if count == 0 || metric.is_some_and(|metric| metric != resting.metric) {
                 continue;

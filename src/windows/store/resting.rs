@@ -1,44 +1,46 @@
-//! A series between commits, as one piece of bytes: its device with the length before it, the number of its metric's name,
-//! the value of its entry with the length before it (none: there is no entry), and its open windows in their order, each with definition,
-//! start and the value of its entry with the length before it. The values are those of the changelog.
+//! The in-memory encoding of a committed series.
+//!
+//! The layout is the device name, the metric number, the value of the series entry (empty if there is none), and the
+//! sorted open windows. Each window has its definition, start and value. Names and values are length-prefixed, and
+//! values use the changelog format.
 
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
-use super::series::WindowPlace;
+use super::series::WindowId;
 
-/// What stands after the last window: no definition of windows has this number.
-pub(super) const FILLER: u8 = u8::MAX;
+/// Pads the arena cell after the last window. No window definition has this index.
+pub(super) const PADDING: u8 = u8::MAX;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Resting<'a> {
+pub(super) struct EncodedSeries<'a> {
     pub(super) device: &'a [u8],
     pub(super) metric: u32,
-    /// The value of its entry; None: there is none.
-    pub(super) life: Option<&'a [u8]>,
+    /// The value of the series entry, if there is one.
+    pub(super) metadata: Option<&'a [u8]>,
     windows: &'a [u8],
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RestingWindow<'a> {
+pub(super) struct EncodedWindow<'a> {
     pub(super) definition: u8,
     pub(super) start_ms: i64,
     pub(super) value: &'a [u8],
 }
 
-impl<'a> Resting<'a> {
+impl<'a> EncodedSeries<'a> {
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let device = reader.bytes()?;
         let metric = u32::try_from(reader.varint()?).ok()?;
         let life = reader.bytes().filter(|life| !life.is_empty());
-        Some(Self { device, metric, life, windows: reader.rest() })
+        Some(Self { device, metric, metadata: life, windows: reader.rest() })
     }
 
-    pub(super) fn windows(&self) -> impl Iterator<Item = RestingWindow<'a>> + use<'a> {
+    pub(super) fn windows(&self) -> impl Iterator<Item = EncodedWindow<'a>> + use<'a> {
         let mut reader = Reader::new(self.windows);
         std::iter::from_fn(move || {
-            let definition = reader.byte().filter(|definition| *definition != FILLER)?;
-            Some(RestingWindow { definition, start_ms: reader.signed()?, value: reader.bytes()? })
+            let definition = reader.byte().filter(|definition| *definition != PADDING)?;
+            Some(EncodedWindow { definition, start_ms: reader.signed()?, value: reader.bytes()? })
         })
     }
 
@@ -46,12 +48,11 @@ impl<'a> Resting<'a> {
         std::str::from_utf8(self.device).unwrap_or_default()
     }
 
-    /// Writes it with this value of a window, or without that window, and gives the value that it had: where the rules do not
-    /// keep series.
-    pub(super) fn write_with(&self, place: WindowPlace, value: Option<&[u8]>, out: &mut Vec<u8>) -> Option<&'a [u8]> {
+    /// Copies the series to `out` with one window inserted, replaced or deleted. Returns the old value of that window.
+    pub(super) fn write_with(&self, place: WindowId, value: Option<&[u8]>, out: &mut Vec<u8>) -> Option<&'a [u8]> {
         let (definition, start_ms) = place;
-        let (mut was, mut now) = (None, value.map(|value| RestingWindow { definition, start_ms, value }));
-        write_series(out, self.device, self.metric, self.life.unwrap_or_default());
+        let (mut was, mut now) = (None, value.map(|value| EncodedWindow { definition, start_ms, value }));
+        write_series(out, self.device, self.metric, self.metadata.unwrap_or_default());
         for window in self.windows() {
             let there = (window.definition, window.start_ms);
             if there >= place
@@ -71,20 +72,20 @@ impl<'a> Resting<'a> {
         was
     }
 
-    /// Whether nothing is known of it but its name.
+    /// Whether the series has neither an entry nor open windows.
     pub(super) fn is_empty(&self) -> bool {
-        self.life.is_none() && self.windows().next().is_none()
+        self.metadata.is_none() && self.windows().next().is_none()
     }
 }
 
-/// Begins a piece; `life` is empty where there is no entry.
+/// Writes the part before the windows. A series without an entry has empty metadata.
 pub(super) fn write_series(out: &mut Vec<u8>, device: &[u8], metric: u32, life: &[u8]) {
     write_bytes(out, device);
     write_varint(out, u64::from(metric));
     write_bytes(out, life);
 }
 
-pub(super) fn write_window(out: &mut Vec<u8>, window: RestingWindow<'_>) {
+pub(super) fn write_window(out: &mut Vec<u8>, window: EncodedWindow<'_>) {
     out.push(window.definition);
     write_signed(out, window.start_ms);
     write_bytes(out, window.value);

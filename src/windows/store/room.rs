@@ -1,5 +1,5 @@
-//! Room for the series at rest: the memory of the process, or files, of which the kernel holds in memory what is in use and
-//! puts the rest aside when it needs the memory for something else.
+//! Allocates arena chunks on the heap or in a memory-mapped file. The kernel can evict file pages under memory
+//! pressure.
 #![allow(unsafe_code)]
 
 use std::fs::File;
@@ -9,34 +9,33 @@ use std::path::{Path, PathBuf};
 use memmap2::{Advice, MmapMut, MmapOptions};
 use rustix::fs::{FallocateFlags, fallocate};
 
-/// Addresses that are taken at a time; the file grows by what is used of them.
+/// The address space mapped at a time. The file grows only as chunks are allocated.
 const SEGMENT_BYTES: usize = 1 << 30;
 
-/// Where a state is between commits.
+/// Where a store keeps its committed series.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Backing {
-    /// In the memory of the process.
     #[default]
     Memory,
-    /// In files without names in this folder, which end with the process.
+    /// Anonymous temporary files in this directory. They disappear when the process exits.
     Files(PathBuf),
 }
 
 #[derive(Debug)]
 pub(super) enum Chunk {
-    Own(Box<[u8]>),
+    Heap(Box<[u8]>),
     Mapped { segment: usize, from: usize, to: usize },
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct ChunkAllocator {
     file: Option<File>,
     segments: Vec<MmapMut>,
-    /// Of the newest segment.
+    /// The number of allocated bytes in the last segment.
     used: usize,
 }
 
-impl Room {
+impl ChunkAllocator {
     pub(super) fn new(backing: &Backing) -> Self {
         let file = match backing {
             Backing::Memory => None,
@@ -45,8 +44,8 @@ impl Room {
         Self { file, ..Self::default() }
     }
 
-    /// So many zeros.
-    pub(super) fn take(&mut self, bytes: usize) -> Chunk {
+    /// Allocates a zeroed chunk. Falls back to the heap if the file cannot grow.
+    pub(super) fn allocate(&mut self, bytes: usize) -> Chunk {
         if let Some(file) = self.file.take() {
             match self.map(&file, bytes) {
                 Ok(chunk) => {
@@ -56,23 +55,23 @@ impl Room {
                 Err(error) => tracing::warn!(%error, "no more room for state on disk: what comes is kept in memory"),
             }
         }
-        Chunk::Own(vec![0; bytes].into_boxed_slice())
+        Chunk::Heap(vec![0; bytes].into_boxed_slice())
     }
 
     fn map(&mut self, file: &File, bytes: usize) -> io::Result<Chunk> {
         if self.segments.is_empty() || bytes > SEGMENT_BYTES - self.used {
             let begin = self.segments.len() as u64 * SEGMENT_BYTES as u64;
-            // SAFETY: the file has no name, so nobody else can open, change or shorten it, and it is mapped once. What is touched of the
-            // mapping is allocated before.
+            // SAFETY: the file is anonymous, so no other process can open, modify or truncate it, and each range is
+            // mapped once. Every chunk is allocated on disk before it is accessed.
             let segment = unsafe { MmapOptions::new().offset(begin).len(SEGMENT_BYTES).map_mut(file)? };
-            // Neighbours have nothing in common.
+            // Adjacent series are unrelated, so read-ahead would not help.
             segment.advise(Advice::Random)?;
             self.segments.push(segment);
             self.used = 0;
         }
         let (segment, from) = (self.segments.len() - 1, self.used);
         let begin = segment as u64 * SEGMENT_BYTES as u64 + from as u64;
-        // On a full disk this fails; without it the first touch would, and that kills the process.
+        // Reserve the blocks now. Otherwise a full disk would kill the process with SIGBUS on first access.
         fallocate(file, FallocateFlags::empty(), begin, bytes as u64)?;
         self.used += bytes;
         Ok(Chunk::Mapped { segment, from, to: self.used })
@@ -80,7 +79,7 @@ impl Room {
 
     pub(super) fn get<'a>(&'a self, chunk: &'a Chunk) -> &'a [u8] {
         match chunk {
-            Chunk::Own(bytes) => bytes,
+            Chunk::Heap(bytes) => bytes,
             Chunk::Mapped { segment, from, to } => {
                 self.segments.get(*segment).and_then(|segment| segment.get(*from..*to)).unwrap_or(&[])
             }
@@ -89,7 +88,7 @@ impl Room {
 
     pub(super) fn get_mut<'a>(&'a mut self, chunk: &'a mut Chunk) -> &'a mut [u8] {
         match chunk {
-            Chunk::Own(bytes) => bytes,
+            Chunk::Heap(bytes) => bytes,
             Chunk::Mapped { segment, from, to } => {
                 self.segments.get_mut(*segment).and_then(|segment| segment.get_mut(*from..*to)).unwrap_or(&mut [])
             }

@@ -1,4 +1,4 @@
-//! A series that is awake, with its windows: the copy in which a batch changes it (`state.rs`).
+//! A loaded series: the decoded working copy that a batch modifies.
 
 use std::sync::Arc;
 
@@ -6,180 +6,187 @@ use compact_str::CompactString;
 use hotspare_types::PartitionId;
 use hotspare_types::prefetch::prefetch;
 
-use super::arena::{Arena, Place};
+use super::arena::{Arena, Location};
 use super::changes::OpenBatch;
-use super::names::Names;
-use super::resting::{Resting, RestingWindow, write_series, write_window};
+use super::names::MetricNames;
+use super::resting::{EncodedSeries, EncodedWindow, write_series, write_window};
 use crate::changelog::{
-    Entry, Life, SeriesKey, WindowKey, last_ms_of, read_series_value, read_window_value, write_series_value,
-    write_window_value,
+    EntryKey, SeriesKey, SeriesMetadata, WindowKey, last_ms_of, read_series_value, read_window_value,
+    write_series_value, write_window_value,
 };
 use crate::settings::{Semantics, WindowRules};
-use crate::window::{Aggregate, Point, Shown, write_output};
+use crate::window::{Accumulator, Point, WindowView, write_output};
 
-/// Handle of a series; valid until the series is removed.
+/// Identifies a series within a store. The id may be reused after the series is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SeriesId(pub(super) u32);
 
 impl SeriesId {
-    /// Its place among all.
     pub(super) fn index(self) -> usize {
         self.0 as usize
     }
 }
 
-/// One metric of one device, awake.
+/// The working copy of one metric of one device.
 #[derive(Debug, Default)]
 pub(super) struct Series {
     pub(super) id: SeriesId,
-    pub(super) place: Place,
-    /// Whether the open batch needed it.
+    pub(super) location: Location,
+    /// Whether the open batch has accessed this series.
     pub(super) is_used: bool,
-    /// Its bytes as of the last commit.
-    rest: Vec<u8>,
+    /// The encoded series as of the last commit.
+    committed: Vec<u8>,
     pub(super) device: CompactString,
     metric: Arc<str>,
     pub(super) metric_number: u32,
-    /// Whether it has an entry of its own: only where the rules keep series, and there from the first reading that is counted by them
-    /// until it is forgotten.
-    pub(super) is_there: bool,
-    /// What that entry holds; without one, what its open windows tell.
-    pub(super) life: Life,
-    /// Whether the open batch counts the entry among its changes.
-    pub(super) is_noted: bool,
-    /// No open window closes at an earlier watermark; the largest i64 if none is open.
+    /// Whether the series has its own changelog entry. If the settings need series entries, the entry exists from the
+    /// first counted reading until the series expires.
+    pub(super) has_entry: bool,
+    /// The content of the series entry. Without an entry, it is derived from the open windows.
+    pub(super) metadata: SeriesMetadata,
+    /// Whether the open batch has counted the series entry as changed.
+    pub(super) is_entry_dirty: bool,
+    /// A lower bound on the watermark at which the next window closes, or `i64::MAX` if no window is open.
     pub(super) due_ms: i64,
-    /// By definition and start; also those that closed in the open batch.
+    /// Sorted by definition and start. Includes the windows that closed in the open batch.
     windows: Vec<Window>,
 }
 
-/// A window's place among those of its series: definition and start.
-pub(super) type WindowPlace = (u8, i64);
+/// Identifies a window within its series by definition index and start time.
+pub(super) type WindowId = (u8, i64);
 
-/// A window of a series that is awake.
+/// A window of a loaded series.
 #[derive(Debug)]
 pub(super) struct Window {
     pub(super) definition: u8,
     pub(super) start_ms: i64,
     pub(super) end_ms: i64,
-    /// Where the value of its entry as of the last commit stands in the series' bytes; None: there was none.
-    was: Option<(usize, usize)>,
-    /// Whether the open batch changed it.
+    /// The byte range of the committed value within the encoded series, or `None` for a new window.
+    committed_range: Option<(usize, usize)>,
+    /// Whether the open batch has changed this window.
     is_changed: bool,
-    /// Whether the open batch counted a reading into it.
+    /// Whether the open batch has added a reading to this window.
     is_counted: bool,
-    now: Now,
+    state: WindowState,
 }
 
-/// What is in a window.
 #[derive(Debug)]
-pub(super) enum Now {
-    /// What its entry says, which was not read yet.
-    Unread,
-    Open(Aggregate),
+pub(super) enum WindowState {
+    /// The window is open, but its committed value has not been decoded yet.
+    Encoded,
+    Open(Accumulator),
     Closed,
 }
 
 impl Window {
-    /// One that the open batch opens.
-    pub(super) fn new((definition, start_ms): WindowPlace, end_ms: i64, aggregate: Aggregate) -> Self {
-        Self { definition, start_ms, end_ms, was: None, is_changed: true, is_counted: true, now: Now::Open(aggregate) }
+    pub(super) fn new((definition, start_ms): WindowId, end_ms: i64, aggregate: Accumulator) -> Self {
+        Self {
+            definition,
+            start_ms,
+            end_ms,
+            committed_range: None,
+            is_changed: true,
+            is_counted: true,
+            state: WindowState::Open(aggregate),
+        }
     }
 
-    /// The value of its entry as of the last commit, in the bytes of its series.
+    /// Finds the window's committed value in the encoded series.
     fn committed<'r>(&self, rest: &'r [u8]) -> Option<&'r [u8]> {
-        self.was.and_then(|(from, to)| rest.get(from..to))
+        self.committed_range.and_then(|(from, to)| rest.get(from..to))
     }
 
-    /// What is in it, if the open batch counted into it.
-    pub(super) fn counted(&self) -> Option<&Aggregate> {
-        match &self.now {
-            Now::Open(aggregate) if self.is_counted => Some(aggregate),
+    /// Returns the accumulator if the open batch has added a reading to this window.
+    pub(super) fn counted(&self) -> Option<&Accumulator> {
+        match &self.state {
+            WindowState::Open(aggregate) if self.is_counted => Some(aggregate),
             _ => None,
         }
     }
 
-    pub(super) fn place(&self) -> WindowPlace {
+    pub(super) fn id(&self) -> WindowId {
         (self.definition, self.start_ms)
     }
 
     pub(super) fn is_open(&self) -> bool {
-        !matches!(self.now, Now::Closed)
+        !matches!(self.state, WindowState::Closed)
     }
 
-    /// The watermark at which it closes.
+    /// The watermark at which the window closes.
     pub(super) fn due_ms(&self, rules: &[WindowRules]) -> i64 {
         rules.get(usize::from(self.definition)).map_or(self.end_ms, |rules| rules.due_ms(self.start_ms, self.end_ms))
     }
 }
 
 impl Series {
-    /// Becomes the series that rests there. Without an entry it counts as active `since_ms`.
-    pub(super) fn wake(
+    /// Loads a series from the arena into this working copy. A series without an entry counts as last active at
+    /// `since_ms`.
+    pub(super) fn load(
         &mut self,
-        (id, place): (SeriesId, Place),
+        (id, place): (SeriesId, Location),
         places: &Arena,
-        names: &Names,
+        names: &MetricNames,
         since_ms: i64,
         rules: &[WindowRules],
     ) {
-        (self.id, self.place) = (id, place);
-        (self.is_used, self.is_there, self.is_noted) = (false, false, false);
-        (self.life, self.due_ms) = (Life::NEVER, i64::MAX);
-        self.rest.clear();
-        self.rest.extend_from_slice(places.get(place));
+        (self.id, self.location) = (id, place);
+        (self.is_used, self.has_entry, self.is_entry_dirty) = (false, false, false);
+        (self.metadata, self.due_ms) = (SeriesMetadata::NEVER, i64::MAX);
+        self.committed.clear();
+        self.committed.extend_from_slice(places.get(place));
         self.device.clear();
         self.windows.clear();
-        let Some(resting) = Resting::read(&self.rest) else { return };
+        let Some(resting) = EncodedSeries::read(&self.committed) else { return };
         self.device.push_str(resting.device());
         self.metric_number = resting.metric;
-        // To count an owner costs more than to see that there is no need to.
+        // Comparing pointers is cheaper than updating an atomic reference count.
         if let Some(name) = names.get(resting.metric).filter(|name| !Arc::ptr_eq(name, &self.metric)) {
             self.metric = Arc::clone(name);
         }
-        if let Some(life) = resting.life.and_then(read_series_value) {
-            (self.is_there, self.life) = (true, life);
+        if let Some(life) = resting.metadata.and_then(read_series_value) {
+            (self.has_entry, self.metadata) = (true, life);
         }
-        for RestingWindow { definition, start_ms, value } in resting.windows() {
+        for EncodedWindow { definition, start_ms, value } in resting.windows() {
             let last_ms = last_ms_of(value, start_ms).unwrap_or(start_ms);
             let end_ms =
                 rules.get(usize::from(definition)).map_or(start_ms, |rules| rules.shape.end_of(start_ms, last_ms));
-            let was = Some(place_in(&self.rest, value));
-            let (is_changed, is_counted, now) = (false, false, Now::Unread);
-            let window = Window { definition, start_ms, end_ms, was, is_changed, is_counted, now };
-            if !self.is_there {
-                tell(&mut self.life, since_ms, last_ms);
+            let was = Some(subslice_range(&self.committed, value));
+            let (is_changed, is_counted, now) = (false, false, WindowState::Encoded);
+            let window =
+                Window { definition, start_ms, end_ms, committed_range: was, is_changed, is_counted, state: now };
+            if !self.has_entry {
+                derive_metadata(&mut self.metadata, since_ms, last_ms);
             }
             self.due_ms = self.due_ms.min(window.due_ms(rules));
-            make_room(&mut self.windows);
+            reserve_one(&mut self.windows);
             self.windows.push(window);
         }
     }
 
-    /// What the open batch changed is committed: it rests there now, and stays awake for the next batch.
-    pub(super) fn settle(&mut self, place: Place, places: &Arena) {
-        (self.place, self.is_used, self.is_noted) = (place, false, false);
-        self.rest.clear();
-        self.rest.extend_from_slice(places.get(place));
+    /// Marks the working copy as committed at its new arena location. The copy stays loaded for the next batch.
+    pub(super) fn mark_committed(&mut self, place: Location, places: &Arena) {
+        (self.location, self.is_used, self.is_entry_dirty) = (place, false, false);
+        self.committed.clear();
+        self.committed.extend_from_slice(places.get(place));
         self.windows.retain(Window::is_open);
-        let resting = Resting::read(&self.rest);
-        for (window, resting) in self.windows.iter_mut().zip(resting.iter().flat_map(Resting::windows)) {
-            window.was = Some(place_in(&self.rest, resting.value));
+        let resting = EncodedSeries::read(&self.committed);
+        for (window, resting) in self.windows.iter_mut().zip(resting.iter().flat_map(EncodedSeries::windows)) {
+            window.committed_range = Some(subslice_range(&self.committed, resting.value));
             (window.is_changed, window.is_counted) = (false, false);
         }
     }
 
-    /// An open window with a reading of this time tells of the series, if it has no entry that does.
-    pub(super) fn tell(&mut self, since_ms: i64, last_ms: i64) {
-        if !self.is_there {
-            tell(&mut self.life, since_ms, last_ms);
+    /// Derives the metadata from an open window's latest reading, unless the series has its own entry.
+    pub(super) fn observe_window(&mut self, since_ms: i64, last_ms: i64) {
+        if !self.has_entry {
+            derive_metadata(&mut self.metadata, since_ms, last_ms);
         }
     }
 
-    /// Has the processor fetch what belongs to it and is not in it.
+    /// Prefetches the heap buffers of this series into the CPU cache.
     #[inline]
-    pub(super) fn prefetch_parts(&self) {
-        prefetch(self.rest.as_slice());
+    pub(super) fn prefetch_buffers(&self) {
+        prefetch(self.committed.as_slice());
         // Most readings are for the newest window.
         if let Some(last) = self.windows.last() {
             prefetch(last);
@@ -198,87 +205,88 @@ impl Series {
         &self.windows
     }
 
-    /// Where a window is among them, or belongs.
-    pub(super) fn position(&self, place: WindowPlace) -> Result<usize, usize> {
+    /// Returns the index of a window or its insertion point, like a binary search.
+    pub(super) fn position(&self, place: WindowId) -> Result<usize, usize> {
         // Most readings are for the newest window.
         match self.windows.last() {
-            Some(last) if last.place() == place => Ok(self.windows.len() - 1),
-            Some(last) if last.place() < place => Err(self.windows.len()),
-            _ => self.windows.binary_search_by_key(&place, Window::place),
+            Some(last) if last.id() == place => Ok(self.windows.len() - 1),
+            Some(last) if last.id() < place => Err(self.windows.len()),
+            _ => self.windows.binary_search_by_key(&place, Window::id),
         }
     }
 
-    fn note(&self, open: &mut OpenBatch) {
-        open.note(self.device.len() + self.metric.len());
+    fn count_entry(&self, open: &mut OpenBatch) {
+        open.count_entry(self.device.len() + self.metric.len());
     }
 
-    /// Notes that its own entry is about to change, where it has one.
-    pub(super) fn note_life(&mut self, open: &mut OpenBatch) {
-        if !std::mem::replace(&mut self.is_noted, true) {
-            self.note(open);
+    /// Counts the series entry as changed, once per batch.
+    pub(super) fn mark_entry_dirty(&mut self, open: &mut OpenBatch) {
+        if !std::mem::replace(&mut self.is_entry_dirty, true) {
+            self.count_entry(open);
         }
     }
 
-    /// The latest reading before a time that was counted in a window of the definition, where readings are kept in order of time.
+    /// Returns the latest reading before `time_ms` in any window of the definition. Only time-ordered aggregates keep
+    /// such readings.
     pub(super) fn last_before(&self, definition: u8, time_ms: i64) -> Option<Point> {
-        let of_window = |window: &Window| match &window.now {
-            Now::Open(aggregate) => aggregate.points()?.last_before(time_ms),
-            Now::Unread => {
-                read_window_value(window.committed(&self.rest)?, window.start_ms)?.points()?.last_before(time_ms)
+        let of_window = |window: &Window| match &window.state {
+            WindowState::Open(aggregate) => aggregate.points()?.last_before(time_ms),
+            WindowState::Encoded => {
+                read_window_value(window.committed(&self.committed)?, window.start_ms)?.points()?.last_before(time_ms)
             }
-            Now::Closed => None,
+            WindowState::Closed => None,
         };
         let open = self.windows.iter().filter(|window| window.definition == definition).filter_map(of_window);
-        let closed = self.life.past(definition).last.filter(|last| last.time_ms < time_ms);
+        let closed = self.metadata.closed(definition).last.filter(|last| last.time_ms < time_ms);
         closed.into_iter().chain(open).max_by_key(|point| point.time_ms)
     }
 
-    /// What is in a window into which a reading is counted.
-    pub(super) fn count_into(&mut self, index: usize, open: &mut OpenBatch) -> Option<&mut Now> {
+    /// Like [`Series::modify`], and also records that the window receives a reading.
+    pub(super) fn modify_for_reading(&mut self, index: usize, open: &mut OpenBatch) -> Option<&mut WindowState> {
         self.windows.get_mut(index)?.is_counted = true;
-        self.change(index, open)
+        self.modify(index, open)
     }
 
-    /// What is in a window, to be changed: it is read, and the change is noted.
-    pub(super) fn change(&mut self, index: usize, open: &mut OpenBatch) -> Option<&mut Now> {
+    /// Decodes a window if necessary, marks it as changed, and returns its state.
+    pub(super) fn modify(&mut self, index: usize, open: &mut OpenBatch) -> Option<&mut WindowState> {
         let window = self.windows.get_mut(index)?;
         if !std::mem::replace(&mut window.is_changed, true) {
-            open.note(self.device.len() + self.metric.len());
+            open.count_entry(self.device.len() + self.metric.len());
         }
-        if matches!(window.now, Now::Unread) {
-            let aggregate = window.committed(&self.rest).and_then(|value| read_window_value(value, window.start_ms));
+        if matches!(window.state, WindowState::Encoded) {
+            let aggregate =
+                window.committed(&self.committed).and_then(|value| read_window_value(value, window.start_ms));
             debug_assert!(aggregate.is_some(), "a value that was read before");
-            window.now = aggregate.map_or(Now::Closed, Now::Open);
+            window.state = aggregate.map_or(WindowState::Closed, WindowState::Open);
         }
-        Some(&mut window.now)
+        Some(&mut window.state)
     }
 
-    /// Puts a window that is not there yet to its place.
     pub(super) fn insert(&mut self, index: usize, window: Window, rules: &[WindowRules], open: &mut OpenBatch) {
-        self.note(open);
+        self.count_entry(open);
         self.due_ms = self.due_ms.min(window.due_ms(rules));
-        make_room(&mut self.windows);
+        reserve_one(&mut self.windows);
         self.windows.insert(index, window);
     }
 
-    /// Puts an end and an aggregate in the place of whatever is in a window; None closes it.
+    /// Inserts or replaces a window with the given end and accumulator. `None` closes the window.
     pub(super) fn put(
         &mut self,
-        place: WindowPlace,
-        window: Option<(i64, Aggregate)>,
+        place: WindowId,
+        window: Option<(i64, Accumulator)>,
         rules: &[WindowRules],
         open: &mut OpenBatch,
     ) {
         match (self.position(place), window) {
             (Ok(index), window) => {
                 if !self.windows[index].is_changed {
-                    self.note(open);
+                    self.count_entry(open);
                 }
                 let there = &mut self.windows[index];
                 (there.is_changed, there.is_counted) = (true, true);
-                there.now = Now::Closed;
+                there.state = WindowState::Closed;
                 if let Some((end_ms, aggregate)) = window {
-                    (there.end_ms, there.now) = (end_ms, Now::Open(aggregate));
+                    (there.end_ms, there.state) = (end_ms, WindowState::Open(aggregate));
                     self.due_ms = self.due_ms.min(there.due_ms(rules));
                 }
             }
@@ -289,69 +297,68 @@ impl Series {
         }
     }
 
-    /// The largest end of its windows, open or closed; the smallest i64 if it had none.
+    /// The latest end of any open or closed window, or `i64::MIN` if there was none.
     pub(super) fn newest_end_ms(&self) -> i64 {
         let open = self.windows.iter().filter(|window| window.is_open()).map(|window| window.end_ms);
-        open.fold(self.life.closed_end_ms(), i64::max)
+        open.fold(self.metadata.closed_end_ms(), i64::max)
     }
 
-    /// Whether there is an open window of the definition.
     pub(super) fn has_open_windows(&self, definition: u8) -> bool {
         self.windows.iter().any(|window| window.definition == definition && window.is_open())
     }
 
-    /// Writes the bytes in which it will rest, and gives each entry that the open batch touched, with its value as of the last
-    /// commit and as it is now. `value` is room that is used again.
+    /// Encodes the series into `out`, and calls `touched` with the old and new value of each changed entry. `value` is
+    /// a scratch buffer.
     pub(super) fn write(
         &self,
         out: &mut Vec<u8>,
         value: &mut Vec<u8>,
-        mut touched: impl FnMut(&Entry<'_>, Option<&[u8]>, Option<&[u8]>),
+        mut touched: impl FnMut(&EntryKey<'_>, Option<&[u8]>, Option<&[u8]>),
     ) {
         let SeriesKey { device, metric } = self.key();
         value.clear();
-        if self.is_there {
-            write_series_value(value, &self.life);
+        if self.has_entry {
+            write_series_value(value, &self.metadata);
         }
         write_series(out, device.as_bytes(), self.metric_number, value);
-        let was = Resting::read(&self.rest).and_then(|resting| resting.life);
+        let was = EncodedSeries::read(&self.committed).and_then(|resting| resting.metadata);
         let now = Some(&value[..]).filter(|value| !value.is_empty());
         if was != now {
-            touched(&Entry::Series(self.key()), was, now);
+            touched(&EntryKey::Series(self.key()), was, now);
         }
         for window in &self.windows {
-            let (definition, start_ms) = window.place();
-            let was = window.committed(&self.rest);
-            let now = match &window.now {
+            let (definition, start_ms) = window.id();
+            let was = window.committed(&self.committed);
+            let now = match &window.state {
                 _ if !window.is_changed => was,
-                Now::Open(aggregate) => {
+                WindowState::Open(aggregate) => {
                     value.clear();
                     write_window_value(value, start_ms, aggregate);
                     Some(&value[..])
                 }
-                Now::Closed | Now::Unread => None,
+                WindowState::Closed | WindowState::Encoded => None,
             };
             if window.is_changed && (was.is_some() || now.is_some()) {
-                touched(&Entry::Window(WindowKey { definition, device, metric, start_ms }), was, now);
+                touched(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), was, now);
             }
             if let Some(value) = now {
-                write_window(out, RestingWindow { definition, start_ms, value });
+                write_window(out, EncodedWindow { definition, start_ms, value });
             }
         }
     }
 }
 
-/// What an open window with a reading of this time tells of its series.
-fn tell(life: &mut Life, since_ms: i64, last_ms: i64) {
+/// Updates series metadata from the time of an open window's latest reading.
+fn derive_metadata(life: &mut SeriesMetadata, since_ms: i64, last_ms: i64) {
     (life.watermark_ms, life.active_ms) = (life.watermark_ms.max(last_ms), since_ms);
 }
 
-/// So many places before it is needed a series is fetched where many are gone through, and so many before what belongs to it is.
+/// The prefetch distances, in loop iterations, for a series and for its heap buffers.
 pub(super) const SERIES_AHEAD: usize = 8;
-pub(super) const PARTS_AHEAD: usize = 4;
+pub(super) const BUFFERS_AHEAD: usize = 4;
 
-/// Goes through series that lie anywhere in memory.
-pub(super) fn ahead<'a>(
+/// Iterates over series that are scattered in memory, prefetching the upcoming ones.
+pub(super) fn prefetching<'a>(
     count: usize,
     series: impl Fn(usize) -> &'a Series,
 ) -> impl ExactSizeIterator<Item = &'a Series> {
@@ -359,36 +366,36 @@ pub(super) fn ahead<'a>(
         if number + SERIES_AHEAD < count {
             prefetch(series(number + SERIES_AHEAD));
         }
-        if number + PARTS_AHEAD < count {
-            series(number + PARTS_AHEAD).prefetch_parts();
+        if number + BUFFERS_AHEAD < count {
+            series(number + BUFFERS_AHEAD).prefetch_buffers();
         }
         series(number)
     })
 }
 
-/// Most series have a window or two, and a vector begins with room for four.
-fn make_room(windows: &mut Vec<Window>) {
+/// Grows the vector in small steps: most series have one or two windows, but `Vec` would allocate four.
+fn reserve_one(windows: &mut Vec<Window>) {
     if windows.len() == windows.capacity() {
         windows.reserve_exact(1 + windows.len() / 2);
     }
 }
 
-/// Where a part stands in the whole that it is of.
-fn place_in(whole: &[u8], part: &[u8]) -> (usize, usize) {
+/// Returns the byte range of the subslice `part` within `whole`.
+fn subslice_range(whole: &[u8], part: &[u8]) -> (usize, usize) {
     let from = part.as_ptr().addr() - whole.as_ptr().addr();
     (from, from + part.len())
 }
 
-/// Writes the text of a window: of its place and end.
-pub(super) fn show(
+/// Renders a window in the configured output format.
+pub(super) fn render_window(
     text: &mut Vec<u8>,
     (semantics, partition): (&Semantics, PartitionId),
     SeriesKey { device, metric }: SeriesKey<'_>,
-    ((definition, start_ms), end_ms): (WindowPlace, i64),
-    aggregate: &Aggregate,
+    ((definition, start_ms), end_ms): (WindowId, i64),
+    aggregate: &Accumulator,
     is_final: bool,
 ) {
     let name = semantics.windows().get(usize::from(definition)).and_then(|rules| rules.name.as_deref());
     let rules = semantics.output();
-    write_output(text, &Shown { device, metric, partition, name, start_ms, end_ms, aggregate, rules, is_final });
+    write_output(text, &WindowView { device, metric, partition, name, start_ms, end_ms, aggregate, rules, is_final });
 }

@@ -1,41 +1,39 @@
-//! What happens because log time rises: windows of silent series close, series and identities are forgotten.
-//! SEMANTICS 7.
+//! Expiry by log time: closes the windows of idle series, and removes old series and identities. SEMANTICS 7.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use hotspare_types::Offset;
 
-use super::active::Active;
-use super::series::{Now, Series, SeriesId, Window, show};
-use crate::changelog::{Life, read_series_value};
+use super::active::Engine;
+use super::series::{Series, SeriesId, Window, WindowState, render_window};
+use crate::changelog::{SeriesMetadata, read_series_value};
 use crate::formats::Identity;
 use crate::settings::Semantics;
 
-/// For so long, in log time, log-time facts stay in the state, so that a clean run over the input can take them in at
-/// their places.
+/// How long log-time facts stay in the state, measured in log time. `verify` needs them to replay the input.
 const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
 
-/// When what is due. Entries may be stale: what counts is in the series.
+/// The expiry deadlines. A timer may be stale, so the series is checked again when its timer fires.
 #[derive(Debug, Default)]
-pub(super) struct Silence {
-    /// No later than when something is due for the series.
+pub(super) struct Timers {
+    /// Each timer fires at or before the next deadline of its series.
     series: BinaryHeap<Reverse<(i64, SeriesId)>>,
-    /// For each series the one of these entries that counts; the largest i64 if it has none.
+    /// The current timer of each series, or `i64::MAX` for none. Other heap entries of the series are stale.
     scheduled_ms: Vec<i64>,
     /// Each identity with the log time at which it was counted.
     identities: BinaryHeap<Reverse<(i64, SeriesId, Identity)>>,
 }
 
-impl Silence {
-    /// About how many bytes of memory they take.
+impl Timers {
+    /// The approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         self.series.len() * size_of::<(i64, SeriesId)>()
             + self.scheduled_ms.len() * size_of::<i64>()
             + self.identities.len() * size_of::<(i64, SeriesId, Identity)>()
     }
 
-    /// Sees to it that the series is looked at no later than at this log time.
+    /// Ensures that the series is checked no later than at log time `due_ms`.
     fn schedule(&mut self, due_ms: i64, id: SeriesId) {
         if self.scheduled_ms.len() <= id.index() {
             self.scheduled_ms.resize(id.index() + 1, i64::MAX);
@@ -46,12 +44,12 @@ impl Silence {
         }
     }
 
-    /// Has the series looked at the next time that anything is: what was scheduled for it is undone.
-    pub(super) fn look_soon(&mut self, id: SeriesId) {
+    /// Schedules an immediate check, because a rollback may have restored an earlier deadline.
+    pub(super) fn schedule_now(&mut self, id: SeriesId) {
         self.schedule(i64::MIN, id);
     }
 
-    /// The series for which something may be due; they have to be scheduled again.
+    /// Removes and returns the series whose timers have fired. The caller must reschedule them.
     fn pop_due(&mut self, log_time_ms: i64) -> Vec<SeriesId> {
         let mut popped = Vec::new();
         while let Some(Reverse((due_ms, id))) = self.series.peek().copied().filter(|it| it.0.0 <= log_time_ms) {
@@ -64,37 +62,36 @@ impl Silence {
         popped
     }
 
-    pub(super) fn remember(&mut self, since_ms: i64, id: SeriesId, identity: Identity) {
+    pub(super) fn schedule_identity(&mut self, since_ms: i64, id: SeriesId, identity: Identity) {
         self.identities.push(Reverse((since_ms, id, identity)));
     }
 }
 
-/// What silence does to a series.
+/// The action to take when a series has been idle long enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Act {
-    /// The windows of a definition.
+enum ExpiryAction {
+    /// Closes all windows of the definition with this index.
     Close(u8),
     Forget,
 }
 
-/// What is due for a series, and when.
-fn due(series: &Series, semantics: &Semantics) -> impl Iterator<Item = (i64, Act)> {
-    let is_known = series.life.active_ms > i64::MIN;
-    let active_ms = series.life.active_ms.max(semantics.series_since_ms().unwrap_or(i64::MIN));
+/// Returns the pending actions of a series with their log times.
+fn deadlines(series: &Series, semantics: &Semantics) -> impl Iterator<Item = (i64, ExpiryAction)> {
+    let is_known = series.metadata.active_ms > i64::MIN;
+    let active_ms = series.metadata.active_ms.max(semantics.series_since_ms().unwrap_or(i64::MIN));
     let close = (0u8..).zip(semantics.windows()).filter_map(move |(definition, rules)| {
         let wait_ms = rules.idle_close_ms.filter(|_| series.has_open_windows(definition))?;
-        Some((active_ms.saturating_add(wait_ms), Act::Close(definition)))
+        Some((active_ms.saturating_add(wait_ms), ExpiryAction::Close(definition)))
     });
     let forget = semantics
         .retention_ms()
-        .map(|wait_ms| (active_ms.max(series.newest_end_ms()).saturating_add(wait_ms), Act::Forget));
+        .map(|wait_ms| (active_ms.max(series.newest_end_ms()).saturating_add(wait_ms), ExpiryAction::Forget));
     close.chain(forget).filter(move |_| is_known)
 }
 
-impl Active {
-    /// Raises log time, before the record that raises it is read. Does at most about `acts_max` of what is due because of
-    /// that, in order; false if more is due: log time is raised up to before that then. (In which steps log time rises
-    /// does not matter.)
+impl Engine {
+    /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just
+    /// before the next one and returns `false`. The step size does not affect the results.
     pub(super) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, acts_max: usize) -> bool {
         if log_time_ms <= self.totals.log_time_ms {
             return true;
@@ -102,16 +99,16 @@ impl Active {
         self.open.prepared = None;
         let mut reached_ms = log_time_ms;
         if let Some(keep_ms) = semantics.dedup_keep_ms() {
-            reached_ms = self.forget_identities(semantics, keep_ms, reached_ms, acts_max);
+            reached_ms = self.expire_identities(semantics, keep_ms, reached_ms, acts_max);
         }
-        reached_ms = self.close_the_silent(semantics, reached_ms, acts_max);
+        reached_ms = self.expire_series(semantics, reached_ms, acts_max);
         self.totals.log_time_ms = reached_ms.max(self.totals.log_time_ms);
         self.drop_facts(self.totals.log_time_ms.saturating_sub(FACTS_KEPT_MS));
         reached_ms == log_time_ms
     }
 
-    /// Raises log time by a fact that stands before the input record of this offset; false as in `raise_log_time`.
-    pub(super) fn log_time_fact(
+    /// Like `raise_log_time`, and also stores the new log time as a fact at input offset `before`.
+    pub(super) fn record_log_time(
         &mut self,
         semantics: &Semantics,
         before: Offset,
@@ -126,18 +123,18 @@ impl Active {
         is_whole
     }
 
-    /// Whether anything is closed or forgotten when log time rises to this.
-    pub(super) fn is_silence_due(&mut self, semantics: &Semantics, log_time_ms: i64) -> bool {
-        for id in self.silence.pop_due(log_time_ms) {
+    /// Whether advancing log time to `log_time_ms` would close a window or expire a series.
+    pub(super) fn is_expiry_due(&mut self, semantics: &Semantics, log_time_ms: i64) -> bool {
+        for id in self.timers.pop_due(log_time_ms) {
             self.schedule(semantics, id);
         }
         if !self.has_changes() {
-            self.state.rest(|_| None, |id| self.identities.has_any(id));
+            self.state.end_batch(|_| None, |id| self.identities.has_any(id));
         }
-        self.silence.series.peek().is_some_and(|Reverse((due_ms, _))| *due_ms <= log_time_ms)
+        self.timers.series.peek().is_some_and(|Reverse((due_ms, _))| *due_ms <= log_time_ms)
     }
 
-    /// Puts a log-time fact in its place, or takes it away.
+    /// Inserts, replaces or deletes a log-time fact.
     pub(super) fn change_fact(&mut self, before: Offset, log_time_ms: Option<i64>) {
         self.open.prepared = None;
         let was_ms = match log_time_ms {
@@ -146,7 +143,7 @@ impl Active {
         };
         if !self.open.facts.iter().any(|(fact, _)| *fact == before) {
             self.open.facts.push((before, was_ms));
-            self.open.note(0);
+            self.open.count_entry(0);
         }
     }
 
@@ -158,10 +155,10 @@ impl Active {
         }
     }
 
-    /// Gives the log time up to which it is done.
-    fn forget_identities(&mut self, semantics: &Semantics, keep_ms: i64, log_time_ms: i64, acts_max: usize) -> i64 {
+    /// Removes expired identities, and returns the log time up to which none remain.
+    fn expire_identities(&mut self, semantics: &Semantics, keep_ms: i64, log_time_ms: i64, acts_max: usize) -> i64 {
         let mut acts = 0;
-        while let Some(Reverse((since_ms, id, identity))) = self.silence.identities.peek().copied() {
+        while let Some(Reverse((since_ms, id, identity))) = self.timers.identities.peek().copied() {
             let due_ms = since_ms.saturating_add(keep_ms);
             if due_ms > log_time_ms {
                 break;
@@ -169,9 +166,9 @@ impl Active {
             if acts >= acts_max {
                 return due_ms - 1;
             }
-            self.silence.identities.pop();
+            self.timers.identities.pop();
             if self.identities.since_ms(id, &identity) == Some(since_ms) {
-                self.state.wake(id, semantics.windows());
+                self.state.load(id, semantics.windows());
                 self.change_identity(id, identity, None);
             }
             acts += 1;
@@ -179,16 +176,16 @@ impl Active {
         log_time_ms
     }
 
-    /// Gives the log time up to which it is done.
-    fn close_the_silent(&mut self, semantics: &Semantics, log_time_ms: i64, acts_max: usize) -> i64 {
-        let popped = self.silence.pop_due(log_time_ms);
+    /// Runs the due actions of idle series, and returns the log time up to which none remain.
+    fn expire_series(&mut self, semantics: &Semantics, log_time_ms: i64, acts_max: usize) -> i64 {
+        let popped = self.timers.pop_due(log_time_ms);
         if popped.is_empty() {
             return log_time_ms;
         }
-        let mut acts: Vec<(i64, SeriesId, Act)> = Vec::new();
+        let mut acts: Vec<(i64, SeriesId, ExpiryAction)> = Vec::new();
         for id in &popped {
-            let Some(series) = self.state.wake(*id, semantics.windows()) else { continue };
-            let due = due(series, semantics).filter(|(due_ms, _)| *due_ms <= log_time_ms);
+            let Some(series) = self.state.load(*id, semantics.windows()) else { continue };
+            let due = deadlines(series, semantics).filter(|(due_ms, _)| *due_ms <= log_time_ms);
             acts.extend(due.map(|(due_ms, act)| (due_ms, *id, act)));
         }
         let key = |id: SeriesId| self.state.get(id).map(|series| (series.key().device, series.key().metric));
@@ -197,8 +194,8 @@ impl Active {
         for (_, id, act) in acts.into_iter().take(acts_max) {
             self.touch_series(id, semantics);
             match act {
-                Act::Close(definition) => self.close(id, semantics, |window| window.definition == definition),
-                Act::Forget => {
+                ExpiryAction::Close(definition) => self.close(id, semantics, |window| window.definition == definition),
+                ExpiryAction::Forget => {
                     self.close(id, semantics, |_| true);
                     self.forget(id);
                 }
@@ -212,51 +209,51 @@ impl Active {
 
     fn forget(&mut self, id: SeriesId) {
         let Some(series) = self.state.get_mut(id) else { return };
-        (series.is_there, series.life) = (false, Life::NEVER);
+        (series.has_entry, series.metadata) = (false, SeriesMetadata::NEVER);
         for (identity, _) in self.identities.of(id).collect::<Vec<_>>() {
             self.change_identity(id, identity, None);
         }
     }
 
-    /// Sees to it that the series is looked at no later than when something is due for it.
+    /// Sets the timer of a series to fire at or before its next deadline.
     pub(super) fn schedule(&mut self, semantics: &Semantics, id: SeriesId) {
-        if !self.state.keeps() {
+        if !self.state.has_series_entries() {
             return;
         }
-        let Some(series) = self.state.wake(id, semantics.windows()) else { return };
-        if let Some((due_ms, _)) = due(series, semantics).min() {
-            self.silence.schedule(due_ms, id);
+        let Some(series) = self.state.load(id, semantics.windows()) else { return };
+        if let Some((due_ms, _)) = deadlines(series, semantics).min() {
+            self.timers.schedule(due_ms, id);
         }
     }
 
-    /// Sees to it that each series is looked at no later than when something is due for it by new rules.
-    pub(super) fn look_at_the_silent(&mut self, semantics: &Semantics) {
+    /// Sets the timers of all series after a change of settings.
+    pub(super) fn reschedule_all(&mut self, semantics: &Semantics) {
         let waits = semantics.windows().iter().filter_map(|rules| rules.idle_close_ms).chain(semantics.retention_ms());
         let Some(wait_ms) = waits.min() else { return };
-        let (since_ms, silence) = (self.state.since_ms(), &mut self.silence);
+        let (since_ms, silence) = (self.state.since_ms(), &mut self.timers);
         self.state.for_each(|id, _, resting| {
-            let active_ms = resting.life.and_then(read_series_value).map_or(since_ms, |life| life.active_ms);
+            let active_ms = resting.metadata.and_then(read_series_value).map_or(since_ms, |life| life.active_ms);
             silence.schedule(active_ms.max(since_ms).saturating_add(wait_ms), id);
         });
     }
 
-    /// A standby has reached a commit: drops what the active was done with from the schedules.
-    pub(super) fn drop_done(&mut self, semantics: &Semantics) {
+    /// Drops the timers that the active has already handled. A standby calls this at each commit.
+    pub(super) fn prune_timers(&mut self, semantics: &Semantics) {
         let log_time_ms = self.totals.log_time_ms;
-        for id in self.silence.pop_due(log_time_ms) {
+        for id in self.timers.pop_due(log_time_ms) {
             self.schedule(semantics, id);
         }
         let Some(keep_ms) = semantics.dedup_keep_ms() else { return };
-        while let Some(Reverse((since_ms, id, identity))) = self.silence.identities.peek() {
+        while let Some(Reverse((since_ms, id, identity))) = self.timers.identities.peek() {
             let is_kept = self.identities.since_ms(*id, identity) == Some(*since_ms);
             if since_ms.saturating_add(keep_ms) > log_time_ms || is_kept {
                 return;
             }
-            self.silence.identities.pop();
+            self.timers.identities.pop();
         }
     }
 
-    /// Closes the open windows of a series that are due, in order of start.
+    /// Closes the due windows of a series and emits their final outputs, in order of definition and start.
     pub(super) fn close(&mut self, id: SeriesId, semantics: &Semantics, is_due: impl Fn(&Window) -> bool) {
         let partition = self.partition();
         let Some(series) = self.state.get_mut(id) else { return };
@@ -267,16 +264,16 @@ impl Active {
                 next_due_ms = next_due_ms.min(window.due_ms(semantics.windows()));
                 continue;
             }
-            let (place, end_ms) = (window.place(), window.end_ms);
-            let Some(now) = series.change(index, &mut self.open) else { continue };
-            let Now::Open(aggregate) = std::mem::replace(now, Now::Closed) else { continue };
+            let (place, end_ms) = (window.id(), window.end_ms);
+            let Some(now) = series.modify(index, &mut self.open) else { continue };
+            let WindowState::Open(aggregate) = std::mem::replace(now, WindowState::Closed) else { continue };
             self.totals.counters.windows_final += 1;
-            self.open.give(series.device(), |text| {
-                show(text, (semantics, partition), series.key(), (place, end_ms), &aggregate, true);
+            self.open.emit(series.device(), |text| {
+                render_window(text, (semantics, partition), series.key(), (place, end_ms), &aggregate, true);
             });
-            if series.is_there {
+            if series.has_entry {
                 let last = aggregate.points().map(|_| aggregate.last_point());
-                series.life.close(place.0, end_ms, last);
+                series.metadata.close(place.0, end_ms, last);
             }
         }
         series.due_ms = next_due_ms;

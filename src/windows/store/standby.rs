@@ -1,55 +1,54 @@
-//! The state as the changelog tells it. Where the rules keep series, records change series that are awake, as readings do, and are
-//! taken in together.
+//! Applies changelog records to the state. If the settings need series entries, records modify working copies, as
+//! readings do. Otherwise they go straight into the encoded series.
 
 use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::active::{Active, Totals};
-use super::series::{SeriesId, WindowPlace};
-use super::state::Named;
-use crate::changelog::{Life, Progress, SeriesKey, WindowKey};
+use super::active::{Engine, Totals};
+use super::series::{SeriesId, WindowId};
+use super::state::HashedKey;
+use crate::changelog::{Progress, SeriesKey, SeriesMetadata, WindowKey};
 use crate::formats::Identity;
 use crate::settings::Semantics;
-use crate::window::Aggregate;
+use crate::window::Accumulator;
 
-/// So many series are awake at most while records come without a commit, as from a checkpoint.
-const AWAKE_MAX: usize = 1024;
+/// The number of touched series that triggers a flush. This bounds memory while a checkpoint is loaded.
+const TOUCHED_MAX: usize = 1024;
 
-/// So many values wait at most.
-const WAITING_MAX: usize = 64;
+/// The capacity of the restore buffer, in records.
+const BUFFERED_MAX: usize = 64;
 
-/// Values of windows that are put in place together. To wait until one series after the other comes from memory takes longer than
-/// all that is done with them, and the processor fetches many at once.
+/// Buffers window records so that their series can be prefetched together. Cache misses would otherwise dominate a
+/// restore.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
-    /// Key and value of each.
+pub(super) struct RestoreBuffer {
+    /// The concatenated keys and values.
     bytes: Vec<u8>,
-    values: Vec<WaitingValue>,
-    /// Key and value that was there; room that is used again.
+    values: Vec<BufferedWindow>,
+    /// A scratch buffer for hashing the entry that is replaced.
     replaced: Vec<u8>,
 }
 
-/// Where in the bytes it is, and what its series is found by.
+/// A buffered window record: its byte ranges in the buffer, and the lookup key of its series.
 #[derive(Debug)]
-struct WaitingValue {
+struct BufferedWindow {
     key: Range<usize>,
     device: Range<usize>,
     metric: u32,
     hash: u32,
-    place: WindowPlace,
-    /// None: the window is to be taken away.
+    window_id: WindowId,
+    /// `None` for a tombstone.
     value: Option<Range<usize>>,
 }
 
-impl Active {
-    /// Puts the entry of a window in place, or takes it away, where the rules do not keep series: without waking its series,
-    /// for the value is what rests.
-    pub(super) fn put_value(&mut self, key: &WindowKey<'_>, written_key: &[u8], value: Option<&[u8]>) {
-        debug_assert!(self.state.awake().len() == 0, "a series that a batch changes");
-        self.state.rest_all();
-        let Some(Named { device, metric, hash }) = self.state.named(key, value.is_some()) else { return };
-        let Waiting { bytes, values, .. } = &mut self.waiting;
+impl Engine {
+    /// Buffers a window record or tombstone without loading its series. Only for settings without series entries.
+    pub(super) fn buffer_window(&mut self, key: &WindowKey<'_>, written_key: &[u8], value: Option<&[u8]>) {
+        debug_assert!(self.state.touched().len() == 0, "a series that a batch changes");
+        self.state.unload_all();
+        let Some(HashedKey { device, metric, hash }) = self.state.hashed_key(key, value.is_some()) else { return };
+        let RestoreBuffer { bytes, values, .. } = &mut self.restore_buffer;
         let mut add = |part: &[u8]| {
             let begin = bytes.len();
             bytes.extend_from_slice(part);
@@ -57,29 +56,28 @@ impl Active {
         };
         let (key_at, value) = (add(written_key), value.map(add));
         let device_at = key_at.start + device.as_ptr().addr() - written_key.as_ptr().addr();
-        values.push(WaitingValue {
+        values.push(BufferedWindow {
             key: key_at,
             device: device_at..device_at + device.len(),
             metric,
             hash,
-            place: (key.definition, key.start_ms),
+            window_id: (key.definition, key.start_ms),
             value,
         });
-        if values.len() == WAITING_MAX {
-            self.put_waiting();
+        if values.len() == BUFFERED_MAX {
+            self.apply_buffered();
         }
     }
 
-    /// Puts in place what waits.
-    pub(super) fn put_waiting(&mut self) {
-        let Self { state, digest, entries, waiting: Waiting { bytes, values, replaced }, .. } = self;
+    pub(super) fn apply_buffered(&mut self) {
+        let Self { state, digest, entries, restore_buffer: RestoreBuffer { bytes, values, replaced }, .. } = self;
         state.prefetch(values.iter().map(|value| value.hash));
-        for WaitingValue { key, device, metric, hash, place, value } in values.drain(..) {
+        for BufferedWindow { key, device, metric, hash, window_id: place, value } in values.drain(..) {
             if let Some(value) = &value {
                 *digest = digest.wrapping_add(xxh3_128(&bytes[key.start..value.end]));
                 *entries += 1;
             }
-            let named = Named { device: &bytes[device], metric, hash };
+            let named = HashedKey { device: &bytes[device], metric, hash };
             state.put_window(named, place, value.map(|value| &bytes[value]), |was| {
                 replaced.clear();
                 replaced.extend_from_slice(&bytes[key]);
@@ -91,30 +89,35 @@ impl Active {
         bytes.clear();
     }
 
-    /// Puts the entry of a window in place with its end, or takes it away, where the rules keep series.
-    pub(super) fn put_window(&mut self, semantics: &Semantics, key: &WindowKey<'_>, window: Option<(i64, Aggregate)>) {
+    /// Inserts, replaces or deletes a window in a working copy. Only for settings with series entries.
+    pub(super) fn put_window(
+        &mut self,
+        semantics: &Semantics,
+        key: &WindowKey<'_>,
+        window: Option<(i64, Accumulator)>,
+    ) {
         let names = SeriesKey { device: key.device, metric: key.metric };
-        let Some(id) = self.find_for(names, window.is_some()) else { return };
+        let Some(id) = self.series_for_entry(names, window.is_some()) else { return };
         let since_ms = self.state.since_ms();
-        let Some(series) = self.state.wake(id, semantics.windows()) else { return };
+        let Some(series) = self.state.load(id, semantics.windows()) else { return };
         if let Some((_, aggregate)) = &window {
-            series.tell(since_ms, aggregate.last_ms);
+            series.observe_window(since_ms, aggregate.last_ms);
         }
         series.put((key.definition, key.start_ms), window, semantics.windows(), &mut self.open);
         self.schedule(semantics, id);
     }
 
-    /// Puts the entry of a series in place, or takes it away.
-    pub(super) fn put_series(&mut self, semantics: &Semantics, key: SeriesKey<'_>, life: Option<Life>) {
-        let Some(id) = self.find_for(key, life.is_some()) else { return };
+    /// Inserts, replaces or deletes a series entry.
+    pub(super) fn put_series(&mut self, semantics: &Semantics, key: SeriesKey<'_>, life: Option<SeriesMetadata>) {
+        let Some(id) = self.series_for_entry(key, life.is_some()) else { return };
         self.touch_series(id, semantics);
         if let Some(series) = self.state.get_mut(id) {
-            (series.is_there, series.life) = (life.is_some(), life.unwrap_or(Life::NEVER));
+            (series.has_entry, series.metadata) = (life.is_some(), life.unwrap_or(SeriesMetadata::NEVER));
         }
         self.schedule(semantics, id);
     }
 
-    /// Puts the entry of an identity in place, or takes it away.
+    /// Inserts, replaces or deletes a deduplication identity.
     pub(super) fn put_identity(
         &mut self,
         semantics: &Semantics,
@@ -122,15 +125,15 @@ impl Active {
         identity: Identity,
         since_ms: Option<i64>,
     ) {
-        let Some(id) = self.find_for(key, since_ms.is_some()) else { return };
-        self.state.wake(id, semantics.windows());
+        let Some(id) = self.series_for_entry(key, since_ms.is_some()) else { return };
+        self.state.load(id, semantics.windows());
         self.change_identity(id, identity, since_ms);
     }
 
-    /// The series of an entry; made where the entry has a value.
-    fn find_for(&mut self, key: SeriesKey<'_>, is_there: bool) -> Option<SeriesId> {
-        if self.state.awake().len() >= AWAKE_MAX {
-            self.settle();
+    /// Finds the series of an entry. A missing series is created unless the record is a tombstone.
+    fn series_for_entry(&mut self, key: SeriesKey<'_>, is_there: bool) -> Option<SeriesId> {
+        if self.state.touched().len() >= TOUCHED_MAX {
+            self.flush();
         }
         if is_there {
             self.state.find_or_insert(key.device, key.metric)
@@ -139,15 +142,15 @@ impl Active {
         }
     }
 
-    /// Takes over counters and log time of a progress record of the changelog; None: there is none yet.
-    pub(super) fn adopt(&mut self, semantics: &Semantics, progress: Option<&Progress>) {
+    /// Restores the counters and the log time from a progress record. `None` resets them.
+    pub(super) fn restore_progress(&mut self, semantics: &Semantics, progress: Option<&Progress>) {
         self.totals = progress.map_or_else(Totals::default, |progress| {
             let counters = progress.counters.clone();
             let consumed = counters.consumed();
             Totals { counters, log_time_ms: progress.log_time_ms, consumed }
         });
         self.committed = self.totals.clone();
-        self.drop_done(semantics);
-        self.settle();
+        self.prune_timers(semantics);
+        self.flush();
     }
 }

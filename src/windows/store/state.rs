@@ -1,8 +1,8 @@
-//! All series of a partition, found by device and metric.
+//! All series of a partition, indexed by device and metric.
 //!
-//! A series rests as a piece of bytes (`resting.rs`). The first time that a batch needs it, it wakes: what the batch changes is
-//! changed in that copy, and its commit puts the new bytes in the place of the old ones. An undo forgets the copy. After a commit copies
-//! stay for the next batch, unless there are too many.
+//! Each series is stored in encoded form in the arena. A batch loads a working copy on first access and modifies only
+//! that copy. A commit writes the copy back, and a rollback discards it. Copies stay loaded after a commit unless there
+//! are too many.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -11,96 +11,93 @@ use hotspare_types::prefetch::prefetch;
 use hotspare_types::table::{Entry, Table};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::arena::{Arena, Place};
-use super::names::Names;
-use super::resting::{FILLER, Resting, RestingWindow, write_series, write_window};
+use super::arena::{Arena, Location};
+use super::names::MetricNames;
+use super::resting::{EncodedSeries, EncodedWindow, PADDING, write_series, write_window};
 use super::room::Backing;
-use super::series::{PARTS_AHEAD, SERIES_AHEAD, Series, SeriesId, WindowPlace, ahead};
+use super::series::{BUFFERS_AHEAD, SERIES_AHEAD, Series, SeriesId, WindowId, prefetching};
 use crate::changelog::{SeriesKey, WindowKey};
 use crate::settings::WindowRules;
 
-/// More series than these are not kept awake from one batch to the next: some 16 MB.
-const AWAKE_MAX: usize = 16_384;
-/// So many copies of series at most stay to be used again when all series rest.
+/// The maximum number of series that stay loaded between batches (about 16 MB).
+const LOADED_MAX: usize = 16_384;
+/// The maximum number of working copies kept for reuse when all series are unloaded.
 const SPARE_MAX: usize = 4096;
 
-/// Where a series is.
+/// The location of a series: an arena cell or the index of a working copy.
 #[derive(Clone, Copy, Debug)]
 enum Slot {
     Free,
-    Resting { size: u8, cell: u32 },
-    Awake(u32),
+    Encoded { size: u8, cell: u32 },
+    Loaded(u32),
 }
 
-/// The series by their ids.
+/// Stores series by id.
 #[derive(Debug)]
-struct Places {
-    /// Where the rules keep series, so that these know more than their windows tell: see [`Semantics::series_since_ms`].
-    ///
-    /// [`Semantics::series_since_ms`]: crate::semantics::Semantics::series_since_ms
+struct SeriesStorage {
+    /// Set if the settings need series entries. Idle time is not counted before this log time.
     series_since_ms: Option<i64>,
     slots: Vec<Slot>,
     arena: Arena,
-    /// Copies of the series that are awake, and some to be used again.
+    /// The working copies, both loaded and spare.
     copies: Vec<Series>,
-    /// Those to be used again.
+    /// The indices of the copies that are free for reuse.
     spare: Vec<u32>,
-    /// Those that the open batch needed, in the order in which it did.
+    /// The indices of the copies that the open batch accessed, in order of first access.
     used: Vec<u32>,
-    /// Against device ids that were chosen to have equal hashes.
+    /// A random seed that protects against hash flooding through device ids.
     seed: u64,
 }
 
-impl Places {
-    fn resting(&self, slot: u32) -> Option<Resting<'_>> {
+impl SeriesStorage {
+    fn encoded(&self, slot: u32) -> Option<EncodedSeries<'_>> {
         match *self.slots.get(slot as usize)? {
-            Slot::Resting { size, cell } => Resting::read(self.arena.get(Place { size, cell })),
+            Slot::Encoded { size, cell } => EncodedSeries::read(self.arena.get(Location { size, cell })),
             _ => None,
         }
     }
 
-    /// Device and metric of a series.
+    /// Returns the device name and the metric number of a series.
     fn name(&self, slot: u32) -> Option<(&[u8], u32)> {
         match self.slots.get(slot as usize)? {
-            Slot::Awake(index) => {
+            Slot::Loaded(index) => {
                 self.copies.get(*index as usize).map(|series| (series.device.as_bytes(), series.metric_number))
             }
-            _ => self.resting(slot).map(|resting| (resting.device, resting.metric)),
+            _ => self.encoded(slot).map(|resting| (resting.device, resting.metric)),
         }
     }
 
-    /// Has the processor fetch a series.
     fn prefetch(&self, slot: u32) {
         match self.slots.get(slot as usize) {
-            Some(Slot::Resting { size, cell }) => prefetch(self.arena.get(Place { size: *size, cell: *cell })),
-            Some(Slot::Awake(index)) => prefetch(&self.copies[*index as usize]),
+            Some(Slot::Encoded { size, cell }) => prefetch(self.arena.get(Location { size: *size, cell: *cell })),
+            Some(Slot::Loaded(index)) => prefetch(&self.copies[*index as usize]),
             _ => {}
         }
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "half of the bits are enough")]
-    fn named<'a>(&self, device: &'a [u8], metric: u32) -> Named<'a> {
-        Named { device, metric, hash: xxh3_64_with_seed(device, self.seed ^ u64::from(metric)) as u32 }
+    fn hashed_key<'a>(&self, device: &'a [u8], metric: u32) -> HashedKey<'a> {
+        HashedKey { device, metric, hash: xxh3_64_with_seed(device, self.seed ^ u64::from(metric)) as u32 }
     }
 }
 
-/// What a series is found by: the hash is that of device and metric.
+/// The device and metric of a series, with their precomputed hash.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Named<'a> {
+pub(super) struct HashedKey<'a> {
     pub(super) device: &'a [u8],
     pub(super) metric: u32,
     pub(super) hash: u32,
 }
 
-/// A series in the index: with its hash, so that the index grows without reading names.
+/// An index entry. It stores the hash, so that the index can grow without reading names.
 #[derive(Clone, Copy, Debug)]
-struct Indexed {
+struct IndexEntry {
     hash: u32,
     slot: u32,
 }
 
-impl Entry for Indexed {
-    /// There are fewer series.
+impl Entry for IndexEntry {
+    /// No series has the slot `u32::MAX`.
     const NONE: Self = Self { hash: 0, slot: u32::MAX };
 
     #[inline]
@@ -114,187 +111,193 @@ impl Entry for Indexed {
     }
 }
 
-/// So few series stay near the processor by themselves: some 300 KB.
-const CACHED: usize = 512;
+/// Fewer series than this (about 300 KB) stay in the CPU cache without prefetching.
+const PREFETCH_SERIES_MIN: usize = 512;
 
-/// Series of which readings come soon, the last announced first, each with what is known of it.
+/// The lookups in progress for the next three records. Each field is one stage further than the field before it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Expected {
+struct PrefetchPipeline {
     hash: u32,
     slot: u32,
     series: u32,
 }
 
-/// All series, found by device and metric.
+/// All series, indexed by device and metric.
 #[derive(Debug)]
-pub(super) struct State {
-    places: Places,
+pub(super) struct SeriesTable {
+    storage: SeriesStorage,
     free: Vec<u32>,
-    index: Table<Indexed>,
-    names: Names,
-    expected: Expected,
-    /// Series at rest that the changelog left without a window, perhaps until its next record.
+    index: Table<IndexEntry>,
+    names: MetricNames,
+    pipeline: PrefetchPipeline,
+    /// Series that lost a window to a tombstone. They are removed at the next flush if they are empty.
     emptied: Vec<SeriesId>,
-    /// Room that is used again.
-    piece: Vec<u8>,
-    /// Series that came and went, where somebody wants to know.
-    moves: Option<Vec<DeviceMove>>,
+    scratch: Vec<u8>,
+    /// Added and removed series, or `None` if recording is off.
+    events: Option<Vec<SeriesEvent>>,
 }
 
-/// A series of a device came to a state or went from it.
+/// Reports that a series was added to a store or removed from it.
 #[derive(Clone, Copy, Debug)]
-pub struct DeviceMove {
+pub struct SeriesEvent {
     /// A hash of the device's name.
     pub device_hash: u64,
-    /// The series.
     pub series: SeriesId,
-    /// Whether it came.
-    pub has_come: bool,
+    pub is_added: bool,
 }
 
-impl State {
-    /// No series. `series_since_ms`: whether they will know more than their windows tell.
+impl SeriesTable {
+    /// Creates an empty table. `series_since_ms` is set if the settings need series entries.
     pub(super) fn new(series_since_ms: Option<i64>, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
         let (slots, arena, copies) = (Vec::new(), Arena::new(backing), Vec::new());
-        let places = Places { series_since_ms, slots, arena, copies, spare: Vec::new(), used: Vec::new(), seed };
+        let places = SeriesStorage { series_since_ms, slots, arena, copies, spare: Vec::new(), used: Vec::new(), seed };
         let (free, index, names, expected) = Default::default();
-        Self { places, free, index, names, expected, emptied: Vec::new(), piece: Vec::new(), moves: None }
+        Self {
+            storage: places,
+            free,
+            index,
+            names,
+            pipeline: expected,
+            emptied: Vec::new(),
+            scratch: Vec::new(),
+            events: None,
+        }
     }
 
-    pub(super) fn keeps(&self) -> bool {
-        self.places.series_since_ms.is_some()
+    pub(super) fn has_series_entries(&self) -> bool {
+        self.storage.series_since_ms.is_some()
     }
 
-    /// From now on they know more than their windows tell, or do not. All must rest.
-    pub(super) fn keep_since(&mut self, series_since_ms: Option<i64>) {
-        self.places.series_since_ms = series_since_ms;
+    /// Turns series entries on or off. No series may be loaded.
+    pub(super) fn set_series_since(&mut self, series_since_ms: Option<i64>) {
+        self.storage.series_since_ms = series_since_ms;
     }
 
-    /// The log time at which a series without an entry of its own counts as active, for nothing is told of it.
+    /// The log time at which a series without its own entry counts as last active.
     pub(super) fn since_ms(&self) -> i64 {
-        self.places.series_since_ms.unwrap_or(i64::MIN)
+        self.storage.series_since_ms.unwrap_or(i64::MIN)
     }
 
     pub(super) fn len(&self) -> usize {
         self.index.len()
     }
 
-    /// About how many bytes of memory the series take, as of the last commit.
+    /// The approximate memory use at the last commit.
     pub(super) fn bytes(&self) -> usize {
-        let slots = self.places.slots.capacity() * size_of::<Slot>() + self.free.capacity() * size_of::<u32>();
-        self.places.arena.bytes() + slots + self.index.bytes()
+        let slots = self.storage.slots.capacity() * size_of::<Slot>() + self.free.capacity() * size_of::<u32>();
+        self.storage.arena.bytes() + slots + self.index.bytes()
     }
 
-    /// Makes room for so many more series.
     pub(super) fn reserve(&mut self, series: usize) {
-        self.places.slots.reserve(series);
+        self.storage.slots.reserve(series);
         self.index.reserve(series);
-        if let Some(moves) = &mut self.moves {
+        if let Some(moves) = &mut self.events {
             moves.reserve(series);
         }
     }
 
     pub(super) fn find(&self, device: &str, metric: &str) -> Option<SeriesId> {
-        self.find_named(self.places.named(device.as_bytes(), self.names.find(metric)?))
+        self.find_hashed(self.storage.hashed_key(device.as_bytes(), self.names.find(metric)?))
     }
 
     #[inline]
-    fn find_named(&self, Named { device, metric, hash }: Named<'_>) -> Option<SeriesId> {
-        let is_it = |it: &Indexed| self.places.name(it.slot) == Some((device, metric));
+    fn find_hashed(&self, HashedKey { device, metric, hash }: HashedKey<'_>) -> Option<SeriesId> {
+        let is_it = |it: &IndexEntry| self.storage.name(it.slot) == Some((device, metric));
         self.index.find(hash, is_it).map(|it| SeriesId(it.slot))
     }
 
-    /// None only when there are 2^32 series.
+    /// Returns `None` only if there are already 2^32 series.
     pub(super) fn find_or_insert(&mut self, device: &str, metric: &str) -> Option<SeriesId> {
-        let named = self.places.named(device.as_bytes(), self.names.number(metric)?);
-        self.find_named(named).or_else(|| self.insert(named, None))
+        let named = self.storage.hashed_key(device.as_bytes(), self.names.intern(metric)?);
+        self.find_hashed(named).or_else(|| self.insert(named, None))
     }
 
-    /// Adds a series that is not there, with a window if it has one.
-    fn insert(&mut self, named: Named<'_>, window: Option<RestingWindow<'_>>) -> Option<SeriesId> {
-        let slot = self.free.pop().map_or_else(|| u32::try_from(self.places.slots.len()), Ok).ok()?;
-        let Named { device, metric, hash } = named;
-        self.names.count(metric);
-        self.piece.clear();
-        write_series(&mut self.piece, device, metric, &[]);
+    /// Inserts a new series, optionally with its first window.
+    fn insert(&mut self, named: HashedKey<'_>, window: Option<EncodedWindow<'_>>) -> Option<SeriesId> {
+        let slot = self.free.pop().map_or_else(|| u32::try_from(self.storage.slots.len()), Ok).ok()?;
+        let HashedKey { device, metric, hash } = named;
+        self.names.retain(metric);
+        self.scratch.clear();
+        write_series(&mut self.scratch, device, metric, &[]);
         if let Some(window) = window {
-            write_window(&mut self.piece, window);
+            write_window(&mut self.scratch, window);
         }
-        let Place { size, cell } = self.places.arena.put(&self.piece, FILLER);
-        match self.places.slots.get_mut(slot as usize) {
-            Some(place) => *place = Slot::Resting { size, cell },
-            None => self.places.slots.push(Slot::Resting { size, cell }),
+        let Location { size, cell } = self.storage.arena.put(&self.scratch, PADDING);
+        match self.storage.slots.get_mut(slot as usize) {
+            Some(place) => *place = Slot::Encoded { size, cell },
+            None => self.storage.slots.push(Slot::Encoded { size, cell }),
         }
-        self.index.insert(Indexed { hash, slot });
-        if let Some(moves) = &mut self.moves {
-            moves.push(DeviceMove { device_hash: xxh3_64(device), series: SeriesId(slot), has_come: true });
+        self.index.insert(IndexEntry { hash, slot });
+        if let Some(moves) = &mut self.events {
+            moves.push(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true });
         }
         Some(SeriesId(slot))
     }
 
-    /// What the series of a window is found by. None if there is none with that metric, and the window `is_there` not either.
-    pub(super) fn named<'a>(&mut self, key: &WindowKey<'a>, is_there: bool) -> Option<Named<'a>> {
-        let metric = if is_there { self.names.number(key.metric) } else { self.names.find(key.metric) };
-        Some(self.places.named(key.device.as_bytes(), metric?))
+    /// Returns the lookup key of a window's series. For a tombstone, an unknown metric is not interned and yields
+    /// `None`.
+    pub(super) fn hashed_key<'a>(&mut self, key: &WindowKey<'a>, is_there: bool) -> Option<HashedKey<'a>> {
+        let metric = if is_there { self.names.intern(key.metric) } else { self.names.find(key.metric) };
+        Some(self.storage.hashed_key(key.device.as_bytes(), metric?))
     }
 
-    /// Has the processor fetch the series with these hashes, so that they are there when they are needed: what leads to one is
-    /// fetched for all before the next step is taken for any.
+    /// Prefetches the series with these hashes. Each lookup stage runs for all series before the next stage, so that
+    /// the cache misses overlap.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u32> + Clone) {
         let slots = || hashes.clone().filter_map(|hash| self.index.find(hash, |_| true)).map(|found| found.slot);
         hashes.clone().for_each(|hash| self.index.prefetch(hash));
-        slots().filter_map(|slot| self.places.slots.get(slot as usize)).for_each(prefetch);
-        slots().for_each(|slot| self.places.prefetch(slot));
+        slots().filter_map(|slot| self.storage.slots.get(slot as usize)).for_each(prefetch);
+        slots().for_each(|slot| self.storage.prefetch(slot));
     }
 
-    /// A reading of this device comes a few places after the next one: has the processor fetch a part of the way to its
-    /// series, and the next part for each of those that were announced before. Only for the first metric.
+    /// Starts prefetching the series of an upcoming device, and advances earlier prefetches by one stage. Covers only
+    /// the first metric.
     #[inline]
-    pub(super) fn expect(&mut self, device: &[u8]) {
-        if self.index.len() < CACHED {
+    pub(super) fn prefetch_device(&mut self, device: &[u8]) {
+        if self.index.len() < PREFETCH_SERIES_MIN {
             return;
         }
-        let Expected { hash, slot, series } = self.expected;
-        if let Some(Slot::Awake(index)) = self.places.slots.get(series as usize) {
-            self.places.copies[*index as usize].prefetch_parts();
+        let PrefetchPipeline { hash, slot, series } = self.pipeline;
+        if let Some(Slot::Loaded(index)) = self.storage.slots.get(series as usize) {
+            self.storage.copies[*index as usize].prefetch_buffers();
         }
-        self.places.prefetch(slot);
+        self.storage.prefetch(slot);
         let found = self.index.find(hash, |_| true).map_or(u32::MAX, |found| found.slot);
-        if let Some(place) = self.places.slots.get(found as usize) {
+        if let Some(place) = self.storage.slots.get(found as usize) {
             prefetch(place);
         }
-        let Named { hash, .. } = self.places.named(device, 0);
+        let HashedKey { hash, .. } = self.storage.hashed_key(device, 0);
         self.index.prefetch(hash);
-        self.expected = Expected { hash, slot: found, series: slot };
+        self.pipeline = PrefetchPipeline { hash, slot: found, series: slot };
     }
 
-    /// Puts the value of a window into its series as that rests, or takes it away, and gives the value that was there: where
-    /// the rules do not keep series.
+    /// Replaces or deletes a window directly in the encoded series, and passes the old value to the callback. Only for
+    /// settings without series entries.
     pub(super) fn put_window(
         &mut self,
-        named: Named<'_>,
-        (definition, start_ms): WindowPlace,
+        named: HashedKey<'_>,
+        (definition, start_ms): WindowId,
         value: Option<&[u8]>,
         was: impl FnOnce(&[u8]),
     ) {
-        let Some(id) = self.find_named(named) else {
+        let Some(id) = self.find_hashed(named) else {
             if let Some(value) = value {
-                self.insert(named, Some(RestingWindow { definition, start_ms, value }));
+                self.insert(named, Some(EncodedWindow { definition, start_ms, value }));
             }
             return;
         };
-        let Places { slots, arena, .. } = &mut self.places;
+        let SeriesStorage { slots, arena, .. } = &mut self.storage;
         let Some(slot) = slots.get_mut(id.index()) else { return };
-        let Slot::Resting { size, cell } = *slot else { return };
-        let place = Place { size, cell };
-        let Some(resting) = Resting::read(arena.get(place)) else { return };
-        self.piece.clear();
-        if let Some(value) = resting.write_with((definition, start_ms), value, &mut self.piece) {
+        let Slot::Encoded { size, cell } = *slot else { return };
+        let place = Location { size, cell };
+        let Some(resting) = EncodedSeries::read(arena.get(place)) else { return };
+        self.scratch.clear();
+        if let Some(value) = resting.write_with((definition, start_ms), value, &mut self.scratch) {
             was(value);
         }
-        let Place { size, cell } = arena.replace(place, &self.piece, FILLER);
-        *slot = Slot::Resting { size, cell };
+        let Location { size, cell } = arena.replace(place, &self.scratch, PADDING);
+        *slot = Slot::Encoded { size, cell };
         if value.is_none() {
             self.emptied.push(id);
         }
@@ -303,26 +306,26 @@ impl State {
     /// Removes the series that [`State::put_window`] left empty.
     pub(super) fn remove_emptied(&mut self) {
         while let Some(id) = self.emptied.pop() {
-            if self.places.resting(id.0).is_some_and(|resting| resting.is_empty()) {
+            if self.storage.encoded(id.0).is_some_and(|resting| resting.is_empty()) {
                 self.remove(id);
             }
         }
     }
 
-    /// A series to be looked at or changed by the open batch.
-    pub(super) fn wake(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
-        let Places { series_since_ms, slots, arena, copies, spare, used, .. } = &mut self.places;
+    /// Loads a series if necessary, and marks it as accessed by the open batch.
+    pub(super) fn load(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
+        let SeriesStorage { series_since_ms, slots, arena, copies, spare, used, .. } = &mut self.storage;
         let slot = slots.get_mut(id.0 as usize)?;
-        if let Slot::Resting { size, cell } = *slot {
+        if let Slot::Encoded { size, cell } = *slot {
             let index = spare.pop().map_or_else(|| u32::try_from(copies.len()), Ok).ok()?;
             if index as usize == copies.len() {
                 copies.push(Series::default());
             }
             let since_ms = series_since_ms.unwrap_or(i64::MIN);
-            copies.get_mut(index as usize)?.wake((id, Place { size, cell }), arena, &self.names, since_ms, rules);
-            *slot = Slot::Awake(index);
+            copies.get_mut(index as usize)?.load((id, Location { size, cell }), arena, &self.names, since_ms, rules);
+            *slot = Slot::Loaded(index);
         }
-        let Slot::Awake(index) = *slot else { return None };
+        let Slot::Loaded(index) = *slot else { return None };
         let series = copies.get_mut(index as usize)?;
         if !std::mem::replace(&mut series.is_used, true) {
             used.push(index);
@@ -330,53 +333,56 @@ impl State {
         Some(series)
     }
 
-    /// A series if it is awake.
+    /// Returns a series only if it is loaded.
     pub(super) fn get(&self, id: SeriesId) -> Option<&Series> {
-        match *self.places.slots.get(id.0 as usize)? {
-            Slot::Awake(index) => self.places.copies.get(index as usize),
+        match *self.storage.slots.get(id.0 as usize)? {
+            Slot::Loaded(index) => self.storage.copies.get(index as usize),
             _ => None,
         }
     }
 
-    /// The same, to be changed.
     pub(super) fn get_mut(&mut self, id: SeriesId) -> Option<&mut Series> {
-        match *self.places.slots.get(id.0 as usize)? {
-            Slot::Awake(index) => self.places.copies.get_mut(index as usize),
+        match *self.storage.slots.get(id.0 as usize)? {
+            Slot::Loaded(index) => self.storage.copies.get_mut(index as usize),
             _ => None,
         }
     }
 
-    /// The series that the open batch needed, in the order in which it did.
-    pub(super) fn awake(&self) -> impl ExactSizeIterator<Item = &Series> {
-        let Places { used, copies, .. } = &self.places;
-        ahead(used.len(), |number| &copies[used[number] as usize])
+    /// The series that the open batch accessed, in order of first access.
+    pub(super) fn touched(&self) -> impl ExactSizeIterator<Item = &Series> {
+        let SeriesStorage { used, copies, .. } = &self.storage;
+        prefetching(used.len(), |number| &copies[used[number] as usize])
     }
 
-    /// Ends a batch. The series that it needed are as `piece` gives them by their places in [`State::awake`], or as they were. Those
-    /// of which nothing is left are removed, unless `is_needed`.
-    pub(super) fn rest<'a>(&mut self, piece: impl Fn(usize) -> Option<&'a [u8]>, is_needed: impl Fn(SeriesId) -> bool) {
-        let mut used = std::mem::take(&mut self.places.used);
+    /// Ends a batch. The first callback returns the new encoding for each index of [`SeriesTable::touched`], or `None`
+    /// to discard the changes. Empty series are removed unless `is_needed` returns `true`.
+    pub(super) fn end_batch<'a>(
+        &mut self,
+        piece: impl Fn(usize) -> Option<&'a [u8]>,
+        is_needed: impl Fn(SeriesId) -> bool,
+    ) {
+        let mut used = std::mem::take(&mut self.storage.used);
         for (number, index) in used.iter().enumerate() {
             if let Some(next) = used.get(number + SERIES_AHEAD) {
-                let next = &self.places.copies[*next as usize];
+                let next = &self.storage.copies[*next as usize];
                 prefetch(next);
             }
-            if let Some(next) = used.get(number + PARTS_AHEAD) {
-                let next = &self.places.copies[*next as usize];
-                prefetch(self.places.arena.get(next.place));
-                next.prefetch_parts();
+            if let Some(next) = used.get(number + BUFFERS_AHEAD) {
+                let next = &self.storage.copies[*next as usize];
+                prefetch(self.storage.arena.get(next.location));
+                next.prefetch_buffers();
             }
-            let Places { slots, arena, copies, spare, .. } = &mut self.places;
+            let SeriesStorage { slots, arena, copies, spare, .. } = &mut self.storage;
             let series = &mut copies[*index as usize];
             let (id, piece) = (series.id, piece(number));
-            let place = piece.map_or(series.place, |piece| arena.replace(series.place, piece, FILLER));
-            let is_empty = Resting::read(arena.get(place)).is_none_or(|resting| resting.is_empty());
+            let place = piece.map_or(series.location, |piece| arena.replace(series.location, piece, PADDING));
+            let is_empty = EncodedSeries::read(arena.get(place)).is_none_or(|resting| resting.is_empty());
             if piece.is_some() && !is_empty {
-                series.settle(place, arena);
+                series.mark_committed(place, arena);
                 continue;
             }
             if let Some(slot) = slots.get_mut(id.index()) {
-                *slot = Slot::Resting { size: place.size, cell: place.cell };
+                *slot = Slot::Encoded { size: place.size, cell: place.cell };
             }
             spare.push(*index);
             if is_empty && !is_needed(id) {
@@ -384,22 +390,22 @@ impl State {
             }
         }
         used.clear();
-        self.places.used = used;
-        if self.places.copies.len() > AWAKE_MAX {
-            self.rest_all();
+        self.storage.used = used;
+        if self.storage.copies.len() > LOADED_MAX {
+            self.unload_all();
         }
     }
 
-    /// Puts all series to rest. There must be no open batch.
-    pub(super) fn rest_all(&mut self) {
-        let Places { slots, copies, spare, .. } = &mut self.places;
+    /// Drops all working copies. There must be no open batch.
+    pub(super) fn unload_all(&mut self) {
+        let SeriesStorage { slots, copies, spare, .. } = &mut self.storage;
         if spare.len() == copies.len() {
             return;
         }
         for (index, series) in (0..).zip(&*copies) {
             let slot = slots.get_mut(series.id.index());
-            if let Some(slot) = slot.filter(|slot| matches!(slot, Slot::Awake(copy) if *copy == index)) {
-                *slot = Slot::Resting { size: series.place.size, cell: series.place.cell };
+            if let Some(slot) = slot.filter(|slot| matches!(slot, Slot::Loaded(copy) if *copy == index)) {
+                *slot = Slot::Encoded { size: series.location.size, cell: series.location.cell };
             }
         }
         copies.truncate(SPARE_MAX);
@@ -407,37 +413,37 @@ impl State {
         spare.extend((0..).zip(&*copies).map(|(index, _)| index));
     }
 
-    /// Removes a series that rests.
+    /// Removes a series that is not loaded.
     fn remove(&mut self, id: SeriesId) {
-        let Some(Resting { device, metric, .. }) = self.places.resting(id.0) else { return };
-        let hash = self.places.named(device, metric).hash;
+        let Some(EncodedSeries { device, metric, .. }) = self.storage.encoded(id.0) else { return };
+        let hash = self.storage.hashed_key(device, metric).hash;
         self.index.remove(hash, |it| it.slot == id.0);
-        if let Some(moves) = &mut self.moves {
-            moves.push(DeviceMove { device_hash: xxh3_64(device), series: id, has_come: false });
+        if let Some(moves) = &mut self.events {
+            moves.push(SeriesEvent { device_hash: xxh3_64(device), series: id, is_added: false });
         }
         self.names.release(metric);
-        if let Some(slot) = self.places.slots.get_mut(id.index())
-            && let Slot::Resting { size, cell } = std::mem::replace(slot, Slot::Free)
+        if let Some(slot) = self.storage.slots.get_mut(id.index())
+            && let Slot::Encoded { size, cell } = std::mem::replace(slot, Slot::Free)
         {
-            self.places.arena.free(Place { size, cell });
+            self.storage.arena.free(Location { size, cell });
         }
         self.free.push(id.0);
     }
 
-    /// From now on says which series come and go, beginning with those that are there; nothing new if it does already.
-    pub(super) fn watch_moves(&mut self) {
-        if self.moves.is_some() {
+    /// Starts recording added and removed series. Existing series count as added. Further calls do nothing.
+    pub(super) fn record_events(&mut self) {
+        if self.events.is_some() {
             return;
         }
         let come = |(slot, _): (u32, &Slot)| {
-            let (device, _) = self.places.name(slot)?;
-            Some(DeviceMove { device_hash: xxh3_64(device), series: SeriesId(slot), has_come: true })
+            let (device, _) = self.storage.name(slot)?;
+            Some(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true })
         };
-        self.moves = Some((0..).zip(&self.places.slots).filter_map(come).collect());
+        self.events = Some((0..).zip(&self.storage.slots).filter_map(come).collect());
     }
 
-    pub(super) fn take_moves(&mut self) -> Vec<DeviceMove> {
-        self.moves.as_mut().map(std::mem::take).unwrap_or_default()
+    pub(super) fn take_events(&mut self) -> Vec<SeriesEvent> {
+        self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     pub(super) fn metric_number(&self, metric: &str) -> Option<u32> {
@@ -448,51 +454,50 @@ impl State {
         self.names.get(number)
     }
 
-    /// The series of a device, or that of one metric.
+    /// Returns the series of a device, optionally restricted to one metric.
     pub(super) fn of_device(&self, device: &str, metric: Option<u32>) -> Vec<SeriesId> {
-        let metrics = metric.map_or(0..self.names.numbers(), |metric| metric..metric + 1);
-        metrics.filter_map(|metric| self.find_named(self.places.named(device.as_bytes(), metric))).collect()
+        let metrics = metric.map_or(0..self.names.number_limit(), |metric| metric..metric + 1);
+        metrics.filter_map(|metric| self.find_hashed(self.storage.hashed_key(device.as_bytes(), metric))).collect()
     }
 
-    /// The number after that of the last series.
+    /// An exclusive upper bound on series ids.
     pub(super) fn slots(&self) -> u32 {
-        self.places.slots.len().try_into().unwrap_or(u32::MAX)
+        self.storage.slots.len().try_into().unwrap_or(u32::MAX)
     }
 
-    /// A series as of the last commit, also while the open batch changes it.
-    pub(super) fn committed_piece(&self, slot: u32) -> Option<&[u8]> {
-        let place = match *self.places.slots.get(slot as usize)? {
+    /// Returns the encoded series as of the last commit, ignoring the open batch.
+    pub(super) fn committed_bytes(&self, slot: u32) -> Option<&[u8]> {
+        let place = match *self.storage.slots.get(slot as usize)? {
             Slot::Free => return None,
-            Slot::Resting { size, cell } => Place { size, cell },
-            Slot::Awake(index) => self.places.copies.get(index as usize)?.place,
+            Slot::Encoded { size, cell } => Location { size, cell },
+            Slot::Loaded(index) => self.storage.copies.get(index as usize)?.location,
         };
-        Some(self.places.arena.get(place))
+        Some(self.storage.arena.get(place))
     }
 
-    /// The device of a series.
     pub(super) fn device(&self, id: SeriesId) -> Option<&str> {
-        self.places.name(id.0).and_then(|(device, _)| std::str::from_utf8(device).ok())
+        self.storage.name(id.0).and_then(|(device, _)| std::str::from_utf8(device).ok())
     }
 
-    /// Gives every series as it would rest now, in no certain order.
-    pub(super) fn for_each(&self, mut each: impl FnMut(SeriesId, SeriesKey<'_>, &Resting<'_>)) {
+    /// Calls `each` with every series in encoded form, in arbitrary order. Includes the open batch.
+    pub(super) fn for_each(&self, mut each: impl FnMut(SeriesId, SeriesKey<'_>, &EncodedSeries<'_>)) {
         let (mut piece, mut value) = (Vec::new(), Vec::new());
-        for (id, slot) in (0..).zip(&self.places.slots) {
+        for (id, slot) in (0..).zip(&self.storage.slots) {
             let piece = match *slot {
                 Slot::Free => continue,
-                Slot::Resting { size, cell } => self.places.arena.get(Place { size, cell }),
-                Slot::Awake(index) => {
-                    let series = &self.places.copies[index as usize];
+                Slot::Encoded { size, cell } => self.storage.arena.get(Location { size, cell }),
+                Slot::Loaded(index) => {
+                    let series = &self.storage.copies[index as usize];
                     if series.is_used {
                         piece.clear();
                         series.write(&mut piece, &mut value, |_, _, _| {});
                         &piece
                     } else {
-                        self.places.arena.get(series.place)
+                        self.storage.arena.get(series.location)
                     }
                 }
             };
-            let Some(resting) = Resting::read(piece) else { continue };
+            let Some(resting) = EncodedSeries::read(piece) else { continue };
             let Some(metric) = self.names.get(resting.metric) else { continue };
             each(SeriesId(id), SeriesKey { device: resting.device(), metric }, &resting);
         }
@@ -504,7 +509,7 @@ mod tests {
     use super::Slot;
 
     #[test]
-    fn a_place_takes_eight_bytes() {
+    fn a_slot_takes_eight_bytes() {
         assert_eq!(size_of::<Slot>(), 8);
     }
 }

@@ -1,12 +1,12 @@
 //! What a window holds of its readings.
 
 use super::spread::{Spread, spread};
-use super::{Classes, ExactSquares, ExactSum, Point, Points};
+use super::{ExactSquares, ExactSum, Histogram, Point, Points};
 use crate::settings::{Parts, Variance};
 
 /// The aggregate of at least one reading.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Aggregate {
+pub(crate) struct Accumulator {
     pub(crate) count: u64,
     pub(crate) sum: ExactSum,
     pub(crate) min: f64,
@@ -26,7 +26,7 @@ pub(crate) struct Aggregate {
 pub(crate) struct Extra {
     /// The sum of the squares.
     pub(crate) squares: Option<ExactSquares>,
-    pub(crate) classes: Option<Classes>,
+    pub(crate) classes: Option<Histogram>,
     /// The caller of [`Aggregate::add`] adds to them: they depend on the watermark.
     pub(crate) points: Option<Points>,
     /// Those of the latest reading: their texts with a byte 0xFF between them, which no text has.
@@ -37,7 +37,7 @@ impl Extra {
     fn new(parts: Parts) -> Self {
         Self {
             squares: parts.squares.then(ExactSquares::default),
-            classes: parts.classes.then(Classes::default),
+            classes: parts.classes.then(Histogram::default),
             points: parts.points.then(Points::default),
             labels: parts.labels.then(Box::default),
         }
@@ -91,7 +91,7 @@ impl Extra {
     }
 }
 
-impl Aggregate {
+impl Accumulator {
     /// Of one reading with its labels. The value is finite and not -0.0.
     pub(crate) fn of(Point { time_ms, value }: Point, labels: &[u8], parts: Parts) -> Self {
         let mut aggregate = Self {
@@ -128,7 +128,7 @@ impl Aggregate {
     }
 
     /// Joins that of another session, whose readings all have other times.
-    pub(crate) fn merge(&mut self, other: &Aggregate) {
+    pub(crate) fn merge(&mut self, other: &Accumulator) {
         if let (Some(extra), Some(others)) = (&mut self.extra, &other.extra) {
             extra.merge(others, other.first_ms > self.first_ms);
         }
@@ -185,13 +185,13 @@ impl Aggregate {
 
 #[cfg(test)]
 mod tests {
-    use super::Aggregate;
+    use super::Accumulator;
     use crate::settings::Parts;
     use crate::window::Point;
 
     #[test]
-    fn of_equal_times_first_is_read_first_and_last_is_read_last() {
-        let mut aggregate = Aggregate::of(Point { time_ms: 5, value: 1.0 }, &[], Parts::default());
+    fn input_order_breaks_ties_for_first_and_last() {
+        let mut aggregate = Accumulator::of(Point { time_ms: 5, value: 1.0 }, &[], Parts::default());
         for (time_ms, value) in [(5, 2.0), (7, 3.0), (7, -4.0), (6, 9.0)] {
             aggregate.add(Point { time_ms, value }, &[]);
         }

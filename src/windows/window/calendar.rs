@@ -1,4 +1,4 @@
-//! Hours, days, weeks and months of a time zone, through every change of its offset. SEMANTICS 5.
+//! Calendar windows: the hours, days, weeks and months of a time zone, across changes of its UTC offset. SEMANTICS 5.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
@@ -9,14 +9,15 @@ use crate::settings::CalendarUnit;
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
 
-/// Windows of the local clock.
+/// Windows that follow the local time of a zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calendar {
     pub(crate) unit: CalendarUnit,
     pub(crate) zone: TimeZone,
-    /// The zone's name, for the hash.
+    /// The zone name as configured. It is part of the settings hash.
     pub(crate) zone_name: String,
-    /// Older rules of the zone, the oldest first, each with the end of its last window in milliseconds.
+    /// Older rules of the zone, oldest first. Each comes with the end (in milliseconds) of the last window that follows
+    /// it.
     pub(crate) earlier: Vec<(i64, TimeZone)>,
 }
 
@@ -25,7 +26,7 @@ impl Calendar {
         Self { unit, zone, zone_name: zone_name.to_owned(), earlier: Vec::new() }
     }
 
-    /// Start and end of the window that holds the time; None outside of the years that a clock can show.
+    /// Returns the start and end of the window that contains `time_ms`, or `None` outside the supported range of years.
     pub(crate) fn window_of(&self, time_ms: i64) -> Option<(i64, i64)> {
         let (past, rest) = self.earlier.split_at(self.earlier.partition_point(|(end_ms, _)| *end_ms <= time_ms));
         let clock = LocalClock { unit: self.unit, zone: rest.first().map_or(&self.zone, |(_, zone)| zone) };
@@ -62,32 +63,32 @@ impl LocalClock<'_> {
         }
     }
 
-    /// Cut at every whole hour of the local clock and at every change of its offset.
+    /// Hour windows end at every full local hour and at every change of the UTC offset.
     fn hour_of(&self, time_ms: i64) -> Option<(i64, i64)> {
         let offset_ms = self.offset_ms(time_ms)?;
         let mut start_ms = time_ms - (time_ms + offset_ms).rem_euclid(HOUR_MS);
         let mut end_ms = start_ms + HOUR_MS;
         if self.offset_ms(start_ms)? != offset_ms {
-            start_ms = self.change_between(start_ms, time_ms)?;
+            start_ms = self.transition_between(start_ms, time_ms)?;
         }
         if self.offset_ms(end_ms - 1)? != offset_ms {
-            end_ms = self.change_between(time_ms, end_ms - 1)?;
+            end_ms = self.transition_between(time_ms, end_ms - 1)?;
         }
         Some((start_ms, end_ms))
     }
 
-    /// From the first instant at which the local clock shows the unit's first date to that of the next.
+    /// A day, week or month starts at the first instant of its first local date, and ends where the next one starts.
     fn dates_of(&self, time_ms: i64) -> Option<(i64, i64)> {
         let mut date = self.first_date(self.date_at(time_ms)?)?;
-        // A clock that is set back over midnight shows a date again after the next one began.
-        while self.begin_ms(date)? > time_ms {
+        // If the clock is set back across midnight, a date reappears after the next day has started.
+        while self.start_of_day_ms(date)? > time_ms {
             date = self.first_date(date.yesterday().ok()?)?;
         }
         loop {
             let next = self.next_date(date)?;
-            let end_ms = self.begin_ms(next)?;
+            let end_ms = self.start_of_day_ms(next)?;
             if end_ms > time_ms {
-                return Some((self.begin_ms(date)?, end_ms));
+                return Some((self.start_of_day_ms(date)?, end_ms));
             }
             date = next;
         }
@@ -113,17 +114,18 @@ impl LocalClock<'_> {
     }
 
     /// The first instant at which the local clock shows 00:00 of the date or later.
-    fn begin_ms(&self, date: Date) -> Option<i64> {
+    fn start_of_day_ms(&self, date: Date) -> Option<i64> {
         let midnight = date.to_datetime(Time::midnight());
-        // Of a midnight that comes twice the first; one that is skipped is read with the offset before the change.
+        // If midnight occurs twice, use the first. A skipped midnight is interpreted with the UTC offset before the
+        // transition.
         let ambiguous = self.zone.to_ambiguous_timestamp(midnight);
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
         let instant_ms = ambiguous.compatible().ok()?.as_millisecond();
-        if is_skipped { self.change_between(instant_ms - DAY_MS, instant_ms) } else { Some(instant_ms) }
+        if is_skipped { self.transition_between(instant_ms - DAY_MS, instant_ms) } else { Some(instant_ms) }
     }
 
-    /// The first instant with the offset of the later one; the offset changes once in between.
-    fn change_between(&self, before_ms: i64, after_ms: i64) -> Option<i64> {
+    /// Finds the instant at which the UTC offset changes. The range must contain exactly one transition.
+    fn transition_between(&self, before_ms: i64, after_ms: i64) -> Option<i64> {
         let (mut before_ms, mut after_ms) = (before_ms, after_ms);
         let offset_ms = self.offset_ms(after_ms)?;
         while after_ms - before_ms > 1 {
@@ -175,7 +177,7 @@ mod tests {
     fn days_weeks_and_months_follow_the_local_clock() {
         use CalendarUnit::{Day, Month, Week};
         for (unit, zone, time, wanted) in [
-            // 23 and 25 hours
+            // Daylight saving time makes days of 23 and 25 hours.
             (Day, "Europe/Berlin", "2024-03-31T12:00:00Z", "2024-03-30T23:00:00Z 2024-03-31T22:00:00Z"),
             (Day, "Europe/Berlin", "2024-10-27T12:00:00Z", "2024-10-26T22:00:00Z 2024-10-27T23:00:00Z"),
             // midnight is skipped: the day begins at 01:00
@@ -184,7 +186,7 @@ mod tests {
             (Day, "America/Sao_Paulo", "2018-02-18T02:30:00Z", "2018-02-17T02:00:00Z 2018-02-18T03:00:00Z"),
             // midnight comes twice: the second one belongs to the day that began with the first
             (Day, "America/Havana", "2024-11-03T05:30:00Z", "2024-11-03T04:00:00Z 2024-11-04T05:00:00Z"),
-            // the 30th never was
+            // Samoa skipped 30 December.
             (Day, "Pacific/Apia", "2011-12-30T09:59:59Z", "2011-12-29T10:00:00Z 2011-12-30T10:00:00Z"),
             (Day, "Pacific/Apia", "2011-12-30T10:00:00Z", "2011-12-30T10:00:00Z 2011-12-31T10:00:00Z"),
             (Week, "UTC", "2024-01-07T23:59:59.999Z", "2024-01-01T00:00:00Z 2024-01-08T00:00:00Z"),
@@ -197,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn hours_are_cut_where_the_clock_is_set() {
+    fn hours_end_at_offset_transitions() {
         for (zone, time, wanted) in [
             ("Asia/Kathmandu", "2024-01-01T00:20:00Z", "2024-01-01T00:15:00Z 2024-01-01T01:15:00Z"),
             ("Europe/Berlin", "2024-10-27T00:30:00Z", "2024-10-27T00:00:00Z 2024-10-27T01:00:00Z"),
             ("Europe/Berlin", "2024-10-27T01:30:00Z", "2024-10-27T01:00:00Z 2024-10-27T02:00:00Z"),
-            // half an hour forth at 02:00 local, back at 02:00: the hours about it are half as long
+            // The clock moves by 30 minutes at 02:00 local time, which makes one window half as long.
             ("Australia/Lord_Howe", "2024-10-05T15:40:00Z", "2024-10-05T15:30:00Z 2024-10-05T16:00:00Z"),
             ("Australia/Lord_Howe", "2024-04-06T14:50:00Z", "2024-04-06T14:00:00Z 2024-04-06T15:00:00Z"),
             ("Australia/Lord_Howe", "2024-04-06T15:10:00Z", "2024-04-06T15:00:00Z 2024-04-06T15:30:00Z"),
@@ -212,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_clock_can_show_has_no_window() {
+    fn out_of_range_times_have_no_window() {
         for unit in [CalendarUnit::Hour, CalendarUnit::Day, CalendarUnit::Week, CalendarUnit::Month] {
             for time_ms in [i64::MIN, i64::MAX, ms("-009999-01-02T01:59:59Z"), ms("9999-12-30T22:00:00Z")] {
                 let _ = calendar(unit, "Asia/Kathmandu").window_of(time_ms);

@@ -1,35 +1,35 @@
 //! How many values are in each class of doubles, for percentiles. SEMANTICS 6.
 
-/// All doubles of a class have the same sign, exponent and first 7 bits of the fraction: those above these.
-const CLASS_BITS: u32 = 45;
+/// The number of low bits that a bucket ignores. Doubles in one bucket share their sign, exponent and top 7 fraction
+/// bits.
+const IGNORED_BITS: u32 = 45;
 
-/// Counts by class, in the order of the values. The same values give the same counts in any order.
+/// The number of values in each non-empty bucket, sorted by bucket. The result does not depend on insertion order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Classes(Vec<(i32, u64)>);
+pub(crate) struct Histogram(Vec<(i32, u64)>);
 
-/// The class of a finite double; classes have the order of their doubles.
+/// Returns the bucket of a finite double. Buckets sort like their values.
 #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, reason = "18 bits are left")]
-fn class_of(value: f64) -> i32 {
-    let size = (value.abs().to_bits() >> CLASS_BITS) as i32;
+fn bucket_of(value: f64) -> i32 {
+    let size = (value.abs().to_bits() >> IGNORED_BITS) as i32;
     if value < 0.0 { -1 - size } else { size }
 }
 
-/// The double in the middle of a class.
-fn middle_of(class: i32) -> f64 {
+fn bucket_midpoint(class: i32) -> f64 {
     let size = if class < 0 { -1 - class } else { class }.unsigned_abs();
     if size == 0 {
         return 0.0;
     }
-    let middle = f64::from_bits(u64::from(size) << CLASS_BITS | 1 << (CLASS_BITS - 1));
+    let middle = f64::from_bits(u64::from(size) << IGNORED_BITS | 1 << (IGNORED_BITS - 1));
     if class < 0 { -middle } else { middle }
 }
 
-impl Classes {
+impl Histogram {
     pub(crate) fn add(&mut self, value: f64) {
-        self.add_count(class_of(value), 1);
+        self.add_count(bucket_of(value), 1);
     }
 
-    pub(crate) fn merge(&mut self, other: &Classes) {
+    pub(crate) fn merge(&mut self, other: &Histogram) {
         other.0.iter().for_each(|(class, count)| self.add_count(*class, *count));
     }
 
@@ -40,7 +40,7 @@ impl Classes {
         }
     }
 
-    /// The values' percentile, which is above 0 and at most 100.
+    /// Returns the nearest-rank percentile. `percent` must be above 0 and at most 100.
     #[allow(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
@@ -54,7 +54,7 @@ impl Classes {
             before += count;
             before >= number
         });
-        found.or(self.0.last()).map_or(0.0, |(class, _)| middle_of(*class))
+        found.or(self.0.last()).map_or(0.0, |(class, _)| bucket_midpoint(*class))
     }
 
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (i32, u64)> {
@@ -67,7 +67,6 @@ impl Classes {
         (is_sound && !counts.is_empty()).then_some(Self(counts))
     }
 
-    /// How many values there are.
     pub(crate) fn count(&self) -> u64 {
         self.0.iter().fold(0, |sum: u64, (_, count)| sum.saturating_add(*count))
     }
@@ -77,10 +76,10 @@ impl Classes {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Classes, class_of, middle_of};
+    use super::{Histogram, bucket_midpoint, bucket_of};
 
-    fn of(values: &[f64]) -> Classes {
-        let mut classes = Classes::default();
+    fn of(values: &[f64]) -> Histogram {
+        let mut classes = Histogram::default();
         values.iter().for_each(|value| classes.add(*value));
         classes
     }
@@ -96,13 +95,13 @@ mod tests {
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
-        fn a_class_is_as_narrow_as_promised(value in prop::num::f64::NORMAL) {
-            prop_assert!((middle_of(class_of(value)) - value).abs() <= value.abs() / 256.0);
+        fn the_relative_error_is_at_most_one_in_256(value in prop::num::f64::NORMAL) {
+            prop_assert!((bucket_midpoint(bucket_of(value)) - value).abs() <= value.abs() / 256.0);
         }
 
         #[test]
-        fn classes_have_the_order_of_their_doubles(one in prop::num::f64::NORMAL, other in prop::num::f64::NORMAL) {
-            prop_assert!(one > other || class_of(one) <= class_of(other));
+        fn buckets_sort_like_their_values(one in prop::num::f64::NORMAL, other in prop::num::f64::NORMAL) {
+            prop_assert!(one > other || bucket_of(one) <= bucket_of(other));
         }
 
         #[test]

@@ -12,12 +12,12 @@ mod spread;
 mod squares;
 pub mod text;
 
-pub(crate) use aggregate::{Aggregate, Extra};
+pub(crate) use aggregate::{Accumulator, Extra};
 pub use calendar::Calendar;
-pub(crate) use classes::Classes;
+pub(crate) use classes::Histogram;
 pub(crate) use exact_sum::ExactSum;
 pub use formats::{OutputKey, is_final};
-pub(crate) use output::{Shown, write_object, write_output};
+pub(crate) use output::{WindowView, write_object, write_output};
 pub(crate) use points::{Bounds, Point, Points, Sums};
 pub use shape::Shape;
 pub(crate) use squares::ExactSquares;

@@ -5,12 +5,12 @@ use hotspare_types::PartitionId;
 use super::points::Bounds;
 use super::spread::Spread;
 use super::text::{write_double, write_integer, write_string};
-use super::{Aggregate, formats};
+use super::{Accumulator, formats};
 use crate::settings::{OutputFormat, OutputRules, Variance};
 
 /// A window with all that is shown of it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shown<'a> {
+pub(crate) struct WindowView<'a> {
     pub(crate) device: &'a str,
     pub(crate) metric: &'a str,
     pub(crate) partition: PartitionId,
@@ -18,13 +18,13 @@ pub(crate) struct Shown<'a> {
     pub(crate) name: Option<&'a str>,
     pub(crate) start_ms: i64,
     pub(crate) end_ms: i64,
-    pub(crate) aggregate: &'a Aggregate,
+    pub(crate) aggregate: &'a Accumulator,
     pub(crate) rules: &'a OutputRules,
     pub(crate) is_final: bool,
 }
 
 /// Writes the output, with nothing in it but what the input log says.
-pub(crate) fn write_output(text: &mut Vec<u8>, window: &Shown<'_>) {
+pub(crate) fn write_output(text: &mut Vec<u8>, window: &WindowView<'_>) {
     match window.rules.format {
         OutputFormat::Json => write_object(text, window),
         format => {
@@ -36,7 +36,7 @@ pub(crate) fn write_output(text: &mut Vec<u8>, window: &Shown<'_>) {
 }
 
 /// Writes it as JSON, whatever the format of the output topic.
-pub(crate) fn write_object(text: &mut Vec<u8>, window: &Shown<'_>) {
+pub(crate) fn write_object(text: &mut Vec<u8>, window: &WindowView<'_>) {
     let aggregate = window.aggregate;
     let (sum, mean) = (aggregate.sum.rounded(1), aggregate.sum.rounded(aggregate.count));
     text.extend_from_slice(b"{\"device\":");
@@ -70,8 +70,8 @@ pub(crate) fn write_object(text: &mut Vec<u8>, window: &Shown<'_>) {
 }
 
 /// Writes what only some configurations ask for; gives whether something is beyond the doubles.
-fn write_extra(text: &mut Vec<u8>, window: &Shown<'_>) -> bool {
-    let Shown { aggregate, rules, .. } = *window;
+fn write_extra(text: &mut Vec<u8>, window: &WindowView<'_>) -> bool {
+    let WindowView { aggregate, rules, .. } = *window;
     let Some(extra) = &aggregate.extra else { return false };
     let mut is_beyond = false;
     if rules.variance != Variance::None {

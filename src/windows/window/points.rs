@@ -71,7 +71,7 @@ impl Sums {
         let until_ms = until_ms.min(from.time_ms.saturating_add(hold_ms)).min(bounds.end_ms);
         let held_ms = until_ms.saturating_sub(from.time_ms.max(bounds.start_ms));
         if let Ok(held_ms @ 1..) = u64::try_from(held_ms) {
-            self.weighted.add_times(from.value, held_ms);
+            self.weighted.add_product(from.value, held_ms);
             self.held_ms = self.held_ms.saturating_add(held_ms);
         }
     }

@@ -2,22 +2,22 @@
 
 use super::calendar::Calendar;
 
-/// A kind of windows with its lengths.
+/// A window kind with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// One after the other.
+    /// Fixed-size windows that do not overlap.
     Tumbling { size_ms: i64 },
-    /// Of one length, one beginning at each multiple of `advance_ms`.
+    /// Fixed-size windows that start at every multiple of `advance_ms`.
     Hopping { size_ms: i64, advance_ms: i64 },
-    /// As long as readings follow one another within the gap.
+    /// A window that grows while readings are less than `gap_ms` apart.
     Session { gap_ms: i64 },
     /// Hours, days, weeks or months of a time zone.
     Calendar(Calendar),
 }
 
 impl Shape {
-    /// Calls the function with start and end of each window that holds the time, by start; for sessions with that of
-    /// the reading alone.
+    /// Calls `each` with the start and end of every window that contains `time_ms`, in order of start. For sessions,
+    /// this is the session that the reading would form alone.
     pub fn windows_of(&self, time_ms: i64, each: &mut impl FnMut(i64, i64)) {
         match self {
             Shape::Tumbling { size_ms } => {
@@ -40,7 +40,7 @@ impl Shape {
         }
     }
 
-    /// The end of the window with that start, whose latest reading is of `last_ms`.
+    /// Returns the end of a window. `last_ms` is the time of its latest reading, which only sessions depend on.
     pub fn end_of(&self, start_ms: i64, last_ms: i64) -> i64 {
         match self {
             Shape::Tumbling { size_ms } | Shape::Hopping { size_ms, .. } => start_ms.saturating_add(*size_ms),
@@ -49,7 +49,7 @@ impl Shape {
         }
     }
 
-    /// Whether a window can begin there.
+    /// Whether `start_ms` is a valid window start.
     pub fn is_start(&self, start_ms: i64) -> bool {
         match self {
             Shape::Tumbling { size_ms: step_ms } | Shape::Hopping { advance_ms: step_ms, .. } => {
@@ -60,7 +60,6 @@ impl Shape {
         }
     }
 
-    /// Whether windows grow with their readings.
     pub fn is_session(&self) -> bool {
         matches!(self, Shape::Session { .. })
     }
@@ -79,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_below_zero_begin_below_their_times() {
+    fn negative_times_round_down() {
         assert_eq!(windows_of(&Shape::Tumbling { size_ms: 10 }, -1), [(-10, 0)]);
         assert_eq!(windows_of(&Shape::Tumbling { size_ms: 10 }, -10), [(-10, 0)]);
         assert_eq!(windows_of(&Shape::Hopping { size_ms: 10, advance_ms: 4 }, -1), [(-8, 2), (-4, 6)]);

@@ -7,18 +7,18 @@ use num_bigint::{BigInt, BigUint};
 use super::exact_sum::round;
 use super::{ExactSquares, ExactSum};
 
-/// Exponent of the units of a sum: 2^-1074.
+/// Exact sums count in units of 2^-1074.
 const UNIT_EXPONENT: u64 = 1074;
 
-/// Variance and its root; None where it is beyond the doubles.
+/// Variance and standard deviation. Each is `None` if it overflows a double.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
     pub(crate) variance: Option<f64>,
     pub(crate) stddev: Option<f64>,
 }
 
-/// Of `count` readings with that sum and sum of squares; the sum of the squared distances from the mean is divided by
-/// `divisor`. None when there cannot be such sums, or the divisor is 0.
+/// Computes the spread of `count` readings from their sum and their sum of squares. The sum of squared deviations is
+/// divided by `divisor`. Returns `None` if the sums are inconsistent or the divisor is 0.
 pub(super) fn spread(count: u64, sum: &ExactSum, squares: &ExactSquares, divisor: u64) -> Option<Spread> {
     if divisor == 0 {
         return None;
@@ -38,24 +38,24 @@ pub(super) fn spread(count: u64, sum: &ExactSum, squares: &ExactSquares, divisor
     })
 }
 
-/// The nearest double of a fraction in units of 2^-1074.
+/// Rounds a fraction, in units of 2^-1074, to the nearest double.
 fn nearest(numerator: &BigUint, denominator: &BigUint) -> Option<f64> {
     let (units, rest) = (numerator / denominator, numerator % denominator);
     let quarters = quarters(rest == BigUint::ZERO, (rest << 1u32).cmp(denominator));
     round(&units.to_u64_digits(), 0, quarters, 4)
 }
 
-/// The nearest double of the root of a fraction in units of 2^-2148.
+/// Rounds the square root of a fraction, in units of 2^-2148, to the nearest double.
 fn root(numerator: &BigUint, denominator: &BigUint) -> Option<f64> {
     let units = (numerator / denominator).sqrt();
     let is_exact = &units * &units * denominator == *numerator;
-    // The root against units + 1/2, both doubled and squared.
+    // Compare the root with `units + 1/2`. Doubling and squaring both sides keeps them integers.
     let middle: BigUint = (&units << 1u32) + 1u32;
     let quarters = quarters(is_exact, (numerator << 2u32).cmp(&(&middle * &middle * denominator)));
     round(&units.to_u64_digits(), 0, quarters, 4)
 }
 
-/// What is left below a unit, as far as rounding has to know it: none, less than half, half, more, in quarters.
+/// Classifies a remainder for rounding: 0 is exact, 1 is below half a unit, 2 is half, and 3 is above half.
 fn quarters(is_zero: bool, to_half: Ordering) -> u64 {
     match to_half {
         _ if is_zero => 0,
@@ -67,14 +67,14 @@ fn quarters(is_zero: bool, to_half: Ordering) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Aggregate;
+    use super::super::Accumulator;
     use super::Spread;
     use crate::settings::{Parts, Variance};
     use crate::window::Point;
 
     fn spread(values: &[f64], kind: Variance) -> Option<Spread> {
         let point = |value: f64| Point { time_ms: 0, value };
-        let mut aggregate = Aggregate::of(point(values[0]), &[], Parts { squares: true, ..Parts::default() });
+        let mut aggregate = Accumulator::of(point(values[0]), &[], Parts { squares: true, ..Parts::default() });
         values[1..].iter().for_each(|value| aggregate.add(point(*value), &[]));
         aggregate.spread(kind)
     }
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn small_numbers_are_as_by_hand() {
+    fn matches_hand_computed_values() {
         assert_eq!(found(&[1.0, 2.0, 3.0, 4.0], Variance::Population), (1.25, 1.25f64.sqrt()));
         assert_eq!(found(&[2.0, 4.0], Variance::Sample), (2.0, 2f64.sqrt()));
         assert_eq!(found(&[7.5], Variance::Population), (0.0, 0.0));
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_where_the_mean_is_far_from_zero() {
+    fn a_large_mean_loses_no_precision() {
         // With doubles, the difference of two squares near 1e30 is noise.
         let far = 1_000_000_000_000_000.0;
         assert_eq!(found(&[far, far + 1.0, far + 2.0], Variance::Sample), (1.0, 1.0));
@@ -101,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_beyond_the_doubles_is_told_apart() {
+    fn variance_and_stddev_overflow_independently() {
         let Spread { variance, stddev } = spread(&[1e200, -1e200], Variance::Population).expect("a variance");
         assert_eq!((variance, stddev), (None, Some(1e200)));
         let all = spread(&[f64::MAX, f64::MIN], Variance::Sample).expect("a variance");
         assert_eq!(all, Spread { variance: None, stddev: None });
-        // Below the doubles both are 0, or the root alone is not.
+        // The variance can underflow to 0 while the standard deviation does not.
         assert_eq!(found(&[5e-324, -5e-324], Variance::Population), (0.0, 5e-324));
     }
 }

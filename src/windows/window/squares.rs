@@ -1,21 +1,21 @@
-//! Exact sums of the squares of doubles, for the variance.
+//! Exact sums of squared doubles, for the variance.
 //!
-//! A square is a whole number of units of 2^-2148, and never negative. Only the limbs that are not zero are kept: a few
-//! for sensors, 67 at most.
+//! The square of a double is a non-negative integer multiple of 2^-2148. Leading and trailing zero limbs are not
+//! stored. Typical sensor values need a few limbs, and the maximum is 67.
 
 use num_bigint::BigUint;
 
 use super::exact_sum::magnitude;
 
-/// A square needs 4196 bits, a count up to 2^64 another 64.
+/// One square needs 4196 bits, and summing up to 2^64 squares needs 64 more.
 const BYTES_MAX: usize = 67 * 8;
 
 /// A sum of squares without any rounding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ExactSquares {
-    /// How many zero limbs of 64 bits there are below.
+    /// The number of zero limbs below the first stored limb.
     base: usize,
-    /// Least first; neither the first nor the last is zero.
+    /// Least significant limb first. The first and last limbs are never zero.
     limbs: Vec<u64>,
 }
 
@@ -30,7 +30,6 @@ impl ExactSquares {
         self.add_limbs(limb, &[low as u64, (low >> 64) as u64, high as u64]);
     }
 
-    /// Adds another sum.
     pub(crate) fn merge(&mut self, other: &ExactSquares) {
         self.add_limbs(other.base, &other.limbs);
     }
@@ -72,8 +71,8 @@ impl ExactSquares {
         BigUint::from_bytes_le(&bytes) << (self.base * 64)
     }
 
-    /// Calls the function with the canonical bytes: the sum's, least first, without the zeros at both ends, and how
-    /// many zeros were left out at the lower end.
+    /// Passes the canonical encoding to the callback: the number of low zero bytes, and the remaining little-endian
+    /// bytes without high zeros.
     pub(crate) fn with_canonical<R>(&self, take: impl FnOnce(usize, &[u8]) -> R) -> R {
         let bytes: Vec<u8> = self.limbs.iter().flat_map(|limb| limb.to_le_bytes()).collect();
         let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
@@ -84,7 +83,7 @@ impl ExactSquares {
         }
     }
 
-    /// The sum of canonical bytes; None when they are not canonical or too large.
+    /// Returns `None` if the bytes are not canonical or the sum is too large.
     pub(crate) fn from_canonical(zeros: usize, bytes: &[u8]) -> Option<Self> {
         let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else {
             return if zeros == 0 { Some(Self::default()) } else { None };
@@ -115,8 +114,8 @@ mod tests {
         ]
     }
 
-    /// By way of the decimal-free definition: the value as an integer of units of 2^-1074, times itself.
-    fn slow(values: &[f64]) -> BigUint {
+    /// Reference implementation: converts each value to a big integer in units of 2^-1074 and squares it.
+    fn reference_sum(values: &[f64]) -> BigUint {
         values.iter().fold(BigUint::ZERO, |sum, value| {
             let bits = value.abs().to_bits();
             let (exponent, fraction) = (bits >> 52, bits & ((1 << 52) - 1));
@@ -139,7 +138,7 @@ mod tests {
                 sum
             };
             let whole = sum_of(&values);
-            prop_assert_eq!(whole.units(), slow(&values));
+            prop_assert_eq!(whole.units(), reference_sum(&values));
             let (some, others) = values.split_at(cut.index(values.len() + 1));
             let mut joined = sum_of(others);
             joined.merge(&sum_of(some));

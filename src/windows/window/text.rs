@@ -1,18 +1,18 @@
-//! Numbers and strings in JSON, as RFC 8785 (JSON Canonicalization Scheme) writes them. The one place that does.
+//! Writes JSON numbers and strings as specified by RFC 8785 (JSON Canonicalization Scheme).
 
 use std::io::Write;
 
 use crate::formats::plain_end;
 
-/// A finite double: the fewest digits that read back as the same one, as ECMAScript writes them.
+/// Writes a finite double in ECMAScript notation, with the fewest digits that round-trip.
 pub(crate) fn write_double(text: &mut Vec<u8>, value: f64) {
     if !write_short(text, value) {
         text.extend_from_slice(ryu_js::Buffer::new().format_finite(value).as_bytes());
     }
 }
 
-/// Writes a double of up to four decimals and 15 digits, as most are; false if it is none. No two decimal numbers of so few
-/// digits read back as the same double, so there is no shorter text.
+/// Fast path for doubles with at most four decimals and 15 digits. Returns `false` for other values. Decimals this
+/// short all parse to different doubles, so the text is the shortest possible.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -27,7 +27,7 @@ fn write_short(text: &mut Vec<u8>, value: f64) -> bool {
     if units >= 1_000_000_000_000_000 || units as f64 / UNITS as f64 != size {
         return false;
     }
-    // From the last character to the first.
+    // Fill the buffer backwards.
     let mut buffer = [0; 24];
     let mut at = buffer.len();
     let mut put = |character: u8| {
@@ -59,12 +59,11 @@ fn write_short(text: &mut Vec<u8>, value: f64) -> bool {
     true
 }
 
-/// A whole number.
 pub(crate) fn write_integer(text: &mut Vec<u8>, number: impl itoa::Integer) {
     text.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// A string with its quotes.
+/// Writes a quoted and escaped string.
 pub fn write_string(text: &mut Vec<u8>, content: &str) {
     text.push(b'"');
     let mut rest = content.as_bytes();
@@ -93,7 +92,7 @@ fn write_escaped(text: &mut Vec<u8>, character: u8) {
     }
 }
 
-/// What is written, as a string.
+/// Collects the output of `write` into a string.
 pub fn as_string(write: impl FnOnce(&mut Vec<u8>)) -> String {
     let mut text = Vec::new();
     write(&mut text);
@@ -132,7 +131,7 @@ mod tests {
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
-        fn short_doubles_are_written_as_long_ones(
+        fn the_fast_path_matches_ryu(
             digits in -20_000_000_000_000_000i64..20_000_000_000_000_000, shift in 0u32..55, decimals in 0i32..8, more in -2i64..3
         ) {
             #[allow(clippy::cast_precision_loss, reason = "any double will do")]

@@ -1,5 +1,5 @@
-//! The protocol of promotion as a model: nodes, one partition, the broker's transactions and fencing, and Raft as a log that
-//! cannot fork. What it leaves out and what it found is in `docs/MODEL.md`.
+//! A model of the promotion protocol: nodes, one partition, Kafka's transactions and fencing, and Raft as a log that
+//! cannot fork.
 
 pub mod properties;
 mod recovery;

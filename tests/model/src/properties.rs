@@ -1,4 +1,4 @@
-//! What must hold in every world that can be reached, and what must be reachable so that this says something.
+//! The properties of the model: invariants of every reachable state, and states that the search must reach.
 
 use hotspare_types::invariants::{Between, Violation};
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, invariants};
@@ -8,46 +8,46 @@ use crate::recovery::recovers;
 use crate::steps::{Action, Rules};
 use crate::world::{NODES, Phase, Step, World};
 
-// What must hold.
+// Safety and liveness properties.
 
-/// Epochs never fall, commits rise by one, no input offset comes back.
+/// Epochs and input offsets never decrease, and commit numbers increase by one.
 pub const LOG_SOUND: &str = "the log is that of one writer after the other";
 /// Neither the log nor a replica counts an input record twice or leaves one out.
 pub const EXACT: &str = "every input record is counted once";
-/// Whoever can write and has nothing under way has applied all that is committed.
+/// An idle active that can write has applied every committed record.
 pub const COMPLETE: &str = "a promoted replica has every committed record";
-/// At most one node is active and would not be refused.
+/// At most one active is not fenced.
 pub const ONE_WRITER: &str = "one writer can commit";
-/// At most one node is active in an epoch, also by its own belief.
+/// At most one node believes that it is active in an epoch.
 pub const ONE_ACTIVE: &str = "one active an epoch";
-/// The changelog is never taken to be above an active of the newest epoch that can write.
+/// The epoch floor never reaches the epoch of a current active that can write.
 pub const NOT_DEPOSED: &str = "an active that works is not deposed by an old report";
-/// With faults ended, some replica becomes active: searched from every world that safety leaves.
+/// From every reachable state, some replica becomes active and commits once the faults stop.
 pub const RECOVERS: &str = "without faults somebody becomes active and commits";
 
-// What must be reached.
+// Coverage properties.
 
-/// An order that came late fences the node of the next one.
+/// A delayed promotion fences the active of a newer epoch.
 pub const OUTDATED_FENCES: &str = "an outdated promotion fences its successor";
-/// It believes that it is active, and is up.
+/// A deposed node is running and still believes that it is active.
 pub const ZOMBIE_WAKES: &str = "a frozen active wakes up when its successor has committed";
-/// The node that gave up will find its own commit in the changelog.
+/// A node gives up waiting for a commit response, but the commit is in the changelog.
 pub const UNANSWERED_STANDS: &str = "a commit without an answer stands";
-/// The request to commit was on its way.
+/// The commit request was in flight when the active died.
 pub const COMMITTED_AFTER_DEATH: &str = "a dead active's transaction is committed after its death";
-/// It continues its own epoch.
+/// A fenced active resumes in the same epoch.
 pub const RENEWED: &str = "a tenure goes on after it was fenced";
-/// The first order was too low.
+/// The first ordered epoch was not above those in the existing changelog.
 pub const JUMPED: &str = "an order jumps above the changelog of an earlier control plane";
-/// What the product aborts by a transaction of its own.
+/// A fence leaves a transaction open, so the successor must abort it.
 pub const LEFT_OPEN: &str = "a fence without the abort marker";
 
-/// The model: bounds, and the worlds to begin with.
+/// The model's rules and initial states.
 #[derive(Clone, Debug)]
 pub struct Protocol {
     pub rules: Rules,
     pub begin: Vec<World>,
-    /// Whether nodes keep their names on a way, for people to read; else worlds are visited once whatever the names are.
+    /// Disables symmetry reduction, so that node numbers stay stable in a printed trace.
     pub names_matter: bool,
 }
 
@@ -60,7 +60,7 @@ impl Model for Protocol {
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        self.rules.tries(world, actions);
+        self.rules.candidate_actions(world, actions);
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
@@ -80,14 +80,14 @@ impl Model for Protocol {
             }),
             Property::always(RECOVERS, |model: &Self, world: &World| recovers(&model.rules, world)),
         ];
-        all.extend(remarkable());
+        all.extend(coverage());
         all
     }
 }
 
-/// Worlds that a model which is too small, or wrong, would never reach.
+/// States that the search must reach. Missing one means that the model is too small or wrong.
 #[must_use]
-pub fn remarkable() -> Vec<Property<Protocol>> {
+pub fn coverage() -> Vec<Property<Protocol>> {
     vec![
         Property::sometimes(OUTDATED_FENCES, |_, world: &World| {
             let epoch = |node: usize| world.nodes[node].tenure.map_or(0, |tenure| tenure.epoch);
@@ -130,7 +130,7 @@ pub fn remarkable() -> Vec<Property<Protocol>> {
     ]
 }
 
-/// Conditions P1 and P5 of the changelog, by the checks that the product uses.
+/// Checks the changelog with the product's own commit invariants.
 pub fn is_log_sound(world: &World) -> Result<(), Violation> {
     let log = &world.broker.log;
     if let Some(first) = log.first() {
@@ -142,7 +142,7 @@ pub fn is_log_sound(world: &World) -> Result<(), Violation> {
     })
 }
 
-/// In the log and in every replica.
+/// Whether the log and every replica count each input record exactly once.
 fn is_exact(world: &World) -> bool {
     world.broker.log.iter().all(|entry| entry.counted == entry.next_input)
         && world.nodes.iter().all(|node| node.replica.counted == node.replica.next_input)

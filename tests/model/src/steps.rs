@@ -1,11 +1,11 @@
-//! What may happen, and what the world is like afterwards.
+//! The actions of the model and their state transitions.
 
-use crate::world::{Entry, NODES, Node, Open, Order, Phase, Process, Replica, Step, Tenure, World};
+use crate::world::{Entry, NODES, Node, OpenTransaction, Order, Phase, Process, Replica, Step, Tenure, World};
 
-/// A piece of the protocol that is taken out, to see that the model notices.
+/// A deliberate protocol bug that the model checker must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mutation {
-    /// A new owner does not end the rights of the earlier ones.
+    /// A new producer does not fence the earlier ones.
     NoFencing,
     /// A promoted replica does not apply the changelog to the last stable offset.
     NoCatchUp,
@@ -13,23 +13,23 @@ pub enum Mutation {
     StableOffsetBeforeFence,
     /// Fence and reading of the last stable offset do not wait for a decided transaction to become visible.
     NoWaitForMarkers,
-    /// What a fenced owner left open is not aborted.
+    /// A fenced producer's open transaction is not aborted.
     LeftoversStay,
-    /// A tenure begins whatever epochs stand in the changelog.
+    /// A tenure starts even if the changelog contains a higher epoch.
     LowerEpochAccepted,
-    /// The state keeps what was not committed.
+    /// Uncommitted changes are not rolled back.
     StateBeforeChangelog,
-    /// A commit without an answer is taken for a failed one, and written again.
+    /// A commit without a response is treated as failed and written again.
     LostAnswerMeansFailure,
-    /// A commit without an answer is taken for a success.
+    /// A commit without a response is treated as successful.
     LostAnswerMeansSuccess,
     /// A node that was fenced waits for another order.
     NoRenewal,
-    /// A node that was overtaken tells nobody.
+    /// A node does not report that its epoch was superseded.
     OvertakenInSilence,
-    /// A node follows the order that came last, also a late copy of an older one.
+    /// A node follows the last order it received, even a stale one.
     LateOrdersFollowed,
-    /// The epoch of a later tenure, met by an outdated one, is held against the later one.
+    /// An outdated promotion's report of the current epoch deposes the current active.
     StaleReportsCount,
 }
 
@@ -37,10 +37,10 @@ pub enum Mutation {
 pub enum Action {
     // Control plane.
     Order(usize),
-    /// The node sees the order of this number.
+    /// The node receives the order with this number.
     Deliver(usize, u8),
     Report(usize),
-    // A node.
+    // Node actions.
     Apply(usize),
     Begin(usize),
     StopTenure(usize),
@@ -51,7 +51,7 @@ pub enum Action {
     AskCommit(usize),
     Answered(usize),
     Refused(usize),
-    // The broker, for the transaction of a node.
+    // Broker actions on a node's transaction.
     Decide(usize),
     MakeVisible(usize),
     // Faults.
@@ -65,7 +65,7 @@ pub enum Action {
     FenceWithoutMarker(usize),
 }
 
-/// Bounds of the search, and what is taken out of the protocol.
+/// The bounds of the search, and an optional protocol bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     pub orders_max: usize,
@@ -78,8 +78,8 @@ impl Rules {
         self.mutation == Some(mutation)
     }
 
-    /// All that may be tried, without what the step of a tenure rules out; [`Rules::step`] says whether it can happen.
-    pub fn tries(&self, world: &World, out: &mut Vec<Action>) {
+    /// Lists the actions that might be enabled. [`Rules::step`] checks their preconditions.
+    pub fn candidate_actions(&self, world: &World, out: &mut Vec<Action>) {
         for (place, node) in world.nodes.iter().enumerate() {
             if node.process == Process::Up {
                 out.extend([Action::Order(place), Action::Report(place), Action::Apply(place)]);
@@ -98,20 +98,20 @@ impl Rules {
         out.push(Action::TimeOut);
     }
 
-    /// Does it; None where it cannot happen.
+    /// Applies an action. Returns `None` if it is not enabled or changes nothing.
     pub fn step(&self, world: &World, action: Action) -> Option<World> {
         let mut next = world.clone();
-        self.act(&mut next, action).filter(|()| next != *world).map(|()| next)
+        self.apply_action(&mut next, action).filter(|()| next != *world).map(|()| next)
     }
 
-    fn act(&self, world: &mut World, action: Action) -> Option<()> {
+    fn apply_action(&self, world: &mut World, action: Action) -> Option<()> {
         match action {
             Action::Order(node) => {
                 let is_needed = self.is_order_needed(world, node);
                 is_needed.then(|| order(world, node))
             }
             Action::Suspect(node) => {
-                // Any other than the one ordered; who that is, the planner knows.
+                // A false suspicion promotes any live node other than the current active.
                 let newest = world.raft.newest()?;
                 let is_other = usize::from(newest.node) != node && world.raft.orders.len() < self.orders_max;
                 (is_other && world.nodes[node].is_up()).then_some(())?;
@@ -121,8 +121,9 @@ impl Rules {
             }
             Action::Deliver(node, number) => {
                 let known = &mut world.nodes[node];
-                (known.is_up() && (number > known.board || self.has(Mutation::LateOrdersFollowed))).then_some(())?;
-                known.board = number;
+                (known.is_up() && (number > known.latest_order || self.has(Mutation::LateOrdersFollowed)))
+                    .then_some(())?;
+                known.latest_order = number;
                 Some(())
             }
             Action::Report(node) => self.report(world, node),
@@ -150,7 +151,7 @@ impl Rules {
 
     // --- control plane
 
-    /// `planner::need` and `planner::candidates`: any live replica may be chosen, for all that a report says may be old.
+    /// Models the planner. Any live replica may be chosen, because real reports can be stale.
     fn is_order_needed(&self, world: &World, target: usize) -> bool {
         if !world.nodes[target].is_up() || world.raft.orders.len() >= self.orders_max {
             return false;
@@ -163,22 +164,22 @@ impl Rules {
         world.raft.needs_jump() && target == place
     }
 
-    /// `Command::Outcome`, `Command::EpochSeen` and `Command::Fenced`.
+    /// Models `Command::Outcome`, `Command::EpochSeen` and `Command::Fenced`.
     fn report(&self, world: &mut World, place: usize) -> Option<()> {
         up(world, place)?;
         let newest = world.raft.newest()?;
         let is_newest = |epoch| newest.epoch == epoch && world.is_for(newest, place);
         let node = &world.nodes[place];
-        if let Some((ordered, seen)) = node.tells {
+        if let Some((ordered, seen)) = node.pending_report {
             let is_own = is_newest(ordered);
-            world.nodes[place].tells = None;
+            world.nodes[place].pending_report = None;
             world.raft.superseded |= is_own;
             if is_own || seen > newest.epoch || self.has(Mutation::StaleReportsCount) {
                 world.raft.floor = world.raft.floor.max(seen);
             }
             return Some(());
         }
-        // Of a fence it tells until it is active again.
+        // A node keeps reporting that it was fenced until it is active again.
         (node.renew && is_newest(node.tried)).then_some(())?;
         world.raft.superseded = true;
         Some(())
@@ -186,7 +187,7 @@ impl Rules {
 
     // --- a node: supervisor
 
-    /// `Supervisor::advance`: a new order, or the old one again after a fence.
+    /// Starts a tenure for a new order, or retries the current order after being fenced.
     fn begin(&self, world: &mut World, place: usize) -> Option<()> {
         let order = world.seen_by(&world.nodes[place]).filter(|order| world.is_for(*order, place))?;
         let node = &mut world.nodes[place];
@@ -198,7 +199,7 @@ impl Rules {
         Some(())
     }
 
-    /// The tenure is somebody else's by now, or has another number. It is noticed between transactions.
+    /// Ends a tenure between two transactions if a newer order has replaced it.
     fn stop(&self, world: &mut World, place: usize) -> Option<()> {
         let tenure = world.nodes[place].tenure?;
         let order = world.seen_by(&world.nodes[place])?;
@@ -207,7 +208,7 @@ impl Rules {
         (is_over && can).then(|| self.stand_by(&mut world.nodes[place], false))
     }
 
-    /// `Running::hand_back`: back to the last commit that is known; what stands in the changelog is read from there.
+    /// Demotes a node to standby. It rolls back to its last known commit and reads the changelog from there.
     fn stand_by(&self, node: &mut Node, was_fenced: bool) {
         let wrote = node.tenure.is_some_and(|tenure| matches!(tenure.step, Step::Written | Step::Asked(_)));
         if wrote && self.has(Mutation::StateBeforeChangelog) {
@@ -219,12 +220,12 @@ impl Rules {
 
     // --- a node: promotion
 
-    /// `InitProducerId`: waits for a decided transaction, aborts an open one, and ends all earlier rights to write.
+    /// Models `InitProducerId`: waits for a decided transaction, aborts an open one, and fences all earlier producers.
     fn fence(&self, world: &mut World, place: usize, without_marker: bool) -> Option<()> {
         let tenure = world.nodes[place].tenure?;
         let Step::Fencing(stable) = tenure.step else { return None };
         let broker = &mut world.broker;
-        let is_decided = |open: &Option<Open>| open.is_some_and(|open| open.phase == Phase::Decided);
+        let is_decided = |open: &Option<OpenTransaction>| open.is_some_and(|open| open.phase == Phase::Decided);
         if broker.open.iter().any(is_decided) && !self.has(Mutation::NoWaitForMarkers) {
             return None;
         }
@@ -244,8 +245,8 @@ impl Rules {
         Some(())
     }
 
-    /// `KafkaLog::settle`: nothing may be undecided when the last stable offset is read; what is, is aborted, and that fails
-    /// where somebody else has fenced meanwhile.
+    /// Aborts any leftover transaction, then reads the last stable offset. Fences again if another node has fenced in
+    /// the meantime.
     fn settle(&self, world: &mut World, place: usize) -> Option<()> {
         let tenure = world.nodes[place].tenure.filter(|tenure| tenure.step == Step::Settling)?;
         let end = world.log_end();
@@ -267,7 +268,7 @@ impl Rules {
         Some(())
     }
 
-    /// `Tenure::promote`, from where the replica is handed over.
+    /// Completes a promotion after the catch-up, unless the changelog shows that its epoch is superseded.
     fn caught_up(&self, world: &mut World, place: usize) -> Option<()> {
         let node = &mut world.nodes[place];
         let tenure = node.tenure?;
@@ -279,7 +280,7 @@ impl Rules {
             node.tenure = Some(Tenure { step: Step::Idle, ..tenure });
         } else {
             node.tenure = None;
-            node.tells = Some((tenure.epoch, seen)).filter(|_| !self.has(Mutation::OvertakenInSilence));
+            node.pending_report = Some((tenure.epoch, seen)).filter(|_| !self.has(Mutation::OvertakenInSilence));
         }
         Some(())
     }
@@ -293,11 +294,11 @@ impl Rules {
             self.stand_by(node, true);
             return Some(());
         }
-        // The marker of the transaction before is waited for by the coordinator.
+        // The coordinator waits for the previous transaction's marker.
         (broker.log.len() < self.commits_max && broker.open[place].is_none()).then_some(())?;
         let Replica { commit, next_input, counted, .. } = node.replica;
         let entry = Entry { epoch: tenure.epoch, commit: commit + 1, next_input: next_input + 1, counted: counted + 1 };
-        broker.open[place] = Some(Open { entry, phase: Phase::Written });
+        broker.open[place] = Some(OpenTransaction { entry, phase: Phase::Written });
         node.tenure = Some(Tenure { step: Step::Written, ..tenure });
         Some(())
     }
@@ -335,7 +336,8 @@ impl Rules {
             }
             Action::TimeOut => {
                 let broker = &mut world.broker;
-                let undecided = |open: &&mut Option<Open>| open.is_some_and(|open| open.phase != Phase::Decided);
+                let undecided =
+                    |open: &&mut Option<OpenTransaction>| open.is_some_and(|open| open.phase != Phase::Decided);
                 let open = broker.open.iter_mut().find(undecided)?;
                 spend(&mut world.faults.timeouts)?;
                 *open = None;
@@ -355,7 +357,7 @@ impl Rules {
         Some(())
     }
 
-    /// After twice the transaction timeout the writer gives up without knowing; the log will tell.
+    /// The writer gives up waiting for a commit response, and later learns the result from the changelog.
     fn lose_answer(&self, world: &mut World, place: usize) -> Option<()> {
         let tenure = world.nodes[place].tenure?;
         let Step::Asked(entry) = tenure.step else { return None };
@@ -398,7 +400,7 @@ fn spend(budget: &mut u8) -> Option<()> {
     Some(())
 }
 
-/// `planner::order`: above all that was ordered, reported, or told by a live replica.
+/// Orders an epoch above all earlier orders, the epoch floor and the epochs that live replicas report.
 fn order(world: &mut World, target: usize) {
     let told = world.nodes.iter().filter(|node| node.is_up());
     let told = told.map(|node| node.replica.epoch_seen.max(node.tenure.map_or(0, |tenure| tenure.epoch)));
@@ -413,7 +415,7 @@ fn applied(entry: Entry, next: u8, before: Replica) -> Replica {
     Replica { next, commit, next_input, counted, epoch_seen: before.epoch_seen.max(epoch) }
 }
 
-/// The standby thread, which has the replica until it is handed over.
+/// Models the standby thread applying one changelog record.
 fn apply(world: &mut World, place: usize) -> Option<()> {
     let node = &mut world.nodes[place];
     node.active_step().is_none().then_some(())?;
@@ -440,14 +442,14 @@ fn decide(world: &mut World, place: usize) -> Option<()> {
 fn make_visible(world: &mut World, place: usize) -> Option<()> {
     let broker = &mut world.broker;
     let open = broker.open[place].filter(|open| open.phase == Phase::Decided)?;
-    // One marker for all that stands open under the producer id.
+    // One marker commits everything that is open under the producer id.
     broker.log.extend(broker.leftover.take());
     broker.log.push(open.entry);
     broker.open[place] = None;
     Some(())
 }
 
-/// The answer comes when the coordinator has decided, perhaps before the marker is in the log.
+/// The commit response arrives once the coordinator has decided, possibly before the marker is in the log.
 fn answered(world: &mut World, place: usize) -> Option<()> {
     let tenure = world.nodes[place].tenure?;
     let Step::Asked(entry) = tenure.step else { return None };
@@ -458,7 +460,7 @@ fn answered(world: &mut World, place: usize) -> Option<()> {
         None if is_decided => world.log_end() + 1,
         None => return None,
     };
-    // Who lost the right to write is told so instead.
+    // A fenced producer gets an error instead.
     world.broker.owners[place].then_some(())?;
     let node = &mut world.nodes[place];
     node.replica = applied(entry, next, node.replica);

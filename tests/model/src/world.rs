@@ -1,32 +1,32 @@
-//! What the model's world is made of, small enough to be compared and hashed.
+//! The state of the model, kept small so that it is cheap to compare and hash.
 
 use hotspare_types::invariants::Commit;
 use hotspare_types::{Epoch, Offset};
 
-/// Nodes. One may be lost for good and Raft still has a quorum.
+/// With three nodes, Raft keeps its quorum when one is lost.
 pub const NODES: usize = 3;
 
-/// The world at one moment.
+/// One state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     pub raft: Raft,
     pub nodes: [Node; NODES],
     pub broker: Broker,
-    /// What may still go wrong.
+    /// The remaining fault budget.
     pub faults: Faults,
 }
 
-/// Raft as a log that cannot fork. Which part of it a node has seen is the node's [`Node::board`].
+/// Raft as a log that cannot fork. [`Node::latest_order`] is each node's position in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Raft {
     pub orders: Vec<Order>,
-    /// Highest epoch that was reported to stand in the changelog.
+    /// The highest epoch that any node has reported from the changelog.
     pub floor: u8,
-    /// The node of the newest order said that it was overtaken.
+    /// Whether the latest order's node has reported that its epoch is superseded.
     pub superseded: bool,
 }
 
-/// An order, once committed: from then on any node may see it, late, again, or never.
+/// A committed promotion order. A node may receive it late, twice or never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Order {
     pub epoch: u8,
@@ -37,7 +37,7 @@ pub struct Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
     Up,
-    /// SIGSTOP, a long pause of a virtual machine, or cut off from its peers: to the others it looks dead.
+    /// The process looks dead to its peers, as after SIGSTOP, a VM pause or a network partition.
     Frozen,
     Down,
 }
@@ -47,16 +47,16 @@ pub enum Process {
 pub struct Node {
     pub process: Process,
     pub incarnation: u8,
-    /// Number of the newest order it has seen, from 1; 0 for none.
-    pub board: u8,
+    /// The 1-based number of the latest order received, or 0 for none.
+    pub latest_order: u8,
     /// Epoch of the last tenure that this process began.
     pub tried: u8,
-    /// It was fenced, perhaps by nobody, and may try its tenure again.
+    /// Whether the node was fenced, possibly by a timeout, and may retry its tenure.
     pub renew: bool,
     pub replica: Replica,
     pub tenure: Option<Tenure>,
-    /// What it has to report: the epoch of its order, and the epoch by which it was overtaken.
-    pub tells: Option<(u8, u8)>,
+    /// The node's ordered epoch and the epoch that superseded it, until they are reported.
+    pub pending_report: Option<(u8, u8)>,
 }
 
 /// A replica's state, as of the last commit that it knows.
@@ -78,12 +78,12 @@ pub struct Tenure {
     pub step: Step,
 }
 
-/// How far a tenure is.
+/// The progress of a tenure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Step {
-    /// Is going to fence. With the last stable offset if that was read before, which is a mistake.
+    /// About to fence. Holds the last stable offset if a mutation read it too early.
     Fencing(Option<u8>),
-    /// Has fenced; is going to abort what is left open and to read the last stable offset.
+    /// Fenced, and about to abort leftovers and read the last stable offset.
     Settling,
     /// Waits for the standby thread to apply everything before this offset.
     CatchingUp(u8),
@@ -91,7 +91,7 @@ pub enum Step {
     Idle,
     /// Active, a transaction is written and not committed.
     Written,
-    /// Active, the commit is asked for and not answered.
+    /// Active and waiting for a commit response.
     Asked(Entry),
 }
 
@@ -101,7 +101,7 @@ impl Step {
     }
 }
 
-/// A transaction: entries in full and a progress record. It takes in one input record.
+/// A changelog transaction that consumes one input record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Entry {
     pub epoch: u8,
@@ -126,17 +126,17 @@ impl Entry {
 pub struct Broker {
     /// Committed transactions, which is what `read_committed` readers see.
     pub log: Vec<Entry>,
-    /// Nodes whose process may write. Only a broken fence lets it be more than one.
+    /// The nodes that may write. More than one is possible only if fencing is broken.
     pub owners: [bool; NODES],
     /// The transaction of each node that is not decided, or decided and not yet visible. It outlives the process.
-    pub open: [Option<Open>; NODES],
+    pub open: [Option<OpenTransaction>; NODES],
     /// A transaction of a fenced owner without an abort marker. The successor writes under the same producer id, so that
     /// its next commit marker would commit this one too.
     pub leftover: Option<Entry>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Open {
+pub struct OpenTransaction {
     pub entry: Entry,
     pub phase: Phase,
 }
@@ -144,22 +144,22 @@ pub struct Open {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Phase {
     Written,
-    /// The request to commit is on its way.
+    /// The commit request is in flight.
     Asked,
     /// The coordinator has decided to commit; the marker is not in the log yet.
     Decided,
 }
 
-/// How often each thing may still go wrong.
+/// How many more faults of each kind may occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Faults {
     pub crashes: u8,
     pub freezes: u8,
-    /// A healthy active is taken for dead, or a promotion for failed.
+    /// False suspicions of a healthy active or promotion.
     pub suspicions: u8,
-    /// The broker ends a transaction for its timeout, and with it the owner's right to write.
+    /// Transaction timeouts, which also fence the producer.
     pub timeouts: u8,
-    /// A commit whose answer never comes.
+    /// Lost commit responses.
     pub lost_answers: u8,
     /// A fence completes without the abort marker.
     pub missing_markers: u8,
@@ -175,12 +175,12 @@ impl Node {
         Self {
             process: Process::Up,
             incarnation,
-            board: 0,
+            latest_order: 0,
             tried: 0,
             renew: false,
             replica: Replica::default(),
             tenure: None,
-            tells: None,
+            pending_report: None,
         }
     }
 
@@ -188,7 +188,7 @@ impl Node {
         self.process == Process::Up
     }
 
-    /// The step of a tenure that has begun.
+    /// The node's current step, if it is active.
     pub fn active_step(&self) -> Option<Step> {
         self.tenure.map(|tenure| tenure.step).filter(|step| step.is_active())
     }
@@ -203,14 +203,15 @@ impl Raft {
         self.newest().map_or(0, |order| order.epoch)
     }
 
-    /// The newest order cannot be followed, for the changelog is above it.
+    /// Whether the latest order's epoch is too low for the changelog.
     pub fn needs_jump(&self) -> bool {
         self.newest().is_some() && (self.superseded || self.floor >= self.epoch())
     }
 }
 
 impl World {
-    /// All nodes up, nothing ordered. `old_epoch`: a changelog of an earlier control plane, whose last tenure was this one.
+    /// The initial state: all nodes up and no orders. With `old_epoch`, the changelog has a commit from an earlier
+    /// control plane.
     pub fn new(faults: Faults, old_epoch: Option<u8>) -> Self {
         let old = |epoch| Entry { epoch, commit: 1, next_input: 1, counted: 1 };
         Self {
@@ -223,10 +224,10 @@ impl World {
 
     /// The order that a node sees as the newest.
     pub fn seen_by(&self, node: &Node) -> Option<Order> {
-        usize::from(node.board).checked_sub(1).and_then(|index| self.raft.orders.get(index)).copied()
+        usize::from(node.latest_order).checked_sub(1).and_then(|index| self.raft.orders.get(index)).copied()
     }
 
-    /// Whether the process at this place is the one that this order names.
+    /// Whether an order names the node's current process.
     pub fn is_for(&self, order: Order, node: usize) -> bool {
         usize::from(order.node) == node && self.nodes[node].incarnation == order.incarnation
     }
@@ -245,8 +246,7 @@ impl World {
         })
     }
 
-    /// The same world with the nodes in an order that does not depend on their names: worlds that differ in the names only
-    /// are visited once.
+    /// Symmetry reduction: sorts the nodes, so that states that differ only in node numbering are visited once.
     #[must_use]
     pub fn canonical(&self) -> Self {
         let named = |place: usize| self.raft.orders.iter().map(move |order| usize::from(order.node) == place);

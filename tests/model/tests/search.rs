@@ -1,5 +1,5 @@
-//! Searches the model within bounds: the protocol as it is keeps every property, and each piece that is taken out of it
-//! breaks one. `HOTSPARE_MODEL_MORE=1` adds one to each bound and each fault; that takes minutes and gigabytes.
+//! Bounded model checking: the protocol satisfies every property, and each mutation violates one.
+//! `HOTSPARE_MODEL_MORE=1` raises each bound and fault budget by one, which takes minutes and gigabytes.
 #![allow(clippy::print_stdout)]
 
 use std::collections::BTreeSet;
@@ -10,10 +10,10 @@ use hotspare_model::steps::{Mutation, Rules};
 use hotspare_model::world::{Faults, World};
 use stateright::{Checker, HasDiscoveries, Model as _};
 
-/// The page that tells what was found. Its numbers must be those of this search.
+/// The documentation page whose numbers must match the search results.
 const PAGE: &str = include_str!("../../../docs/MODEL.md");
 
-/// What may go wrong, and what must be reached by it.
+/// A fault budget and the coverage properties that it must reach.
 struct Scenario {
     title: &'static str,
     faults: Faults,
@@ -67,8 +67,8 @@ const SCENARIOS: [Scenario; 6] = [
     },
 ];
 
-/// What is added to each bound.
-fn more() -> u8 {
+/// The amount added to each bound and fault budget.
+fn extra_budget() -> u8 {
     std::env::var("HOTSPARE_MODEL_MORE").map_or(0, |more| more.parse().expect("HOTSPARE_MODEL_MORE is a number"))
 }
 
@@ -87,26 +87,26 @@ fn model(faults: Faults, old_epoch: Option<u8>, mutation: Option<Mutation>, more
     Protocol { rules, begin: vec![World::new(faults, old_epoch)], names_matter: false }
 }
 
-/// In breadth and by one thread: ways are the shortest, and numbers are the same each time.
+/// Searches breadth-first on one thread, so that traces are minimal and counts are reproducible.
 fn search(model: Protocol) -> impl Checker<Protocol> {
     model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join()
 }
 
-fn page_tells(line: &str) {
+fn assert_documented(line: &str) {
     println!("{line}");
-    assert!(more() > 0 || PAGE.contains(line), "docs/MODEL.md does not have this line: {line}");
+    assert!(extra_budget() > 0 || PAGE.contains(line), "docs/MODEL.md does not have this line: {line}");
 }
 
 fn holds(index: usize) {
     let Scenario { title, faults, old_epoch, reaches } = &SCENARIOS[index];
     let began = Instant::now();
-    let checker = search(model(*faults, *old_epoch, None, more()));
+    let checker = search(model(*faults, *old_epoch, None, extra_budget()));
     checker.assert_properties_hold();
     for name in *reaches {
         assert!(checker.discovery(name).is_some(), "never reached: {name}");
     }
     println!("{title}: {} worlds generated, {:?}", checker.state_count(), began.elapsed());
-    page_tells(&format!("| {title} | {} | {} |", checker.unique_state_count(), checker.max_depth()));
+    assert_documented(&format!("| {title} | {} | {} |", checker.unique_state_count(), checker.max_depth()));
 }
 
 trait Holds {
@@ -157,20 +157,20 @@ fn the_protocol_stands_a_control_plane_made_anew_and_a_freeze() {
 }
 
 #[test]
-fn every_remarkable_world_is_reached_by_some_scenario() {
+fn every_coverage_property_has_a_scenario() {
     let reached: BTreeSet<_> = SCENARIOS.iter().flat_map(|scenario| scenario.reaches).copied().collect();
-    let all: BTreeSet<_> = properties::remarkable().iter().map(|property| property.name).collect();
+    let all: BTreeSet<_> = properties::coverage().iter().map(|property| property.name).collect();
     assert_eq!(reached, all);
 }
 
-/// A counterexample is looked for up to this length.
+/// The maximum length of a counterexample.
 const STEPS_MAX: usize = 30;
 
-/// Takes a piece out of the protocol: the search must find that this property does not hold any more.
+/// Asserts that the search finds a violation of `property` under the mutation.
 fn breaks(mutation: Mutation, faults: Faults, old_epoch: Option<u8>, property: &'static str) {
     let steps = |steps: usize, names_matter: bool| {
         let model = Protocol { names_matter, ..model(faults, old_epoch, Some(mutation), 0) };
-        // A way of so many steps has one world more.
+        // A path of n steps has n + 1 states.
         let search = model.checker().target_max_depth(steps + 1).finish_when(HasDiscoveries::AnyFailures);
         Some(search.spawn_bfs().join().discovery(property)?.into_actions())
     };
@@ -178,7 +178,7 @@ fn breaks(mutation: Mutation, faults: Faults, old_epoch: Option<u8>, property: &
     let shortest = shortest.unwrap_or_else(|| panic!("{mutation:?} breaks nothing within {STEPS_MAX} steps"));
     let actions = steps(shortest, true).expect("the same way with names");
     println!("{mutation:?}: {actions:?}");
-    page_tells(&format!("| `{mutation:?}` | {property} | {} |", actions.len()));
+    assert_documented(&format!("| `{mutation:?}` | {property} | {} |", actions.len()));
 }
 
 const CRASH: Faults = Faults { crashes: 1, ..Faults::NONE };

@@ -1,45 +1,49 @@
-//! What operators ask of the leader.
+//! Handles operation requests on the Raft leader.
 
 use hotspare_types::{Epoch, PartitionId};
 use tokio::sync::oneshot;
 
-use super::{Input, Leading, Node};
-use crate::operation::{ActError, ActRequest, Acted, Operation};
-use crate::planner::{Resolved, preflight};
-use crate::raft::{Applied, Group, ProposeError};
+use super::{Input, Leader, Node};
+use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse};
+use crate::planner::{Approval, preflight};
+use crate::raft::{ApplyResult, Group, ProposeError};
 use crate::state::{Batch, Command};
 
-impl Leading {
-    /// Takes or refuses a request; the answer comes when it is committed.
-    pub(crate) fn act(&self, request: ActRequest, reply: oneshot::Sender<Result<Acted, ActError>>) {
+impl Leader {
+    /// Validates a request. An accepted request gets its reply after the commit.
+    pub(crate) fn handle_operation(
+        &self,
+        request: OperationRequest,
+        reply: oneshot::Sender<Result<OperationResponse, OperationError>>,
+    ) {
         let knows_all = self.node.raft_status().led_index.is_some();
         let (since, group) = match (self.since, self.node.group().filter(|_| knows_all)) {
             (Some(since), Some(group)) => (since, group),
-            _ => return drop(reply.send(Err(ActError::NoLeader))),
+            _ => return drop(reply.send(Err(OperationError::NoLeader))),
         };
         let known = request.request_id.as_deref().and_then(|id| {
             let state = self.node.replicated.read();
             let same =
                 |operation: &Operation| (operation.id, operation.act == request.act, operation.is_running_drill());
-            state.operations.of_request(id).map(same)
+            state.operations.find_by_request_id(id).map(same)
         });
         match known.filter(|_| !request.dry_run) {
-            // It is to be kept longer.
+            // Repeating the request of a running drill extends its lease.
             Some((_, true, true)) => return self.begin(group, request, Vec::new(), reply),
-            Some((id, true, false)) => return drop(reply.send(Ok(Acted::Begun(id)))),
+            Some((id, true, false)) => return drop(reply.send(Ok(OperationResponse::Begun(id)))),
             Some((id, false, _)) => {
                 let detail = format!("this request id is that of {id}, which is another act; choose a new one");
-                return drop(reply.send(Err(ActError::refused(detail))));
+                return drop(reply.send(Err(OperationError::refused(detail))));
             }
             None => {}
         }
         let checked = self.with_facts(self.node.now(), since, |facts, state| preflight(facts, state, &request.act));
-        let Resolved { preflight, steps } = match checked {
+        let Approval { preflight, steps } = match checked {
             Ok(resolved) => resolved,
             Err(error) => return drop(reply.send(Err(error))),
         };
         if request.dry_run {
-            return drop(reply.send(Ok(Acted::WouldDo(preflight))));
+            return drop(reply.send(Ok(OperationResponse::WouldDo(preflight))));
         }
         self.begin(group, request, steps, reply);
     }
@@ -47,9 +51,9 @@ impl Leading {
     fn begin(
         &self,
         group: Group,
-        request: ActRequest,
+        request: OperationRequest,
         steps: Vec<(PartitionId, Epoch)>,
-        reply: oneshot::Sender<Result<Acted, ActError>>,
+        reply: oneshot::Sender<Result<OperationResponse, OperationError>>,
     ) {
         let command = Command::Begin { request: Box::new(request), steps, at: Node::wall() };
         let node = self.node.clone();
@@ -57,18 +61,18 @@ impl Leading {
             fail::fail_point!("leader_before_act");
             let result = group.propose(Batch { commands: vec![command] }).await;
             fail::fail_point!("leader_after_act");
-            // Whoever asked may have gone.
-            let _ = reply.send(answer_of(result));
-            let _ = node.inputs.send(Input::Poke).await;
+            // The caller may have stopped waiting.
+            let _ = reply.send(to_response(result));
+            let _ = node.inputs.send(Input::Wake).await;
         });
     }
 }
 
-fn answer_of(result: Result<Applied, ProposeError>) -> Result<Acted, ActError> {
+fn to_response(result: Result<ApplyResult, ProposeError>) -> Result<OperationResponse, OperationError> {
     match result {
-        Ok(Applied { begun: Some(id), .. }) => Ok(Acted::Begun(id)),
-        Ok(Applied { ignored, .. }) => Err(ActError::refused(format!("{}; ask again", ignored.join("; ")))),
-        Err(ProposeError::NotLeader(_)) => Err(ActError::NoLeader),
-        Err(error @ ProposeError::Failed(_)) => Err(ActError::Unknown(error.to_string())),
+        Ok(ApplyResult { begun: Some(id), .. }) => Ok(OperationResponse::Begun(id)),
+        Ok(ApplyResult { ignored, .. }) => Err(OperationError::refused(format!("{}; ask again", ignored.join("; ")))),
+        Err(ProposeError::NotLeader(_)) => Err(OperationError::NoLeader),
+        Err(error @ ProposeError::Failed(_)) => Err(OperationError::Unknown(error.to_string())),
     }
 }

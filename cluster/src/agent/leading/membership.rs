@@ -1,24 +1,23 @@
-//! The leader keeps the members of the Raft group in order, one step at a time.
+//! Applies Raft membership changes, one at a time.
 
 use std::time::Duration;
 
 use super::super::look;
-use super::{Input, Leading, Node};
+use super::{Input, Leader, Node};
 use crate::detector::Moment;
-use crate::planner::{Change, next_change};
+use crate::planner::{MembershipChange, next_change};
 use crate::raft::{Group, RaftStatus};
 use crate::state::{Batch, Command};
 use crate::view::Liveness;
 
-/// A learner lacking at most so many entries may become a voter.
+/// A learner may become a voter if it lags by at most this many log entries.
 const CAUGHT_UP_ENTRIES: u64 = 100;
-/// Between attempts to change the members.
-const MEMBERS_EVERY: Duration = Duration::from_millis(200);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
-impl Leading {
-    /// One step towards the members that the replicated state names.
-    pub(super) fn members(&mut self, group: &Group, status: &RaftStatus, now: Moment) {
-        if self.changing_members || now.saturating_sub(self.members_at) < MEMBERS_EVERY {
+impl Leader {
+    /// Starts the next change that brings the Raft membership in line with the nodes in the replicated state.
+    pub(super) fn reconcile_membership(&mut self, group: &Group, status: &RaftStatus, now: Moment) {
+        if self.changing_members || now.saturating_sub(self.members_at) < RECONCILE_INTERVAL {
             return;
         }
         self.members_at = now;
@@ -32,17 +31,17 @@ impl Leading {
             let step = change.name();
             fail::fail_point!(&format!("leader_before_{step}"));
             let result = match change {
-                Change::Learn(id, member) => group.add_learner(id, member).await,
-                Change::Swap { old, new } => group.swap_voter(old, new).await,
-                Change::Promote(learners) => group.promote(learners).await,
-                Change::Retire(id) => group.retire_voter(id).await,
-                Change::Forget(id) => group.remove_learner(id).await,
-                Change::Tombstone(id) => {
+                MembershipChange::Learn(id, member) => group.add_learner(id, member).await,
+                MembershipChange::Swap { old, new } => group.swap_voter(old, new).await,
+                MembershipChange::Promote(learners) => group.promote(learners).await,
+                MembershipChange::Retire(id) => group.retire_voter(id).await,
+                MembershipChange::Forget(id) => group.remove_learner(id).await,
+                MembershipChange::Tombstone(id) => {
                     let batch = Batch { commands: vec![Command::Tombstone { node: id, at: Node::wall() }] };
                     group.propose(batch).await.map(drop).map_err(|e| e.to_string())
                 }
-                Change::GiveWay => match look::successor(&node, &status) {
-                    Some(to) => group.give_leadership_to(to).await,
+                MembershipChange::GiveWay => match look::successor(&node, &status) {
+                    Some(to) => group.transfer_leadership(to).await,
                     None => Err("no other voter is live to lead".to_owned()),
                 },
             };
@@ -54,7 +53,7 @@ impl Leading {
         });
     }
 
-    fn next_change(&self, group: &Group, status: &RaftStatus) -> Option<Change> {
+    fn next_change(&self, group: &Group, status: &RaftStatus) -> Option<MembershipChange> {
         let node = &self.node;
         let detector = node.detector(); // always before the state
         let state = node.replicated.read();

@@ -31,7 +31,7 @@ fn the_furthest_standby_is_promoted_and_the_others_are_named_with_their_reason()
     let plan = world.plan();
     assert_eq!(orders(&plan)[0].target, NodeId(others[1]));
     let passed = &orders(&plan)[0].passed_over;
-    let behind = |id, applied| PassedOver {
+    let behind = |id, applied| RejectedCandidate {
         slot: Slot(format!("n{id}")),
         node_id: NodeId(id),
         reason: CandidateReason::Behind { applied, best: 99 },
@@ -108,7 +108,7 @@ fn a_partition_whose_actives_die_before_their_first_commit_is_held_and_its_offse
     for _ in 0..3 {
         let active = world.active(0);
         world.die(active, Cause::ProcessDead);
-        // Not held by the usual pause, which is for failovers that repeat.
+        // Reset the ordinary anti-flap backoff.
         world.state.partitions.get_mut(&PartitionId(0)).unwrap().failovers.clear();
         let plan = world.plan();
         assert_eq!(orders(&plan).len(), 1);
@@ -163,9 +163,9 @@ fn failovers_that_repeat_are_held_back_longer_and_longer() {
     assert_eq!(orders(&world.plan()).len(), 1, "old ones are forgotten");
 }
 
-/// Found by the simulation: a leader whose clock was an hour ahead had ordered the failovers before.
+/// Found by the simulation: a leader whose clock was an hour ahead had ordered the earlier failovers.
 #[test]
-fn times_of_a_clock_that_was_ahead_hold_nothing_back_for_longer_than_the_pause() {
+fn future_timestamps_do_not_extend_the_backoff() {
     let hour_ms = 3_600_000;
     let mut world = World::settled(3, 1, 2);
     let later = WallTime(world.wall.0 + hour_ms);
@@ -177,7 +177,7 @@ fn times_of_a_clock_that_was_ahead_hold_nothing_back_for_longer_than_the_pause()
     assert_eq!(world.plan().withheld[0].remaining, Some(Duration::from_millis(1)));
     world.pass(Duration::from_millis(1));
     assert_eq!(orders(&world.plan()).len(), 1);
-    // The same where a promotion failed and no other node can.
+    // The same limit applies to retrying a failed promotion on the only node.
     let mut world = World::settled(1, 1, 0);
     let later = WallTime(world.wall.0 + hour_ms);
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().stage = Stage::Failed { at: later };
@@ -208,9 +208,9 @@ fn a_failed_promotion_goes_to_the_next_candidate_and_only_then_to_the_same_after
     assert_eq!(orders(&world.plan())[0].target, NodeId(first));
 }
 
-/// Two clusters that fence each other, or a right that is missing, once made 187 epochs in 15 s.
+/// Regression: two clusters fencing each other, or a missing ACL, used 187 epochs in 15 s.
 #[test]
-fn tenures_that_come_to_nothing_wait_longer_and_longer_whoever_has_them_unless_kafka_was_away() {
+fn failed_promotions_back_off_unless_kafka_was_down() {
     let mut world = World::settled(5, 1, 4);
     for sim in world.nodes.values_mut() {
         sim.report.kafka_heard_ms = 10_000_000;
@@ -228,7 +228,7 @@ fn tenures_that_come_to_nothing_wait_longer_and_longer_whoever_has_them_unless_k
     assert!((6..=14).contains(&orders_given), "{orders_given} in ten minutes");
     let events = world.state.history.events.len();
     assert!(events <= 20, "{events} events");
-    // Kafka was away since the last try: the next one comes at once.
+    // After a Kafka outage, the next attempt is immediate.
     let epoch = world.entry(0).epoch;
     world.outcome(PartitionId(0), epoch, PromotionResult::Failed { error: "refused".into() });
     world.pass(Duration::from_secs(2));
@@ -238,7 +238,7 @@ fn tenures_that_come_to_nothing_wait_longer_and_longer_whoever_has_them_unless_k
 }
 
 #[test]
-fn a_replica_that_is_barred_is_not_ordered_again_until_it_is_not() {
+fn a_barred_replica_is_not_promoted() {
     let mut world = World::settled(3, 1, 2);
     for id in 1..=3 {
         let replica = world.replica(id, 0);
@@ -320,15 +320,15 @@ fn a_rollout_from_the_highest_ordinal_down_moves_each_partition_at_most_twice() 
         }
         assert_eq!(moves.len(), 12);
         assert!(moves.values().all(|count| *count <= 2), "{version}: {moves:?}");
-        // Those of node 2 went to node 3, which had the new version already, and stayed there.
+        // Node 2's partitions moved only once, to the already upgraded node 3.
         assert_eq!(moves.values().filter(|count| **count == 1).count(), if version.is_empty() { 4 } else { 8 });
     }
 }
 
-/// A small generator, so that a failing run is repeated by its seed.
-struct Dice(u64);
+/// A seeded random number generator, so that failures are reproducible.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % sides
@@ -338,7 +338,7 @@ impl Dice {
 #[test]
 fn whatever_dies_and_returns_orders_go_to_live_standbys_with_growing_epochs() {
     for seed in 0..200 {
-        let mut dice = Dice(seed);
+        let mut dice = Rng(seed);
         let nodes = 2 + dice.roll(6);
         let mut world = World::settled(nodes, 1 + dice.roll(20) as u32, dice.roll(3) as u32);
         for step in 0..40 {
@@ -397,7 +397,8 @@ fn a_drained_node_hands_over_a_few_at_a_time() {
     assert_eq!(rounds, 2);
 }
 
-/// A world in which an order was replaced before it had an outcome: its epoch, the active since, and the newest epoch.
+/// Replaces an order before its promotion finishes. Returns the world, the outdated epoch, the current active and its
+/// epoch.
 fn replaced() -> (World, Epoch, u64, Epoch) {
     let mut world = World::settled(3, 1, 2);
     let mut outdated = Epoch(0);
@@ -413,22 +414,22 @@ fn replaced() -> (World, Epoch, u64, Epoch) {
     (world, outdated, active, newest)
 }
 
-/// Found by the model: a promotion that takes too long meets the epoch of its successor in the changelog and says so. That
-/// was held against the successor, which works, and a second order stopped it.
+/// Found by the model: a slow promotion reported its successor's epoch from the changelog, and the planner deposed the
+/// healthy successor.
 #[test]
-fn what_an_outdated_promotion_met_does_not_depose_the_active_that_wrote_it() {
+fn an_outdated_promotion_does_not_depose_the_current_active() {
     let (mut world, outdated, _, newest) = replaced();
     world.outcome(PartitionId(0), outdated, PromotionResult::Superseded { seen: newest });
     world.index += 1;
     let seen = Command::EpochSeen { partition: PartitionId(0), seen: newest };
     let _ = world.state.apply(world.index, seen, 10_000);
     assert!(orders(&world.plan()).is_empty());
-    // A higher one the active cannot have written.
+    // A higher epoch cannot come from the current active, so it needs a new order.
     world.outcome(PartitionId(0), outdated, PromotionResult::Superseded { seen: Epoch(newest.0 + 5) });
     assert_eq!(orders(&world.plan())[0].epoch, Epoch(newest.0 + 6));
 }
 
-/// An order that comes late fences the active of the next one, which does not know by whom.
+/// A delayed promotion can fence a newer active, which cannot tell who fenced it.
 #[test]
 fn an_active_that_was_fenced_is_ordered_again_unless_another_was() {
     let (mut world, outdated, active, newest) = replaced();
@@ -451,7 +452,7 @@ fn an_active_that_was_fenced_is_ordered_again_unless_another_was() {
 }
 
 #[test]
-fn an_active_whom_kafka_does_not_answer_is_replaced_by_one_whom_it_answers() {
+fn an_active_cut_off_from_kafka_is_replaced_by_a_connected_standby() {
     let silent = |world: &mut World, id: u64, age_ms| {
         let report = &mut world.nodes.get_mut(&NodeId(id)).unwrap().report;
         (report.kafka_age_ms, report.kafka_heard_ms) = (age_ms, 1_000);
@@ -461,18 +462,18 @@ fn an_active_whom_kafka_does_not_answer_is_replaced_by_one_whom_it_answers() {
     let others: Vec<u64> = (1..=3).filter(|id| *id != active).collect();
     silent(&mut world, active, 999);
     assert!(world.plan().commands.is_empty());
-    // Where no other hears it either, it is Kafka that is away, and nobody would do better.
+    // If no other node reaches Kafka either, a failover would not help.
     silent(&mut world, active, 1_000);
     others.iter().for_each(|id| silent(&mut world, *id, 501));
     assert!(world.plan().commands.is_empty() && world.plan().withheld.is_empty());
     silent(&mut world, others[1], 500);
-    // It has just come back, and the active will hear it in a moment.
+    // Kafka has only just recovered, so the active may reconnect shortly.
     world.nodes.get_mut(&NodeId(others[1])).unwrap().report.kafka_heard_ms = 999;
     assert!(world.plan().commands.is_empty());
     silent(&mut world, others[1], 500);
     let plan = world.plan();
     let [order] = orders(&plan)[..] else { panic!("{plan:?}") };
     assert_eq!((order.target, order.reason), (NodeId(others[1]), Reason::Stalled));
-    // The process that is to be replaced is no candidate.
+    // The process being replaced is not a candidate.
     assert_eq!(reasons(&order.passed_over), [(others[0], "kafka_unreachable")]);
 }

@@ -9,45 +9,45 @@ fn slot(id: u64) -> Slot {
     Slot(format!("n{id}"))
 }
 
-/// What the Raft group would look like: applies the changes one after the other until nothing is left to do.
-fn changes(world: &mut World, voters: &[u64], members: &[u64], wanted: usize, unfit: &[u64]) -> Vec<Change> {
+/// Applies membership changes to a simulated Raft group until none is left, and returns them.
+fn changes(world: &mut World, voters: &[u64], members: &[u64], wanted: usize, unfit: &[u64]) -> Vec<MembershipChange> {
     let mut status = RaftStatus { voters: ids(voters), members: ids(members), ..RaftStatus::default() };
     let mut done = Vec::new();
     let mut me = NodeId(1);
     while let Some(change) = next_change(&world.state, &status, me, wanted, |id| !unfit.contains(&id.0)) {
         assert!(done.len() < 20, "it never ends: {done:?}");
         match &change {
-            Change::Learn(id, _) => drop(status.members.insert(*id)),
-            Change::Swap { old, new } => {
+            MembershipChange::Learn(id, _) => drop(status.members.insert(*id)),
+            MembershipChange::Swap { old, new } => {
                 status.voters.remove(old);
                 status.members.remove(old);
                 status.voters.insert(*new);
             }
-            Change::Promote(new) => status.voters.extend(new.iter().copied()),
-            Change::Retire(id) => {
+            MembershipChange::Promote(new) => status.voters.extend(new.iter().copied()),
+            MembershipChange::Retire(id) => {
                 status.voters.remove(id);
                 status.members.remove(id);
             }
-            Change::Forget(id) => drop(status.members.remove(id)),
-            Change::Tombstone(node) => world.apply(Command::Tombstone { node: *node, at: world.wall }),
-            Change::GiveWay => me = NodeId(2),
+            MembershipChange::Forget(id) => drop(status.members.remove(id)),
+            MembershipChange::Tombstone(node) => world.apply(Command::Tombstone { node: *node, at: world.wall }),
+            MembershipChange::GiveWay => me = NodeId(2),
         }
         done.push(change);
     }
     done
 }
 
-fn begin(world: &mut World, act: Act) -> Result<(), String> {
-    let refused = |error: ActError| match error {
-        ActError::Refused(preflight) => preflight.detail,
+fn begin(world: &mut World, act: OperationKind) -> Result<(), String> {
+    let refused = |error: OperationError| match error {
+        OperationError::Refused(preflight) => preflight.detail,
         other => other.to_string(),
     };
-    let request = ActRequest { act, by: "alice".into(), reason: String::new(), request_id: None, dry_run: false };
+    let request = OperationRequest { act, by: "alice".into(), reason: String::new(), request_id: None, dry_run: false };
     world.act(request).map(drop).map_err(refused)
 }
 
 fn remove(world: &mut World, id: u64) -> Result<(), String> {
-    begin(world, Act::Remove { slot: slot(id) })
+    begin(world, OperationKind::Remove { slot: slot(id) })
 }
 
 fn kill(world: &mut World, id: u64) {
@@ -62,7 +62,10 @@ fn a_removed_voters_place_goes_to_a_learner_in_the_same_change_and_its_id_never_
     world.settle();
     remove(&mut world, 3).unwrap();
     let done = changes(&mut world, &[1, 2, 3], &[1, 2, 3, 4, 5], 3, &[]);
-    assert_eq!(done, [Change::Swap { old: NodeId(3), new: NodeId(4) }, Change::Tombstone(NodeId(3))]);
+    assert_eq!(
+        done,
+        [MembershipChange::Swap { old: NodeId(3), new: NodeId(4) }, MembershipChange::Tombstone(NodeId(3))]
+    );
     assert!(world.state.tombstones.contains_key(&NodeId(3)));
     let operation = world.state.operations.iter().next_back().unwrap();
     assert_eq!((operation.state, operation.act.name()), (OperationState::Done, "remove"));
@@ -70,19 +73,19 @@ fn a_removed_voters_place_goes_to_a_learner_in_the_same_change_and_its_id_never_
 }
 
 #[test]
-fn the_leader_that_is_removed_lets_another_one_lead_first_and_learners_only_go() {
+fn removing_the_leader_transfers_leadership_first() {
     let mut world = World::settled(5, 0, 1);
     world.voters = Some(ids(&[1, 2, 3]));
     world.nodes.get_mut(&NodeId(1)).unwrap().witness = true;
     world.nodes.get_mut(&NodeId(5)).unwrap().witness = true;
     remove(&mut world, 1).unwrap();
     let done = changes(&mut world, &[1, 2, 3], &[1, 2, 3, 4, 5], 3, &[]);
-    let swap = Change::Swap { old: NodeId(1), new: NodeId(4) };
-    assert_eq!(done, [Change::GiveWay, swap, Change::Tombstone(NodeId(1))]);
+    let swap = MembershipChange::Swap { old: NodeId(1), new: NodeId(4) };
+    assert_eq!(done, [MembershipChange::GiveWay, swap, MembershipChange::Tombstone(NodeId(1))]);
     world.voters = Some(ids(&[2, 3, 4]));
     remove(&mut world, 5).unwrap();
     let done = changes(&mut world, &[2, 3, 4], &[2, 3, 4, 5], 3, &[]);
-    assert_eq!(done, [Change::Forget(NodeId(5)), Change::Tombstone(NodeId(5))]);
+    assert_eq!(done, [MembershipChange::Forget(NodeId(5)), MembershipChange::Tombstone(NodeId(5))]);
 }
 
 #[test]
@@ -104,12 +107,12 @@ fn a_removal_that_would_break_the_quorum_or_takes_a_node_in_use_is_refused_with_
 }
 
 #[test]
-fn an_act_that_a_node_of_the_version_before_would_not_understand_waits_for_its_upgrade() {
+fn an_operation_is_refused_until_all_nodes_support_it() {
     let mut world = World::settled(3, 2, 1);
     world.nodes.get_mut(&NodeId(2)).unwrap().format_level = Some(1);
     world.settle();
     kill(&mut world, 3);
-    for act in [Act::Remove { slot: slot(3) }, Act::Replace { slot: slot(3) }] {
+    for act in [OperationKind::Remove { slot: slot(3) }, OperationKind::Replace { slot: slot(3) }] {
         let old = begin(&mut world, act).unwrap_err();
         assert!(old.contains("format level 2") && old.contains("n2 has level 1"), "{old}");
     }
@@ -126,7 +129,7 @@ fn an_act_that_a_node_of_the_version_before_would_not_understand_waits_for_its_u
 fn the_format_level_is_raised_only_when_every_node_lives_and_knows_it() {
     let mut world = World::settled(3, 2, 1);
     world.state.format_level = 2;
-    let finalize = |world: &mut World, level| begin(world, Act::Finalize { level });
+    let finalize = |world: &mut World, level| begin(world, OperationKind::Finalize { level });
     world.nodes.values_mut().for_each(|sim| sim.version = "1.4.0".into());
     let before = world.nodes.get_mut(&NodeId(2)).unwrap();
     (before.format_level, before.version) = (Some(2), "1.3.7".into());
@@ -150,21 +153,21 @@ fn the_format_level_is_raised_only_when_every_node_lives_and_knows_it() {
 fn learners_become_voters_until_there_are_as_many_as_wanted_and_their_number_stays_odd() {
     let mut world = World::settled(5, 0, 1);
     let all = &[1, 2, 3, 4, 5];
-    assert_eq!(changes(&mut world, &[1, 2, 3], all, 5, &[]), [Change::Promote(ids(&[4, 5]))]);
+    assert_eq!(changes(&mut world, &[1, 2, 3], all, 5, &[]), [MembershipChange::Promote(ids(&[4, 5]))]);
     assert_eq!(changes(&mut world, &[1, 2, 3], all, 5, &[4]), [], "four survive no more deaths than three");
-    assert_eq!(changes(&mut world, &[1, 2], all, 3, &[3]), [Change::Promote(ids(&[4]))]);
+    assert_eq!(changes(&mut world, &[1, 2], all, 3, &[3]), [MembershipChange::Promote(ids(&[4]))]);
     assert_eq!(changes(&mut world, &[1, 2, 3], all, 3, &[]), []);
 }
 
 #[test]
 fn a_disk_declared_lost_is_replaced_at_once_and_one_that_answers_is_not() {
     let mut world = World::settled(3, 2, 1);
-    let answers = begin(&mut world, Act::Replace { slot: slot(3) }).unwrap_err();
+    let answers = begin(&mut world, OperationKind::Replace { slot: slot(3) }).unwrap_err();
     assert!(answers.contains("node id 3 of n3 answers"), "{answers}");
     kill(&mut world, 3);
-    begin(&mut world, Act::Replace { slot: slot(3) }).unwrap();
+    begin(&mut world, OperationKind::Replace { slot: slot(3) }).unwrap();
     assert!(world.state.nodes[&NodeId(3)].lost);
-    // It was not lost after all.
+    // The node returns with the disk that was declared lost.
     world.nodes.get_mut(&NodeId(3)).unwrap().liveness = Liveness::Live;
     world.nodes.get_mut(&NodeId(3)).unwrap().incarnation += 1000;
     world.settle();
@@ -189,7 +192,7 @@ fn a_slot_whose_new_disk_is_lost_too_before_it_voted_ends_with_one_holder() {
     let third = world.state.holder(&slot(3)).unwrap();
     assert!(second != third && second != NodeId(3));
     let done = changes(&mut world, &[1, 2, 3], &[1, 2, 3, second.0], 3, &[second.0]);
-    let expected = Change::Swap { old: NodeId(3), new: third };
+    let expected = MembershipChange::Swap { old: NodeId(3), new: third };
     assert!(done.contains(&expected), "{done:?}");
     assert_eq!(world.state.nodes.keys().copied().collect::<Vec<_>>(), [NodeId(1), NodeId(2), third]);
     assert_eq!(world.state.tombstones.len(), 2);

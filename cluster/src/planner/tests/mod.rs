@@ -9,17 +9,17 @@ mod unwell;
 use hotspare_types::{FORMAT_LEVEL, Offset, PromotionPhases, ReplicaReport, Slot};
 
 use crate::history::{CandidateReason, EventResult};
-use crate::operation::{Act, ActError, ActRequest, OperationState, StepState, Which};
+use crate::operation::{OperationError, OperationKind, OperationRequest, OperationState, PartitionSelector, StepState};
 use crate::report::{PromotionOutcome, PromotionResult};
 use crate::state::NewNode;
 
-/// A cluster of nodes 1, 2, … in the planner's eyes; node 1 is the Raft leader.
+/// A simulated cluster of nodes 1, 2, and so on. Node 1 is the Raft leader.
 struct World {
     state: State,
     settings: Settings,
     nodes: BTreeMap<NodeId, Sim>,
     standbys: u32,
-    /// None: all vote.
+    /// `None` means that all nodes vote.
     voters: Option<BTreeSet<NodeId>>,
     now: Moment,
     wall: WallTime,
@@ -78,7 +78,7 @@ impl World {
         world
     }
 
-    /// A world that has come to rest.
+    /// A cluster in which the planner has nothing left to do.
     fn settled(nodes: u64, partitions: u32, standbys: u32) -> Self {
         let mut world = Self::new(nodes, partitions, standbys);
         world.settle();
@@ -126,13 +126,13 @@ impl World {
         then(&facts)
     }
 
-    /// What the leader does with a request.
-    fn act(&mut self, request: ActRequest) -> Result<OperationId, ActError> {
+    /// Checks and commits an operation request, like the leader.
+    fn act(&mut self, request: OperationRequest) -> Result<OperationId, OperationError> {
         let resolved = self.with_facts(|facts| preflight(facts, &self.state, &request.act))?;
         self.index += 1;
         let command = Command::Begin { request: Box::new(request), steps: resolved.steps, at: self.wall };
         match self.state.apply(self.index, command, 10_000)[..] {
-            [crate::state::Event::Begun(id)] => Ok(id),
+            [crate::state::Effect::Begun(id)] => Ok(id),
             ref other => panic!("{other:?}"),
         }
     }
@@ -146,7 +146,7 @@ impl World {
         self.index += 1;
         for command in plan.commands {
             for event in self.state.apply(self.index, command, 10_000) {
-                assert!(!matches!(event, crate::state::Event::Ignored(_)), "{event:?}");
+                assert!(!matches!(event, crate::state::Effect::Ignored(_)), "{event:?}");
             }
         }
         for (partition, entry) in &self.state.partitions {
@@ -158,7 +158,7 @@ impl World {
         self.follow();
     }
 
-    /// The replicas do what they are told.
+    /// Updates the simulated replicas to match their assignments.
     fn follow(&mut self) {
         for (id, sim) in &mut self.nodes {
             if sim.liveness != Liveness::Live {
@@ -287,17 +287,17 @@ fn orders(plan: &Plan) -> Vec<&OrderCommand> {
     plan.commands.iter().filter_map(|c| if let Command::Order(o) = c { Some(&**o) } else { None }).collect()
 }
 
-fn reasons(passed: &[PassedOver]) -> Vec<(u64, &'static str)> {
+fn reasons(passed: &[RejectedCandidate]) -> Vec<(u64, &'static str)> {
     passed.iter().map(|p| (p.node_id.0, p.reason.name())).collect()
 }
 
-fn request(act: Act) -> ActRequest {
-    ActRequest { act, by: "alice".into(), reason: "kernel".into(), request_id: None, dry_run: false }
+fn request(act: OperationKind) -> OperationRequest {
+    OperationRequest { act, by: "alice".into(), reason: "kernel".into(), request_id: None, dry_run: false }
 }
 
 /// An operator drains a node.
 fn drain(world: &mut World, id: u64) {
-    let act = Act::Drain { slot: Slot(format!("n{id}")), evacuate: false };
+    let act = OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false };
     let command = Command::Begin { request: Box::new(request(act)), steps: Vec::new(), at: world.wall };
     let _ = world.state.apply(50, command, 100);
 }

@@ -9,38 +9,38 @@ fn an_order_that_was_decided_just_before_a_pause_is_not_given() {
         world.die(active, Cause::ProcessDead);
         let plan = world.plan();
         assert!(!orders(&plan).is_empty());
-        world.act(request(Act::Pause { partition: None, for_ms: 60_000 })).unwrap();
+        world.act(request(OperationKind::Pause { partition: None, for_ms: 60_000 })).unwrap();
         plan.commands.into_iter().for_each(|command| world.apply(command));
-        // As nodes of level 2 do it, for all must do the same.
+        // At format level 2 the order is applied, because older nodes would apply it too.
         assert_eq!(world.active(0) != active, given, "level {level}");
         let event = world.state.history.events.back().unwrap().clone();
         assert_eq!((event.paused, event.respects_pause().is_err()), (given, given), "{event:?}");
     }
 }
-use hotspare_types::InputPlace;
+use hotspare_types::InputPosition;
 
 use crate::operation::Preflight;
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn switchover(to: Option<u64>) -> ActRequest {
-    let which = Which::Partitions(vec![PartitionId(0)]);
+fn switchover(to: Option<u64>) -> OperationRequest {
+    let which = PartitionSelector::Partitions(vec![PartitionId(0)]);
     let to = to.map(|id| Slot(format!("n{id}")));
-    request(Act::Switchover { which, to, allow_cold: false })
+    request(OperationKind::Switchover { which, to, allow_cold: false })
 }
 
-fn failover() -> ActRequest {
-    let which = Which::Partitions(vec![PartitionId(0)]);
-    request(Act::Failover { which, to: None, allow_cold: false, allow_nofailover: false })
+fn failover() -> OperationRequest {
+    let which = PartitionSelector::Partitions(vec![PartitionId(0)]);
+    request(OperationKind::Failover { which, to: None, allow_cold: false, allow_nofailover: false })
 }
 
-fn pause(partition: Option<PartitionId>) -> ActRequest {
-    request(Act::Pause { partition, for_ms: HOUR_MS })
+fn pause(partition: Option<PartitionId>) -> OperationRequest {
+    request(OperationKind::Pause { partition, for_ms: HOUR_MS })
 }
 
-fn refusal(result: Result<OperationId, ActError>) -> Preflight {
+fn refusal(result: Result<OperationId, OperationError>) -> Preflight {
     match result {
-        Err(ActError::Refused(preflight)) => *preflight,
+        Err(OperationError::Refused(preflight)) => *preflight,
         other => panic!("{other:?}"),
     }
 }
@@ -65,15 +65,15 @@ fn a_switchover_moves_the_partition_and_is_done_with_the_first_commit() {
 }
 
 #[test]
-fn the_same_request_id_is_the_same_operation_and_of_another_act_refused() {
+fn request_ids_are_idempotent_and_cannot_be_reused() {
     let mut world = World::settled(3, 2, 2);
-    let asked = ActRequest { request_id: Some("r1".into()), ..switchover(None) };
+    let asked = OperationRequest { request_id: Some("r1".into()), ..switchover(None) };
     let first = world.act(asked.clone()).unwrap();
     let command = |request| Command::Begin { request: Box::new(request), steps: Vec::new(), at: world.wall };
     let again = command(asked);
-    let other = command(ActRequest { request_id: Some("r1".into()), ..pause(None) });
-    assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Event::Begun(first)]);
-    assert!(matches!(world.state.apply(91, other, 10)[..], [crate::state::Event::Ignored(_)]));
+    let other = command(OperationRequest { request_id: Some("r1".into()), ..pause(None) });
+    assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Effect::Begun(first)]);
+    assert!(matches!(world.state.apply(91, other, 10)[..], [crate::state::Effect::Ignored(_)]));
     assert!(world.state.pause.is_none());
 }
 
@@ -118,29 +118,37 @@ fn a_refusal_names_every_candidate_with_reason_and_numbers() {
 fn a_cold_successor_is_taken_only_where_that_is_asked_for() {
     let mut world = World::settled(2, 1, 1);
     world.replica(3 - world.active(0), 0).lag_ms = 50_000;
-    let which = Which::All;
-    let cold = Act::Switchover { which, to: None, allow_cold: true };
+    let which = PartitionSelector::All;
+    let cold = OperationKind::Switchover { which, to: None, allow_cold: true };
     assert!(refusal(world.act(switchover(None))).partitions[0].candidates[0].reason.is_some());
     world.act(request(cold)).unwrap();
     assert_eq!(orders(&world.plan()).len(), 1);
 }
 
 #[test]
-fn what_does_not_exist_is_not_found_and_what_is_there_already_refused() {
+fn unknown_targets_and_redundant_requests_are_rejected() {
     let mut world = World::settled(3, 1, 2);
     for act in [
-        Act::Switchover { which: Which::Partitions(vec![PartitionId(9)]), to: None, allow_cold: false },
-        Act::Switchover { which: Which::All, to: Some(Slot("nobody".into())), allow_cold: false },
-        Act::Drain { slot: Slot("nobody".into()), evacuate: false },
-        Act::Pause { partition: Some(PartitionId(9)), for_ms: 1 },
+        OperationKind::Switchover {
+            which: PartitionSelector::Partitions(vec![PartitionId(9)]),
+            to: None,
+            allow_cold: false,
+        },
+        OperationKind::Switchover { which: PartitionSelector::All, to: Some(Slot("nobody".into())), allow_cold: false },
+        OperationKind::Drain { slot: Slot("nobody".into()), evacuate: false },
+        OperationKind::Pause { partition: Some(PartitionId(9)), for_ms: 1 },
     ] {
-        assert!(matches!(world.act(request(act)), Err(ActError::NotFound(_))));
+        assert!(matches!(world.act(request(act)), Err(OperationError::NotFound(_))));
     }
     let active = world.active(0);
     assert!(refusal(world.act(switchover(Some(active)))).detail.contains("already"));
-    assert!(refusal(world.act(request(Act::Pause { partition: None, for_ms: 25 * HOUR_MS }))).detail.contains("24h"));
-    assert!(refusal(world.act(request(Act::Resume { partition: None }))).detail.contains("not paused"));
-    let undrain = Act::Undrain { slot: Slot("n1".into()) };
+    assert!(
+        refusal(world.act(request(OperationKind::Pause { partition: None, for_ms: 25 * HOUR_MS })))
+            .detail
+            .contains("24h")
+    );
+    assert!(refusal(world.act(request(OperationKind::Resume { partition: None }))).detail.contains("not paused"));
+    let undrain = OperationKind::Undrain { slot: Slot("n1".into()) };
     assert!(refusal(world.act(request(undrain))).detail.contains("not being drained"));
 }
 
@@ -152,7 +160,7 @@ fn a_successor_that_dies_before_its_first_commit_gives_the_partition_back_to_the
     let epoch = world.entry(0).epoch;
     let plan = world.plan();
     world.commit(plan);
-    // It works on under its own epoch until the successor is ready.
+    // The old active keeps working in its own epoch until the successor is ready.
     let old = world.replica(from, 0);
     (old.role, old.epoch) = (Role::Active, epoch);
     world.die(to, Cause::ProcessDead);
@@ -181,7 +189,7 @@ fn a_step_that_cannot_be_done_for_a_minute_is_given_up() {
 }
 
 #[test]
-fn a_need_that_comes_and_goes_is_told_once_in_the_window() {
+fn an_intermittent_withheld_failover_is_recorded_once_per_window() {
     let mut world = World::settled(3, 1, 2);
     let active = world.active(0);
     world.act(pause(None)).unwrap();
@@ -249,14 +257,16 @@ fn a_node_that_is_never_promoted_is_taken_where_an_operator_allows_it() {
     let other = 3 - world.active(0);
     world.nodes.get_mut(&NodeId(other)).unwrap().nofailover = true;
     assert_eq!(refusal(world.act(failover())).partitions[0].candidates[0].reason.as_deref(), Some("nofailover"));
-    let act = Act::Failover { which: Which::All, to: None, allow_cold: false, allow_nofailover: true };
+    let act =
+        OperationKind::Failover { which: PartitionSelector::All, to: None, allow_cold: false, allow_nofailover: true };
     world.act(request(act)).unwrap();
     assert_eq!(orders(&world.plan())[0].target, NodeId(other));
 }
 
-/// Whatever happens: no automatic act while the cluster is paused, and a decision for each partition without an active.
+/// Under random faults, a paused cluster makes no automatic change and records a decision for each partition without an
+/// active.
 #[test]
-fn while_paused_nothing_is_done_that_nobody_asked_for() {
+fn a_pause_blocks_all_automatic_changes() {
     for seed in 0..200_u64 {
         let mut dice = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         let mut roll = |below: u64| {
@@ -266,7 +276,7 @@ fn while_paused_nothing_is_done_that_nobody_asked_for() {
             dice % below
         };
         let mut world = World::settled(4, 8, 1);
-        world.act(request(Act::Pause { partition: None, for_ms: 24 * HOUR_MS })).unwrap();
+        world.act(request(OperationKind::Pause { partition: None, for_ms: 24 * HOUR_MS })).unwrap();
         for _ in 0..20 {
             let id = 1 + roll(4);
             match roll(6) {
@@ -293,13 +303,13 @@ fn while_paused_nothing_is_done_that_nobody_asked_for() {
 #[test]
 fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
     let mut world = World::settled(3, 6, 2);
-    let act = |id: u64| request(Act::Drain { slot: Slot(format!("n{id}")), evacuate: false });
+    let act = |id: u64| request(OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false });
     let (first, second) = (world.act(act(2)).unwrap(), world.act(act(3)).unwrap());
     let get = |world: &World, id| world.state.operations.get(id).unwrap().clone();
     let waits = get(&world, second).detail.unwrap();
     assert!(waits.contains("n2 is being drained by alice") && waits.contains("hotspare undrain n2"), "{waits}");
     let held: Vec<String> = (0..6).filter(|p| world.active(*p) == 2).map(|p| p.to_string()).collect();
-    let shown = |world: &World, id| world.state.shown(&get(world, id)).detail;
+    let shown = |world: &World, id| world.state.with_progress(&get(world, id)).detail;
     assert_eq!(
         shown(&world, first).as_deref(),
         Some(format!("waits: n2 still works on partitions {}", held.join(", ")).as_str())
@@ -309,7 +319,7 @@ fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
     assert_eq!(shown(&world, first), None);
     assert_eq!((get(&world, first).state, world.loads()[1]), (OperationState::Done, 0));
     assert!(get(&world, second).is_running() && world.loads()[2] > 0, "until the first takes part again");
-    world.act(request(Act::Undrain { slot: Slot("n2".into()) })).unwrap();
+    world.act(request(OperationKind::Undrain { slot: Slot("n2".into()) })).unwrap();
     world.settle();
     assert_eq!((get(&world, second).state, world.loads()[2]), (OperationState::Done, 0));
     assert_eq!(get(&world, second).detail, None);
@@ -318,7 +328,7 @@ fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
 #[test]
 fn an_evacuated_node_loses_its_replicas_once_others_have_them() {
     let mut world = World::settled(4, 4, 1);
-    let act = Act::Drain { slot: Slot("n4".into()), evacuate: true };
+    let act = OperationKind::Drain { slot: Slot("n4".into()), evacuate: true };
     let id = world.act(request(act)).unwrap();
     world.settle();
     assert!(world.state.partitions.values().all(|p| p.active != Some(NodeId(4)) && !p.standbys.contains(&NodeId(4))));
@@ -331,7 +341,7 @@ fn a_drain_that_would_leave_a_partition_without_an_active_is_refused() {
     let mut world = World::settled(2, 2, 1);
     let active = world.active(0);
     world.replica(3 - active, 0).role = Role::Restoring;
-    let act = Act::Drain { slot: Slot(format!("n{active}")), evacuate: false };
+    let act = OperationKind::Drain { slot: Slot(format!("n{active}")), evacuate: false };
     assert!(refusal(world.act(request(act))).detail.contains("no node can take partition 0"));
 }
 
@@ -354,13 +364,13 @@ fn a_cluster_that_only_observes_records_what_it_would_do_and_does_what_is_asked(
     assert_ne!(world.active(0), active, "an operator may");
 }
 
-fn drill(request_id: &str) -> ActRequest {
-    let act = Act::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 };
-    ActRequest { request_id: Some(request_id.into()), ..request(act) }
+fn drill(request_id: &str) -> OperationRequest {
+    let act = OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 };
+    OperationRequest { request_id: Some(request_id.into()), ..request(act) }
 }
 
 #[test]
-fn one_drill_goes_on_at_a_time_as_long_as_somebody_asks_for_it_and_then_it_ends_unknown() {
+fn a_drill_is_exclusive_until_its_lease_expires() {
     let mut world = World::settled(3, 2, 2);
     let id = world.act(drill("r1")).unwrap();
     let refused = refusal(world.act(drill("r2")));
@@ -368,18 +378,18 @@ fn one_drill_goes_on_at_a_time_as_long_as_somebody_asks_for_it_and_then_it_ends_
     let until = |world: &World| world.state.operations.get(id).unwrap().until.unwrap();
     let first = until(&world);
     assert_eq!(first, world.wall.after(30_000));
-    // The same request again keeps it.
+    // Repeating the request renews the lease.
     world.wall = world.wall.after(20_000);
     let again = Command::Begin { request: Box::new(drill("r1")), steps: Vec::new(), at: world.wall };
-    assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Event::Begun(id)]);
+    assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Effect::Begun(id)]);
     assert_eq!(until(&world), world.wall.after(30_000));
-    // What happens meanwhile is a part of it.
+    // A failover during the drill is attributed to the drill.
     let active = world.active(0);
     world.die(active, Cause::ProcessDead);
     let plan = world.plan();
     world.commit(plan);
     assert_eq!(world.state.history.events.back().unwrap().operation, Some(id));
-    // Nobody asks any more.
+    // Let the lease expire.
     world.wall = world.wall.after(30_001);
     let plan = world.plan();
     world.commit(plan);
@@ -388,7 +398,7 @@ fn one_drill_goes_on_at_a_time_as_long_as_somebody_asks_for_it_and_then_it_ends_
     assert!(operation.detail.as_deref().unwrap().starts_with("unknown"), "{operation:?}");
     let totals = &world.state.history.totals.drills;
     assert_eq!((totals.ended["kill/unknown"], totals.last["kill"]), (1, world.wall));
-    assert!(world.state.drill().is_none());
+    assert!(world.state.running_drill().is_none());
 }
 
 #[test]
@@ -397,7 +407,7 @@ fn a_drill_ends_once_with_its_verdicts() {
     let id = world.act(drill("r1")).unwrap();
     let finish = |verdict| {
         let verdicts = [("kill".to_owned(), verdict)].into();
-        request(Act::FinishDrill { drill: id, verdicts, detail: "median 43 ms".into() })
+        request(OperationKind::FinishDrill { drill: id, verdicts, detail: "median 43 ms".into() })
     };
     assert_eq!(world.act(finish(crate::drill::Verdict::Pass)).unwrap(), id);
     assert_eq!(world.act(finish(crate::drill::Verdict::Fail)).unwrap(), id, "asked again it changes nothing");
@@ -407,13 +417,13 @@ fn a_drill_ends_once_with_its_verdicts() {
     world.act(drill("r2")).unwrap();
 }
 
-fn configure() -> ActRequest {
-    request(Act::Configure { settings: "{}".into(), before: None })
+fn configure() -> OperationRequest {
+    request(OperationKind::Configure { settings: "{}".into(), before: None })
 }
 
 #[test]
-fn a_cluster_that_an_older_program_may_return_to_takes_no_act_that_it_does_not_know() {
-    let drill = || request(Act::Drill { scenarios: vec!["kill".into()], for_ms: 1_000 });
+fn new_operations_are_refused_until_the_upgrade_is_finalized() {
+    let drill = || request(OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 1_000 });
     let mut world = World::settled(3, 2, 2);
     world.state.format_level = 3;
     for act in [configure(), drill()] {
@@ -426,7 +436,7 @@ fn a_cluster_that_an_older_program_may_return_to_takes_no_act_that_it_does_not_k
 }
 
 #[test]
-fn what_the_actives_are_asked_goes_on_with_those_that_come_after_them() {
+fn tasks_survive_a_failover() {
     let mut world = World::settled(3, 2, 2);
     let id = world.act(configure()).unwrap();
     assert!(refusal(world.act(configure())).detail.contains("configure by alice goes on as op-"));
@@ -446,19 +456,19 @@ fn what_the_actives_are_asked_goes_on_with_those_that_come_after_them() {
     assert_eq!(asked(&world), [PartitionId(1)], "its next active does it");
     world.apply(ended(1, true));
     assert_eq!(world.state.operations.get(id).unwrap().state, OperationState::Done);
-    assert_eq!(world.state.apply(99, ended(1, true), 10), vec![crate::state::Event::Ignored("no such task waits")]);
+    assert_eq!(world.state.apply(99, ended(1, true), 10), vec![crate::state::Effect::Ignored("no such task waits")]);
 }
 
 #[test]
-fn input_is_begun_anew_only_where_a_partition_stands_still_for_it_and_the_history_says_what_was_lost() {
-    let restart = |which| request(Act::RestartInput { which, from: InputPlace::Start });
+fn only_blocked_partitions_restart_their_input() {
+    let restart = |which| request(OperationKind::RestartInput { which, from: InputPosition::Start });
     let mut world = World::settled(3, 2, 2);
-    assert!(refusal(world.act(restart(Which::All))).detail.contains("no partition stands still"));
+    assert!(refusal(world.act(restart(PartitionSelector::All))).detail.contains("no partition stands still"));
     let active = world.active(1);
     world.replica(active, 1).barred = true;
-    let zero = Which::Partitions(vec![PartitionId(0)]);
+    let zero = PartitionSelector::Partitions(vec![PartitionId(0)]);
     assert!(refusal(world.act(restart(zero))).detail.contains("partition 0 does not stand still"));
-    let id = world.act(restart(Which::All)).unwrap();
+    let id = world.act(restart(PartitionSelector::All)).unwrap();
     let (partition, detail) = (PartitionId(1), "250 input records were deleted unread".to_owned());
     assert_eq!(world.state.operations.tasks().into_keys().collect::<Vec<_>>(), [partition]);
     world.apply(Command::TaskEnded {
@@ -476,7 +486,7 @@ fn input_is_begun_anew_only_where_a_partition_stands_still_for_it_and_the_histor
 fn adopted_partitions_get_an_active_and_standbys_and_the_others_stay() {
     let mut world = World::settled(3, 2, 1);
     let before = [world.entry(0).clone(), world.entry(1).clone()];
-    let adopt = |count| request(Act::AdoptPartitions { count });
+    let adopt = |count| request(OperationKind::AdoptPartitions { count });
     assert!(refusal(world.act(adopt(2))).detail.contains("2 partitions already"));
     world.act(adopt(4)).unwrap();
     world.settle();

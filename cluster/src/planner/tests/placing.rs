@@ -113,8 +113,8 @@ fn a_standby_that_is_no_node_any_more_is_replaced() {
     assert!(standbys.len() == 2 && standbys.iter().all(|id| world.state.nodes.contains_key(id)), "{standbys:?}");
 }
 
-/// Lets time pass calmly until nothing is to be done any more, and gives the number of moves.
-fn calm_down(world: &mut World) -> usize {
+/// Runs the planner until the cluster is balanced, and returns the number of moves.
+fn rebalance_fully(world: &mut World) -> usize {
     world.pass(world.settings.rebalance_after);
     let mut moves = 0;
     for _ in 0..100 {
@@ -130,9 +130,9 @@ fn calm_down(world: &mut World) -> usize {
 }
 
 #[test]
-fn actives_are_spread_by_what_they_have_to_read_too_and_come_to_rest() {
+fn rebalancing_weighs_reading_rates_and_converges() {
     let mut world = World::settled(2, 6, 1);
-    assert_eq!((calm_down(&mut world), world.loads()), (0, vec![3, 3]));
+    assert_eq!((rebalance_fully(&mut world), world.loads()), (0, vec![3, 3]));
     let (one, other): (Vec<u32>, Vec<u32>) = (0..6).partition(|partition| world.active(*partition) == 1);
     let readings = |world: &mut World, partition: u32, per_s: u64| {
         for node in 1..=2 {
@@ -145,13 +145,13 @@ fn actives_are_spread_by_what_they_have_to_read_too_and_come_to_rest() {
     for partition in other {
         readings(&mut world, partition, 1_000);
     }
-    let moves = calm_down(&mut world);
+    let moves = rebalance_fully(&mut world);
     let busy = (0..6).filter(|p| world.replica(1, *p).readings_per_s == 9_000 && world.active(*p) == 1).count();
     assert!((1..=3).contains(&moves) && (1..=2).contains(&busy), "{moves} moves, {busy} busy ones on node 1");
-    // Little is to be read: then only their number counts.
+    // At low reading rates, only the number of partitions matters.
     let mut world = World::settled(2, 6, 1);
     (0..6).filter(|p| world.active(*p) == 1).collect::<Vec<_>>().into_iter().for_each(|p| readings(&mut world, p, 40));
-    assert_eq!(calm_down(&mut world), 0);
+    assert_eq!(rebalance_fully(&mut world), 0);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn actives_live_on_preferred_nodes_and_return_there_when_all_is_calm() {
     }
     world.settle();
     assert_eq!(world.loads(), [0, 2, 2]);
-    // Who is preferred and warm goes before who is a little further.
+    // A warm preferred node wins over a node with a slightly higher offset.
     let partition = (0..4).find(|partition| world.active(*partition) == 2).unwrap();
     world.replica(1, partition).applied = Offset(120);
     world.die(2, Cause::ProcessDead);
@@ -178,6 +178,6 @@ fn actives_live_on_preferred_nodes_and_return_there_when_all_is_calm() {
     world.settle();
     assert_eq!(world.loads(), [4, 0, 0], "one that is not warm is not preferred");
     (0..4).for_each(|partition| world.replica(2, partition).lag_ms = 0);
-    calm_down(&mut world);
+    rebalance_fully(&mut world);
     assert_eq!(world.loads(), [0, 4, 0]);
 }

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A world whose nodes hear Kafka, and its active of partition 0.
+/// Returns a cluster whose nodes all reach Kafka, and the active of partition 0.
 fn healthy(partitions: u32) -> (World, u64) {
     let mut world = World::settled(3, partitions, 1);
     for sim in world.nodes.values_mut() {
@@ -36,7 +36,7 @@ fn an_active_whose_loop_does_not_turn_is_replaced_as_stuck_with_the_time_it_stoo
 }
 
 #[test]
-fn input_that_waits_while_others_commit_is_a_stall_and_where_nobody_commits_it_is_kafkas() {
+fn waiting_input_is_a_stall_only_if_other_actives_commit() {
     let (mut world, active) = healthy(2);
     world.replica(active, 0).waiting_ms = 2_999;
     assert_eq!(failover_of(&world, 0), None, "a leader that has moved waits for its followers");
@@ -61,7 +61,7 @@ fn an_active_that_waits_as_long_as_the_others_did_of_late_is_not_replaced() {
     let others = [(world.active(1), 1), (world.active(2), 2)];
     world.replica(active, 0).waiting_ms = 3_200;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
-    // A broker that starves lets the one commit now and the other later: they commit, but slowly.
+    // An overloaded broker makes all actives commit slowly.
     for (node, partition) in others {
         world.replica(node, partition).waited_ms = 1_100;
     }
@@ -101,7 +101,7 @@ fn a_node_that_hears_kafka_as_rarely_as_the_others_keeps_its_actives() {
 }
 
 #[test]
-fn a_partition_beside_idle_ones_waits_like_an_only_one() {
+fn idle_partitions_are_not_a_baseline() {
     let (mut world, active) = healthy(2);
     let other = world.active(1);
     (world.replica(other, 1).commit_age_ms, world.replica(other, 1).waited_ms) = (Some(60_000), 0);
@@ -112,7 +112,7 @@ fn a_partition_beside_idle_ones_waits_like_an_only_one() {
 }
 
 #[test]
-fn beside_actives_that_were_fenced_a_partition_is_not_alone() {
+fn fenced_actives_count_towards_the_baseline() {
     let (mut world, active) = healthy(2);
     let other = world.active(1);
     world.replica(active, 0).waiting_ms = 13_000;
@@ -167,7 +167,7 @@ fn a_stuck_active_without_a_standby_stays_and_the_decision_is_recorded() {
 }
 
 #[test]
-fn the_cause_of_a_silence_is_told_by_who_sees_more_of_the_node() {
+fn evidence_from_peers_refines_the_cause_of_a_silence() {
     let cases = [
         (None, Some(150), "cut_off_from_peers"),
         (Some("accepts_connections"), Some(150), "frozen"),

@@ -1,4 +1,4 @@
-//! Any requests in any order: what was committed is seen, until compaction replaces it, and nothing else is.
+//! For any order of requests, readers see exactly the committed records that compaction has not replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,21 +39,21 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..300)
 }
 
-/// A topic is known by its id, for one that is created anew is another one.
-type Place = (Uuid, i64);
+/// A topic id and an offset. The id distinguishes a recreated topic from the old one.
+type RecordPosition = (Uuid, i64);
 type Written = (Vec<u8>, Option<Vec<u8>>);
 
-/// A producer that was once made, and what it knows itself.
+/// The client-side state of a producer.
 #[derive(Debug)]
 struct Client {
     id: usize,
     producer: Producer,
     is_open: bool,
-    written: Vec<(Place, Written)>,
+    written: Vec<(RecordPosition, Written)>,
     sequences: BTreeMap<Uuid, i32>,
 }
 
-/// What a reader has applied of a topic that it follows.
+/// The state of a reader that tails a topic.
 #[derive(Debug, Default)]
 struct Follower {
     topic: Uuid,
@@ -66,7 +66,7 @@ struct Follower {
 struct Run {
     kafka: Kafka,
     clients: Vec<Client>,
-    committed: BTreeMap<Place, Written>,
+    committed: BTreeMap<RecordPosition, Written>,
     followers: [Follower; 2],
     count: u32,
 }
@@ -98,7 +98,7 @@ impl Run {
         self.kafka.describe(TOPICS[topic]).expect("it is there").0
     }
 
-    /// Only the newest producer of an id gets anything done.
+    /// Only the newest producer of a transactional id may succeed.
     fn check_owner(&self, who: usize) {
         let newest = self.clients.iter().rposition(|client| client.id == self.clients[who].id);
         assert_eq!(newest, Some(who), "a fenced producer got something done");
@@ -120,15 +120,15 @@ impl Run {
                 self.kafka.create_topic(TOPICS[topic], 1, config(topic)).expect("it was deleted");
             }
             Step::Add { who, .. } | Step::Produce { who, .. } | Step::End { who, .. } => {
-                // Of the last few: most of them are owners, and some are fenced.
+                // Choose among the newest clients: most are current producers, and some are fenced.
                 if let Some(last) = self.clients.len().checked_sub(1) {
-                    self.ask(last.saturating_sub(who), step);
+                    self.send(last.saturating_sub(who), step);
                 }
             }
         }
     }
 
-    fn ask(&mut self, who: usize, step: &Step) {
+    fn send(&mut self, who: usize, step: &Step) {
         let (id, producer) = (name(self.clients[who].id), self.clients[who].producer);
         match *step {
             Step::Add { topic, .. } if self.kafka.add_partition(&id, producer, TOPICS[topic], 0).is_ok() => {
@@ -220,7 +220,7 @@ impl Run {
         self.follow(topic, &committed);
     }
 
-    /// Who follows has the same values as who reads from the beginning, whatever was compacted.
+    /// A tailing reader ends with the same values as a reader that starts from the beginning, despite compaction.
     fn follow(&mut self, topic: usize, committed: &BTreeMap<i64, Written>) {
         let apply = |values: &mut BTreeMap<Vec<u8>, Vec<u8>>, (key, value): &Written| match value {
             Some(value) => drop(values.insert(key.clone(), value.clone())),
@@ -242,7 +242,7 @@ proptest! {
     #![proptest_config(hotspare_types::testing::cases(256))]
 
     #[test]
-    fn what_is_committed_is_seen_and_nothing_else(steps in steps()) {
+    fn readers_see_exactly_the_committed_records(steps in steps()) {
         let mut run = Run::new();
         for step in &steps {
             run.step(step);

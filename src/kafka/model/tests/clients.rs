@@ -1,4 +1,4 @@
-//! Two nodes on one broker, whose requests and answers get lost.
+//! Two nodes share one broker while requests and responses get lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 use proptest::prelude::*;
 
-use super::super::{Kafka, ModelLog, ModelOptions, Seeded, TopicConfig};
+use super::super::{Kafka, ModelLog, ModelOptions, SeededWorld, TopicConfig};
 use crate::{CommitError, Event, Log, Message, Reader, Topic, TopicNames, Topics as _, Writer};
 
 const P0: PartitionId = PartitionId(0);
 const BEGIN_MS: i64 = 1_800_000_000_000;
 const OURS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
-/// So short that a client sometimes gives up and the broker sometimes ends a transaction.
+/// Short enough that requests and transactions sometimes time out.
 const TIMEOUT: Duration = Duration::from_millis(50);
 
 fn node(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> ModelLog {
@@ -29,7 +29,7 @@ fn node(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> ModelLog
         transaction_timeout: TIMEOUT,
         operation_timeout: TIMEOUT,
     };
-    ModelLog::new(Arc::clone(kafka), Arc::new(Seeded::new(seed, trouble_permille, BEGIN_MS)), options)
+    ModelLog::new(Arc::clone(kafka), Arc::new(SeededWorld::new(seed, trouble_permille, BEGIN_MS)), options)
 }
 
 fn broker() -> Arc<Mutex<Kafka>> {
@@ -45,7 +45,7 @@ fn message(topic: Topic, value: &str) -> Message<'_> {
     Message { topic, key: Some(b"k"), value: Some(value.as_bytes()), headers: &[] }
 }
 
-/// Reads to the end that it is told.
+/// Reads until the reader reports the end.
 fn read(reader: &mut dyn Reader) -> (Vec<String>, Offset) {
     let (mut values, mut end) = (Vec::new(), None);
     for _ in 0..10_000 {
@@ -70,7 +70,6 @@ fn read_all(log: &ModelLog, topic: Topic) -> Vec<String> {
     read(&mut *reader).0
 }
 
-/// How the attempts to write something ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Committed,
@@ -78,8 +77,8 @@ enum Outcome {
     Unknown,
 }
 
-/// Nodes fence and write by turns, never trusting a writer that failed; gives how often each way a transaction ended, and what
-/// is in the changelog.
+/// Nodes take turns to fence and write, and discard failed writers. Returns the count of each outcome and the
+/// changelog's values.
 fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3], Vec<String>) {
     let kafka = broker();
     let nodes = [node(&kafka, seed, trouble_permille), node(&kafka, seed + 1, trouble_permille)];
@@ -87,7 +86,7 @@ fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3]
     let (mut owner, mut outcomes) = (None, BTreeMap::new());
     for (number, (who, fences)) in turns.iter().enumerate() {
         if *fences || writers[*who].is_none() {
-            // A fence that failed may have taken effect or not, so who had it before may still commit.
+            // A failed fence may not have taken effect, so the previous writer may still commit.
             writers[*who] = None;
             if let Ok(fenced) = nodes[*who].fence(P0) {
                 writers[*who] = Some(fenced.writer);
@@ -133,7 +132,7 @@ proptest! {
     #![proptest_config(hotspare_types::testing::cases(128))]
 
     #[test]
-    fn a_transaction_is_whole_and_there_once_whatever_gets_lost(
+    fn transactions_are_atomic_and_exactly_once_despite_losses(
         seed in any::<u64>().prop_map(|seed| seed >> 1),
         trouble_permille in 0..600_u32,
         turns in prop::collection::vec((0..2_usize, prop::bool::weighted(0.1)), 1..60),
@@ -143,7 +142,7 @@ proptest! {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_course() {
+fn the_same_seed_gives_the_same_run() {
     let turns: Vec<_> = (0..200).map(|turn| (turn / 7 % 2, turn % 13 == 0)).collect();
     let (ended, changelog) = run(7, 500, &turns);
     assert!(ended.iter().all(|count| *count > 0), "every way to end is met: {ended:?}");
@@ -152,7 +151,7 @@ fn the_same_seed_gives_the_same_course() {
 }
 
 #[test]
-fn a_broker_that_answers_nobody_is_waited_for_and_then_told() {
+fn an_unavailable_broker_is_retried_and_then_reported() {
     let kafka = broker();
     let log = node(&kafka, 0, 0);
     let mut writer = log.fence(P0).expect("fenced").writer;

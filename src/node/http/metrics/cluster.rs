@@ -9,17 +9,17 @@ use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 
 use super::family::{Page, combinations};
-use super::{Facts, count, flag, number, seconds};
+use super::{ScrapeInput, count, flag, number, seconds};
 use crate::http::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 
-/// Kind and reason of every event that there can be, so that each series is there before the first one.
+/// All valid pairs of event kind and reason, so that each series exists before its first event.
 fn kinds_and_reasons() -> impl Iterator<Item = [&'static str; 2]> {
     let failovers = FAILOVER_REASONS.map(|reason| ["failover", reason]);
     failovers.into_iter().chain(SWITCHOVER_REASONS.map(|reason| ["switchover", reason]))
 }
 
-/// What this node knows of Raft and its peers.
-pub(super) fn raft(page: &mut Page, facts: &Facts<'_>) {
+/// Exports this node's Raft and peer metrics.
+pub(super) fn raft(page: &mut Page, facts: &ScrapeInput<'_>) {
     let (view, meters) = (facts.view, &facts.view.meters);
     page.one(&all::RAFT_IS_LEADER, Some(flag(view.is_leader)));
     page.one(&all::RAFT_HAS_LEADER, Some(flag(has_quorum(view))));
@@ -61,30 +61,30 @@ pub(super) fn incidents(page: &mut Page, view: &View) {
     });
 }
 
-/// Counters whose keys are the labels' values, with slashes between.
+/// Exports counters from a map whose keys are slash-separated label values.
 fn counted(page: &mut Page, metric: &Metric, counts: &BTreeMap<String, u64>) {
     page.fill(metric, |series| {
-        series.begin();
+        series.init_zeros();
         for (key, count) in counts {
             series.add(&key.split('/').collect::<Vec<_>>(), number(*count));
         }
     });
 }
 
-/// Nodes and partitions, exported by the Raft leader alone while a quorum answers it.
-pub(super) fn planner(page: &mut Page, facts: &Facts<'_>) {
+/// Exports the node and partition metrics, but only on a Raft leader with a quorum.
+pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     let (view, status) = (facts.view, facts.status);
     if !view.is_leader || !has_quorum(view) {
         return;
     }
     page.fill(&all::NODES, |series| {
-        series.begin();
+        series.init_zeros();
         for node in &view.nodes {
             let state = match node.state {
                 Liveness::Live if node.draining => "draining",
                 Liveness::Live => "live",
                 Liveness::Suspect => "suspect",
-                // One that never came must raise the same alert as one that is gone.
+                // A node that never started must raise the same alert as a node that died.
                 Liveness::Dead | Liveness::Stopped | Liveness::Unknown => "dead",
             };
             series.add(&[state], 1.0);
@@ -92,7 +92,7 @@ pub(super) fn planner(page: &mut Page, facts: &Facts<'_>) {
         series.add(&["removed"], count(view.tombstones.len()));
     });
     page.fill(&all::PARTITIONS, |series| {
-        series.begin();
+        series.init_zeros();
         for partition in &status.partitions {
             let state = match partition.state {
                 PartitionState::Active => "active",
@@ -130,7 +130,7 @@ pub(super) fn planner(page: &mut Page, facts: &Facts<'_>) {
     });
 }
 
-/// What follows from the replicated history; every node that knows it exports the same.
+/// Exports the metrics derived from the replicated history, which are equal on all nodes.
 pub(super) fn history(page: &mut Page, view: &View) {
     let totals = &view.totals;
     page.fill(&all::FAILOVERS, |series| {
@@ -169,14 +169,14 @@ pub(super) fn history(page: &mut Page, view: &View) {
         });
     });
     page.fill(&all::UNAVAILABLE, |series| {
-        series.begin();
+        series.init_zeros();
         for (key, times) in totals.durations.iter().filter(|(key, _)| is_change(key)) {
             series.add(&[key.split('/').next().unwrap_or_default()], times.sum());
         }
     });
 }
 
-/// The first active of a partition is no change of it.
+/// A partition's initial promotion does not count as a change of its active.
 fn is_change(key: &str) -> bool {
     !key.starts_with("initial")
 }

@@ -1,23 +1,22 @@
-//! Metric families built from values that are known elsewhere, in the text format of Prometheus. Written at once, without the
-//! `prometheus` crate's families between: of 96 partitions there are thousands of series, and making labels of each of
-//! them took most of the time of a scrape.
+//! Writes metric families in the Prometheus text format. It bypasses the `prometheus` crate's types, because allocating
+//! their labels for the thousands of series of 96 partitions dominated the scrape time.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use hotspare_types::metrics::{Histogram, Kind, Label, Metric, Tally};
+use hotspare_types::metrics::{Histogram, Kind, Label, Metric, MetricValues};
 use prometheus::proto::{LabelPair, MetricFamily};
 
-/// Label that is left out where one series a partition is too many.
+/// The label that is dropped with `metrics.per_partition = false`.
 const PARTITION: &str = "partition";
 
 /// All families of a scrape.
 pub(super) struct Page {
     common: [(&'static str, String); 2],
-    /// The same as they stand in the text.
+    /// The common labels, already rendered.
     common_text: String,
     per_partition: bool,
-    /// The text of each, by name.
+    /// The rendered families, by metric name.
     families: BTreeMap<&'static str, String>,
 }
 
@@ -25,12 +24,12 @@ pub(super) struct Page {
 pub(super) struct Series<'a> {
     metric: &'a Metric,
     per_partition: bool,
-    /// By the text of their labels.
+    /// Values keyed by their rendered labels.
     values: BTreeMap<String, f64>,
 }
 
 impl Series<'_> {
-    /// Adds a series, or to it; the values of the labels in the order of the catalogue.
+    /// Adds a series, or merges the value into an existing one. Label values are in catalogue order.
     pub(super) fn add(&mut self, labels: &[&str], value: f64) {
         let labels = labels_text(self.metric, self.per_partition, labels.iter().copied());
         let is_max = self.metric.kind == Kind::Gauge;
@@ -38,8 +37,8 @@ impl Series<'_> {
         self.values.entry(labels).and_modify(merge).or_insert(value);
     }
 
-    /// Adds a series of 0 for all values that the labels can have, where all are known.
-    pub(super) fn begin(&mut self) {
+    /// Adds a zero series for every combination of label values, if the catalogue lists them all.
+    pub(super) fn init_zeros(&mut self) {
         for labels in combinations(self.metric.labels) {
             self.add(&labels, 0.0);
         }
@@ -85,7 +84,7 @@ fn put_value(text: &mut String, value: f64) {
     text.push('\n');
 }
 
-/// All combinations of the values of labels; none if a label's are not known.
+/// All combinations of label values; empty if any label has no fixed set of values.
 pub(super) fn combinations(labels: &'static [Label]) -> Vec<Vec<&'static str>> {
     labels.iter().fold(vec![Vec::new()], |before, label| {
         let with = |begin: &Vec<&'static str>| {
@@ -97,7 +96,7 @@ pub(super) fn combinations(labels: &'static [Label]) -> Vec<Vec<&'static str>> {
 }
 
 impl Page {
-    /// An empty page; the two labels stand on each series.
+    /// An empty page that adds the labels `cluster` and `slot` to every series.
     pub(super) fn new(cluster: &str, slot: &str, per_partition: bool) -> Self {
         let common = [("cluster", cluster.to_owned()), ("slot", slot.to_owned())];
         let mut common_text = String::new();
@@ -108,7 +107,7 @@ impl Page {
         Self { common, common_text, per_partition, families: BTreeMap::new() }
     }
 
-    /// A family of gauges or counters; left out without series.
+    /// Adds a gauge or counter family, unless it has no series.
     pub(super) fn fill(&mut self, metric: &Metric, fill: impl FnOnce(&mut Series<'_>)) {
         let mut series = Series { metric, per_partition: self.per_partition, values: BTreeMap::new() };
         fill(&mut series);
@@ -123,7 +122,7 @@ impl Page {
         self.families.insert(metric.name, text);
     }
 
-    /// A family of one gauge.
+    /// Adds a metric without labels, if it has a value.
     pub(super) fn one(&mut self, metric: &Metric, value: Option<f64>) {
         self.fill(metric, |series| {
             if let Some(value) = value {
@@ -132,7 +131,7 @@ impl Page {
         });
     }
 
-    /// A family of histograms with the values of their labels; left out without any.
+    /// Adds a histogram family, unless it has no series.
     pub(super) fn histograms<'h>(
         &mut self,
         metric: &Metric,
@@ -173,8 +172,8 @@ impl Page {
         }
     }
 
-    /// A family of what threads have counted; 0 for all known values of the labels where nothing was.
-    pub(super) fn tally(&mut self, metric: &Metric, tally: &Tally) {
+    /// Adds a family from the registry, with zeros for the known label values that were never recorded.
+    pub(super) fn add_recorded(&mut self, metric: &Metric, tally: &MetricValues) {
         if matches!(metric.kind, Kind::Histogram(_)) {
             let none = Histogram::default();
             let begin = combinations(metric.labels).into_iter();
@@ -185,7 +184,7 @@ impl Page {
             self.histograms(metric, all.into_iter());
         } else {
             self.fill(metric, |series| {
-                series.begin();
+                series.init_zeros();
                 for (labels, value) in tally.values.get(metric.name).into_iter().flatten() {
                     let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
                     series.add(&labels, *value);
@@ -194,8 +193,8 @@ impl Page {
         }
     }
 
-    /// Puts the two labels on families that are made elsewhere.
-    pub(super) fn put_labels_on(&self, families: &mut [MetricFamily]) {
+    /// Adds the common labels to families from the `prometheus` crate.
+    pub(super) fn add_common_labels(&self, families: &mut [MetricFamily]) {
         for family in families {
             for sample in family.mut_metric() {
                 let pairs = self.common.iter().map(|(name, value)| {
@@ -209,14 +208,14 @@ impl Page {
         }
     }
 
-    /// The families by name.
-    pub(super) fn put(self, text: &mut String) {
+    /// Appends all families, sorted by name.
+    pub(super) fn write_to(self, text: &mut String) {
         text.reserve(self.families.values().map(String::len).sum());
         self.families.values().for_each(|family| text.push_str(family));
     }
 }
 
-/// What stands before the samples of a family.
+/// The `HELP` and `TYPE` lines of a family.
 fn head(metric: &Metric, kind: &str) -> String {
     let name = metric.name;
     let mut text = format!("# HELP hotspare_{name} ");
@@ -230,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_a_meaning_in_the_format_is_escaped() {
+    fn special_characters_are_escaped() {
         const ODD: Metric = Metric {
             name: "odd",
             kind: Kind::Gauge,
@@ -240,7 +239,7 @@ mod tests {
         };
         let (mut page, mut text) = (Page::new("a\"b", "s", true), String::new());
         page.fill(&ODD, |series| series.add(&["x\\y\nz\"w"], f64::INFINITY));
-        page.put(&mut text);
+        page.write_to(&mut text);
         let expected = "# HELP hotspare_odd A \"back\\\\slash\".\n# TYPE hotspare_odd gauge\n\
                         hotspare_odd{cluster=\"a\\\"b\",slot=\"s\",topic=\"x\\\\y\\nz\\\"w\"} +Inf\n";
         assert_eq!(text, expected);

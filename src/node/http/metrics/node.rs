@@ -1,4 +1,4 @@
-//! Metrics of this process and of what surrounds it.
+//! Metrics of this process, its configuration and its Kafka clients.
 
 use hotspare_cluster::Liveness;
 use hotspare_types::invariants;
@@ -6,10 +6,9 @@ use hotspare_types::metrics::catalogue as all;
 use prometheus::proto::MetricFamily;
 
 use super::family::Page;
-use super::{Facts, count, flag, number};
+use super::{ScrapeInput, count, flag, number};
 
-/// All of them.
-pub(super) fn all(page: &mut Page, facts: &Facts<'_>) {
+pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
     identity(page, facts);
     page.one(&all::KAFKA_LAST_CONTACT, Some(facts.timestamp(facts.kafka_age)));
     page.one(&all::RUNTIME_TICK_AGE, Some(facts.tick_age.as_secs_f64()));
@@ -36,11 +35,11 @@ pub(super) fn all(page: &mut Page, facts: &Facts<'_>) {
         &all::HTTP_REQUESTS,
         &all::HTTP_REQUEST_SECONDS,
     ] {
-        page.tally(metric, facts.tally);
+        page.add_recorded(metric, facts.tally);
     }
 }
 
-fn identity(page: &mut Page, facts: &Facts<'_>) {
+fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
     let (view, settings) = (facts.view, facts.settings);
     let commit = option_env!("HOTSPARE_COMMIT").unwrap_or("unknown");
     page.fill(&all::BUILD_INFO, |series| series.add(&[env!("CARGO_PKG_VERSION"), commit], 1.0));
@@ -62,7 +61,7 @@ fn identity(page: &mut Page, facts: &Facts<'_>) {
     page.one(&all::NODE_NOFAILOVER, Some(flag(settings.nofailover)));
 }
 
-/// What the system tells of the process.
+/// The standard `process_*` metrics.
 #[cfg(target_os = "linux")]
 pub(super) fn process() -> Vec<MetricFamily> {
     use prometheus::core::Collector as _;
@@ -70,7 +69,7 @@ pub(super) fn process() -> Vec<MetricFamily> {
     ProcessCollector::for_self().collect()
 }
 
-/// The system's own way to tell of a process is known for Linux only.
+/// The `process_*` metrics are available only on Linux.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn process() -> Vec<MetricFamily> {
     Vec::new()

@@ -6,7 +6,7 @@ use hotspare_types::metrics::{Metric, catalogue as all};
 use hotspare_windows::changelog::Progress;
 
 use super::family::Page;
-use super::{Facts, count, flag, number, seconds, signed};
+use super::{ScrapeInput, count, flag, number, seconds, signed};
 use crate::http::readiness::lag_of;
 
 const ROLES: [(&str, Role); 6] = [
@@ -18,8 +18,7 @@ const ROLES: [(&str, Role); 6] = [
     ("divergent", Role::Divergent),
 ];
 
-/// All of them.
-pub(super) fn all(page: &mut Page, facts: &Facts<'_>) {
+pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
     roles(page, facts);
     positions(page, facts);
     state(page, facts);
@@ -27,7 +26,7 @@ pub(super) fn all(page: &mut Page, facts: &Facts<'_>) {
     outcomes(page, facts);
 }
 
-fn each(page: &mut Page, facts: &Facts<'_>, metric: &Metric, value: impl Fn(&ReplicaStatus) -> Option<f64>) {
+fn each(page: &mut Page, facts: &ScrapeInput<'_>, metric: &Metric, value: impl Fn(&ReplicaStatus) -> Option<f64>) {
     page.fill(metric, |series| {
         for (partition, status) in facts.replicas {
             if let Some(value) = value(status) {
@@ -37,12 +36,12 @@ fn each(page: &mut Page, facts: &Facts<'_>, metric: &Metric, value: impl Fn(&Rep
     });
 }
 
-/// A replica that restores tells nothing from progress records: a rebuild must not look like a reset of counters.
-fn known(status: &ReplicaStatus) -> Option<&Progress> {
+/// Hides the progress of a restoring replica, so that a rebuild does not look like a counter reset.
+fn exported_progress(status: &ReplicaStatus) -> Option<&Progress> {
     status.progress.as_ref().filter(|_| status.role != Role::Restoring)
 }
 
-fn roles(page: &mut Page, facts: &Facts<'_>) {
+fn roles(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.fill(&all::REPLICA_ROLE, |series| {
         for (partition, status) in facts.replicas {
             for (name, role) in ROLES {
@@ -76,7 +75,7 @@ fn roles(page: &mut Page, facts: &Facts<'_>) {
     });
 }
 
-fn positions(page: &mut Page, facts: &Facts<'_>) {
+fn positions(page: &mut Page, facts: &ScrapeInput<'_>) {
     each(page, facts, &all::CHANGELOG_APPLIED, |status| Some(signed(status.applied.0)));
     each(page, facts, &all::CHANGELOG_LSO, |status| Some(signed(status.lso.0)));
     let lag =
@@ -97,7 +96,7 @@ fn positions(page: &mut Page, facts: &Facts<'_>) {
     });
 }
 
-fn state(page: &mut Page, facts: &Facts<'_>) {
+fn state(page: &mut Page, facts: &ScrapeInput<'_>) {
     let at = |at: Option<std::time::Instant>| at.map(|at| facts.timestamp(facts.now.saturating_duration_since(at)));
     each(page, facts, &all::LAST_APPLIED, |status| at(status.commit_at));
     each(page, facts, &all::LAST_COMMIT, |status| at(status.commit_at.filter(|_| status.role == Role::Active)));
@@ -108,27 +107,27 @@ fn state(page: &mut Page, facts: &Facts<'_>) {
     each(page, facts, &all::CHECKPOINT_BYTES, |status| status.checkpoint_bytes.map(number));
 }
 
-fn progress(page: &mut Page, facts: &Facts<'_>) {
+fn progress(page: &mut Page, facts: &ScrapeInput<'_>) {
     each(page, facts, &all::REPLICA_EPOCH, |status| {
         let is_known = status.role != Role::Restoring && status.epoch.0 > 0;
         is_known.then(|| number(status.epoch.0))
     });
-    each(page, facts, &all::COMMIT_NUMBER, |status| known(status).map(|progress| number(progress.commit)));
+    each(page, facts, &all::COMMIT_NUMBER, |status| exported_progress(status).map(|progress| number(progress.commit)));
     let mut counter = |metric, value: &dyn Fn(&Progress) -> u64| {
-        each(page, facts, metric, |status| known(status).map(|progress| number(value(progress))));
+        each(page, facts, metric, |status| exported_progress(status).map(|progress| number(value(progress))));
     };
     counter(&all::INPUT_RECORDS, &|progress| progress.counters.records);
     counter(&all::INPUT_LOST, &|progress| progress.counters.lost);
     counter(&all::WINDOWS_FINAL, &|progress| progress.counters.windows_final);
     counter(&all::DEAD_LETTERS, &|progress| progress.counters.dead_letters);
-    each(page, facts, &all::CONSUMED, |status| known(status).map(|_| number(status.consumed)));
+    each(page, facts, &all::CONSUMED, |status| exported_progress(status).map(|_| number(status.consumed)));
     each(page, facts, &all::READINGS_UNACCOUNTED, |status| {
-        known(status).map(|progress| number(status.consumed.abs_diff(progress.counters.consumed())))
+        exported_progress(status).map(|progress| number(status.consumed.abs_diff(progress.counters.consumed())))
     });
 }
 
-fn outcomes(page: &mut Page, facts: &Facts<'_>) {
-    let known = || facts.replicas.iter().filter_map(|(id, status)| Some((id.to_string(), known(status)?)));
+fn outcomes(page: &mut Page, facts: &ScrapeInput<'_>) {
+    let known = || facts.replicas.iter().filter_map(|(id, status)| Some((id.to_string(), exported_progress(status)?)));
     page.fill(&all::READINGS, |series| {
         for (partition, progress) in known() {
             let counters = &progress.counters;

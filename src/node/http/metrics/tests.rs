@@ -15,22 +15,22 @@ use hotspare_types::metrics::{
 use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WallTime};
 use hotspare_validation::drill::Scenario;
 
-use super::{Facts, text};
+use super::{ScrapeInput, text};
 use crate::http::fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view};
-use crate::http::rules::Shown;
+use crate::http::rules::ReportedSettings;
 use crate::http::status::status;
 
-/// What is scraped, with its own parts.
+/// The node state behind a test scrape.
 struct Scene {
     view: View,
     replicas: BTreeMap<PartitionId, ReplicaStatus>,
     meters: Meters,
     history_known: bool,
     per_partition: bool,
-    settings: Shown,
+    settings: ReportedSettings,
 }
 
-/// All lines of hotspare's own, without the labels that stand on each sample.
+/// The `hotspare_*` lines of a scrape, without the common labels `cluster` and `slot`.
 fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
     let now = Instant::now();
     let mut scene = Scene {
@@ -43,13 +43,13 @@ fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
     };
     change(&mut scene);
     let snapshot = snapshot(scene.view.clone());
-    let facts = Facts {
+    let facts = ScrapeInput {
         cluster: "plant-a",
         slot: "hotspare-2",
         view: &scene.view,
         status: &status(&snapshot),
         replicas: &scene.replicas,
-        tally: &scene.meters.tally(),
+        tally: &scene.meters.snapshot(),
         history_known: scene.history_known,
         per_partition: scene.per_partition,
         settings: &scene.settings,
@@ -72,14 +72,14 @@ fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
     own.map(short).collect()
 }
 
-/// The samples alone.
+/// Like `lines`, but without the comment lines.
 fn scrape(change: impl FnOnce(&mut Scene)) -> Vec<String> {
     let mut lines = lines(change);
     lines.retain(|line| !line.starts_with('#'));
     lines
 }
 
-/// A node that has seen everything at least once leads, so that each metric has a series.
+/// Makes the node the leader and records one of every event, so that each metric has a series.
 fn see_everything(scene: &mut Scene) {
     (scene.view.is_leader, scene.view.leader, scene.view.quorum_age_ms) = (true, Some(NodeId(57)), Some(10));
     scene.view.refused_connections.insert("cluster_id".to_owned(), 1);
@@ -96,7 +96,7 @@ fn see_everything(scene: &mut Scene) {
     });
 }
 
-/// One has ended, and one goes on.
+/// Adds completed drills and a running drill.
 fn drill(view: &mut View) {
     let drill = serde_json::json!({
         "id": OperationId(7), "kind": "drill", "scenarios": ["kill"], "for_ms": 60_000, "by": "alice", "reason": "", "request_id": null,
@@ -190,7 +190,7 @@ fn every_invariant_is_there_before_the_first_violation() {
 }
 
 #[test]
-fn what_threads_counted_is_beside_the_zeros_of_what_they_did_not() {
+fn unused_label_values_are_exported_as_zero() {
     let lines = scrape(|scene| {
         scene.meters.count(&COMMITS, &["aborted"]);
         scene.meters.count(&COMMITS, &["aborted"]);
@@ -342,7 +342,7 @@ fn the_leader_says_what_a_failover_would_take_and_who_may_be_stopped() {
     let lines = shown(one_is_cold);
     let killed = value(&lines, r#"hotspare_failover_predicted_seconds{scenario="killed"}"#);
     let silent = value(&lines, r#"hotspare_failover_predicted_seconds{scenario="silent"}"#);
-    // Of the silent one `suspect_after` and a fifth of a heartbeat, not the proof, come before the rest.
+    // Detecting silence takes `suspect_after` plus a fifth of the heartbeat interval.
     assert!(killed > 0.0 && silent - killed > 0.3 && silent - killed < 0.31, "{lines:?}");
     // The other copy of partition 0 is 41 s behind.
     for (target, safe) in [("hotspare-0", 0.0), ("hotspare-1", 1.0), ("hotspare-2", 1.0)] {
@@ -418,7 +418,7 @@ fn without_series_for_each_partition_they_are_summed_or_the_largest_is_shown() {
     assert!(!lines.iter().any(|line| line.contains("partition=")));
 }
 
-/// How many series a Raft leader exports with so many replicas and nodes, all counters in use but those of HTTP.
+/// The number of non-HTTP series that a Raft leader exports when every metric is in use.
 fn series_of(partitions: u32, nodes: u64) -> usize {
     let lines = scrape(|scene| {
         see_everything(scene);
@@ -432,7 +432,7 @@ fn series_of(partitions: u32, nodes: u64) -> usize {
             drills.last.insert(scenario.name().to_owned(), NOW);
         }
         let mut replica = scene.replicas[&PartitionId(1)].clone();
-        // What only an active shows, and what only a standby does.
+        // A standby exports the lag series in addition to the common ones.
         (replica.role, replica.restoring) = (Role::Standby, None);
         scene.replicas = (0..partitions).map(|number| (PartitionId(number), replica.clone())).collect();
         let entry = scene.view.partitions[0].clone();
@@ -457,7 +457,7 @@ fn the_number_of_series_is_bounded_as_the_docs_say() {
     let (partition, node) = (series_of(97, 12) - large, series_of(96, 13) - large);
     let fixed = large - 96 * partition - 11 * node;
     assert_eq!((fixed, partition, node), (SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER), "in all {large}");
-    // As the specification wants of 3 nodes with 64 partitions, with every route and ten codes in use.
+    // Three nodes with 64 partitions stay under 10,000 series, even with ten status codes on every route.
     assert!(fixed + 64 * partition + 2 * node + 25 * 10 * SERIES_OF_ROUTE_AND_CODE < 10_000);
     let http = scrape(see_everything).into_iter().filter(|line| line.contains("hotspare_http_request")).count();
     assert_eq!(http, SERIES_OF_ROUTE_AND_CODE, "of one route and code");

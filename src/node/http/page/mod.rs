@@ -1,4 +1,4 @@
-//! The status page: files that are compiled in and hold no data. Their scripts ask for everything else, as any client does.
+//! The status page. Its static files are compiled in, and its scripts load all data through the HTTP API.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 
 use super::Shared;
-use super::problem::Problem;
+use super::problem::HttpError;
 
 const HTML: &str = include_str!("assets/index.html");
 
-/// All that the page loads, by its name below `/assets/`.
+/// The files served under `/assets/`.
 const ASSETS: [(&str, &str); 15] = [
     ("actions.js", include_str!("assets/actions.js")),
     ("api.js", include_str!("assets/api.js")),
@@ -40,8 +40,8 @@ pub(super) fn router(is_wanted: bool) -> Router<Arc<Shared>> {
     Router::new().route("/", get(page)).route("/assets/{name}", get(asset))
 }
 
-/// Whether a path is one of the page's, which everybody may read.
-pub(super) fn has(path: &str) -> bool {
+/// Whether a path belongs to the static page, which needs no token.
+pub(super) fn is_page_path(path: &str) -> bool {
     path == "/" || path.starts_with("/assets/")
 }
 
@@ -53,8 +53,8 @@ async fn page(State(shared): State<Arc<Shared>>) -> Response {
     (headers, Html(HTML)).into_response()
 }
 
-/// Everything comes from this node and nothing is ever parsed as markup. Only pictures may come from the other nodes: by one of
-/// them the page sees which node answers, once this one does not.
+/// Builds the Content-Security-Policy. Only images may come from other nodes: when this node fails, the page loads an
+/// image to find a node that responds.
 fn policy<'a>(addresses: impl Iterator<Item = &'a str>) -> String {
     let others: String = addresses.filter_map(origin).map(|origin| format!(" {origin}")).collect();
     format!(
@@ -63,7 +63,8 @@ fn policy<'a>(addresses: impl Iterator<Item = &'a str>) -> String {
     )
 }
 
-/// `http://a:7401/x` → `http://a:7401`; none where a policy cannot name it, as with an address of IPv6.
+/// Turns `http://a:7401/x` into `http://a:7401`. Returns `None` for origins that a CSP cannot express, such as IPv6
+/// addresses.
 fn origin(address: &str) -> Option<String> {
     let uri: Uri = address.parse().ok()?;
     let (scheme, authority) = (uri.scheme_str()?, uri.authority()?.as_str());
@@ -72,9 +73,9 @@ fn origin(address: &str) -> Option<String> {
     fits.then(|| format!("{scheme}://{authority}"))
 }
 
-async fn asset(Path(name): Path<String>) -> Result<Response, Problem> {
+async fn asset(Path(name): Path<String>) -> Result<Response, HttpError> {
     let found = ASSETS.iter().find(|(known, _)| *known == name);
-    let (_, text) = found.ok_or_else(|| Problem::not_found(format!("there is nothing at /assets/{name}")))?;
+    let (_, text) = found.ok_or_else(|| HttpError::not_found(format!("there is nothing at /assets/{name}")))?;
     let kind = match name.rsplit('.').next() {
         Some("js") => "text/javascript; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",

@@ -1,4 +1,4 @@
-//! The replicas of the node that answers.
+//! Converts the status of this node's replicas into API documents.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +10,6 @@ use hotspare_windows::changelog::{Counters, Progress};
 
 use crate::http::readiness::lag_of;
 
-/// Details of all replicas here.
 pub(super) fn replicas(replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> Vec<LocalReplica> {
     replicas.iter().map(|(partition, status)| replica(*partition, status, now)).collect()
 }
@@ -39,7 +38,7 @@ fn replica(partition: PartitionId, status: &ReplicaStatus, now: Instant) -> Loca
         digest_checks_different: status.checks.different,
         checkpoint_age_ms: age_ms(status.checkpoint_at),
         loop_age_ms: ms(status.loop_age()),
-        problem: status.trouble().or(status.checkpoint_problem.as_ref()).cloned(),
+        problem: status.main_problem().or(status.checkpoint_problem.as_ref()).cloned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! From what a node knows to the status that it shows. No clock, no sockets.
+//! Computes the status document as a pure function of a snapshot.
 
 mod local;
 pub mod prediction;
@@ -11,39 +11,35 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_api::document::{Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
-use hotspare_cluster::{CandidateReason, NodeView, PartitionView, View, can_stop, obstacle, partition_state};
-use hotspare_replica::devices::Split;
+use hotspare_cluster::{CandidateReason, NodeView, PartitionView, View, can_stop, partition_state, takeover_obstacle};
+use hotspare_replica::devices::SplitDevice;
 use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
 pub use prediction::FailoverTiming;
 pub(super) use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 
-/// What a status is made of.
+/// The input from which a status is computed.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// The cluster as this node sees it.
     pub view: View,
     /// This node's replicas.
     pub replicas: BTreeMap<PartitionId, ReplicaStatus>,
-    /// Settings on which it depends how soon a failover begins.
     pub timing: FailoverTiming,
-    /// Standbys that each partition is to have.
+    /// The configured number of standbys per partition.
     pub standbys: u32,
-    /// How long a failover may take after a death, and after silence.
+    /// `failover.objective` and `failover.objective_silent`.
     pub objectives: [Duration; 2],
-    /// What is wrong with a topic.
+    /// The current topic problem.
     pub topics: Option<String>,
-    /// Since Kafka answered this node; none if never.
+    /// Time since Kafka last responded to this node; `None` if it never has.
     pub kafka_age: Option<Duration>,
-    /// Devices on more than one partition of this node's replicas, and the first of them by name.
-    pub devices_split: (usize, Vec<Split>),
-    /// Now, for ages.
+    /// The number of devices seen on more than one local partition, and the first few by name.
+    pub devices_split: (usize, Vec<SplitDevice>),
     pub now: Instant,
-    /// Now, for people.
     pub at: WallTime,
 }
 
-/// The whole status.
 #[must_use]
 pub fn status(snapshot: &Snapshot) -> StatusDoc {
     let view = &snapshot.view;
@@ -102,7 +98,6 @@ fn settings(snapshot: &Snapshot) -> SettingsDoc {
     }
 }
 
-/// A node by its id.
 fn member(view: &View, id: NodeId) -> Member {
     let slot = node(view, id).map_or_else(|| Slot("?".to_owned()), |node| node.slot.clone());
     Member { slot, node_id: id }
@@ -119,7 +114,7 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
     let report = node.report.as_ref();
     let replicas: Vec<ReplicaDoc> =
         report.map(|report| report.replicas.iter().map(|r| replica_doc(r, node)).collect()).unwrap_or_default();
-    // One replica of unknown lag makes the worst unknown.
+    // If any replica's lag is unknown, the maximum is unknown too.
     let worst = |lag: &dyn Fn(&ReplicaDoc) -> Option<u64>| {
         report.and(replicas.iter().try_fold(0, |worst: u64, replica| Some(worst.max(lag(replica)?))))
     };
@@ -143,7 +138,7 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
     }
 }
 
-/// The ages in a report are as old as the report.
+/// Adds the heartbeat's own age to the commit age that it reports.
 fn replica_doc(report: &ReplicaReport, node: &NodeView) -> ReplicaDoc {
     let (lag_records, lag_ms) = reported_lag(report);
     ReplicaDoc {
@@ -169,7 +164,7 @@ fn commit_age_ms(report: &ReplicaReport, node: &NodeView) -> Option<u64> {
 fn reported_lag(report: &ReplicaReport) -> (Option<u64>, Option<u64>) {
     match report.role {
         Role::Active | Role::Promoting => (Some(0), Some(0)),
-        // Neither its position nor the end of the log is known yet.
+        // The replica knows neither its position nor the end of the changelog yet.
         Role::Restoring if report.lag_records == 0 => (None, None),
         _ => {
             let known = |lag: i64| u64::try_from(lag).ok().filter(|_| lag < i64::MAX);
@@ -207,8 +202,8 @@ fn standby_doc(id: NodeId, partition: &PartitionView, view: &View) -> StandbyDoc
     let node = node(view, id);
     let replica = node.and_then(|node| node.report.as_ref()?.replica(partition.partition));
     let (lag_records, lag_ms) = replica.map_or((None, None), reported_lag);
-    let reason =
-        node.map_or(Some("unknown"), |node| obstacle(view, partition, node).as_ref().map(CandidateReason::name));
+    let reason = node
+        .map_or(Some("unknown"), |node| takeover_obstacle(view, partition, node).as_ref().map(CandidateReason::name));
     StandbyDoc {
         slot,
         node_id,

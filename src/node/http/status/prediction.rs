@@ -1,5 +1,5 @@
-//! What a change of the active would take if it were now, as usual: from what is configured, what this cluster has measured,
-//! and, before it has measured enough, what was measured elsewhere. Of all partitions the worst. No clock, no sockets.
+//! Predicts the typical failover and switchover time of the slowest partition. Uses the cluster's own measurements once
+//! there are enough, and built-in times before that.
 
 use hotspare_api::document::{PartitionDoc, PredictedDoc};
 use hotspare_cluster::View;
@@ -7,32 +7,31 @@ use hotspare_config::sections::FailoverSection;
 use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S};
 use hotspare_types::units::Timespan;
 
-/// Before so many changes of a kind were measured here, the built-in times count.
+/// A phase uses its built-in time until the cluster has this many measurements of it.
 const MEASURED_MIN: u64 = 10;
-/// How soon the death of a process is proved by its reset connections, in milliseconds. It does not depend on the machine
-/// much, and the history's detection times mix the dead with the silent.
+/// The time to detect a killed process from its reset connections. This is a constant because it barely depends on the
+/// machine, and the history's detection times mix killed and silent nodes.
 pub const DETECT_KILLED_MS: f64 = 0.2;
-/// More where the Raft leader died too and the others vote at once, in milliseconds. Of one that is silent an election
-/// is over before silence is taken for death.
+/// The extra time for an election if the killed node was the Raft leader. A silent leader adds nothing, because the
+/// election ends before the node is declared dead.
 pub const ELECT_MS: f64 = 5.1;
-/// What a standby applies in a millisecond at least.
+/// A lower bound on how fast a standby applies changelog records.
 const RECORDS_PER_MS: f64 = 100.0;
 /// Medians of the phases of a promotion in milliseconds, from the kills of [`BUILT_IN_FROM`].
 pub const PROMOTION_MS: [(&str, f64); 4] = [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
 
 /// Where the built-in times were measured.
-pub struct BuiltIn {
-    /// For people.
+pub struct ReferenceRun {
     pub text: &'static str,
-    /// The longest outage among them.
-    pub most_ms: f64,
+    /// The longest outage of the run.
+    pub max_ms: f64,
 }
 
 /// `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`; the figures are in `docs/measurements.md`.
-pub const BUILT_IN_FROM: BuiltIn =
-    BuiltIn { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", most_ms: 92.0 };
+pub const BUILT_IN_FROM: ReferenceRun =
+    ReferenceRun { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", max_ms: 92.0 };
 
-/// Settings on which it depends how soon a failover begins, in milliseconds.
+/// The settings that determine how quickly a silent node is detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct FailoverTiming {
     /// `failover.suspect_after`.
@@ -42,25 +41,24 @@ pub struct FailoverTiming {
 }
 
 impl FailoverTiming {
-    /// As configured.
     #[must_use]
     pub fn new(failover: &FailoverSection) -> Self {
         let ms = |span: Timespan| span.get().as_secs_f64() * 1000.0;
         Self { suspect_ms: ms(failover.suspect_after), heartbeat_ms: ms(failover.heartbeat_interval) }
     }
 
-    /// Until a silent node looks dead.
+    /// The time until a silent node is declared dead.
     pub fn silence_ms(&self) -> f64 {
         self.suspect_ms + self.heartbeat_ms / 5.0
     }
 }
 
-/// The prediction; none while there is nothing to judge by.
+/// Returns `None` while no partitions are known.
 pub fn predict(view: &View, partitions: &[PartitionDoc], timing: &FailoverTiming) -> Option<PredictedDoc> {
     let worst = |of: &dyn Fn(&PartitionDoc) -> Option<f64>| {
         partitions.iter().map(of).try_fold(0.0, |worst: f64, ms| Some(worst.max(ms?)))
     };
-    let phases = |kind: &str, names: &[&str]| -> f64 { names.iter().map(|name| usual_ms(view, kind, name)).sum() };
+    let phases = |kind: &str, names: &[&str]| -> f64 { names.iter().map(|name| typical_ms(view, kind, name)).sum() };
     let failover = phases("failover", &["decide", "fence", "catch_up", "first_output"]);
     let switchover = phases("switchover", &["last_commit", "fence", "catch_up", "first_output"]);
     let silence = timing.silence_ms();
@@ -69,22 +67,25 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], timing: &FailoverTiming
         if leads { ELECT_MS } else { 0.0 }
     };
     (!partitions.is_empty()).then(|| PredictedDoc {
-        killed: worst(&|partition| Some(DETECT_KILLED_MS + elect(partition) + failover + behind_ms(partition, true)?)),
-        silent: worst(&|partition| Some(silence + failover + behind_ms(partition, true)?)),
-        switchover: worst(&|partition| Some(switchover + behind_ms(partition, false)?)),
+        killed: worst(&|partition| {
+            Some(DETECT_KILLED_MS + elect(partition) + failover + catch_up_ms(partition, true)?)
+        }),
+        silent: worst(&|partition| Some(silence + failover + catch_up_ms(partition, true)?)),
+        switchover: worst(&|partition| Some(switchover + catch_up_ms(partition, false)?)),
     })
 }
 
-/// What the candidate that is furthest has still to apply; none without a candidate. A planned change takes warm ones only.
-fn behind_ms(partition: &PartitionDoc, takes_cold: bool) -> Option<f64> {
+/// The catch-up time of the least lagging candidate, or `None` if there is no candidate. Only failovers accept cold
+/// standbys.
+fn catch_up_ms(partition: &PartitionDoc, takes_cold: bool) -> Option<f64> {
     let fits = |reason: Option<&str>| reason.is_none() || (takes_cold && reason == Some("cold"));
     let candidates = partition.standbys.iter().filter(|standby| fits(standby.reason.as_deref()));
     let records = candidates.filter_map(|standby| standby.lag_records).min()?;
     Some(f64::from(u32::try_from(records).unwrap_or(u32::MAX)) / RECORDS_PER_MS)
 }
 
-/// The median of a phase of successful changes. Of switchovers, before there were enough, that of the same phase of failovers.
-fn usual_ms(view: &View, kind: &str, phase: &str) -> f64 {
+/// The median duration of a phase. Falls back to the same phase of failovers, then to the built-in time.
+fn typical_ms(view: &View, kind: &str, phase: &str) -> f64 {
     let measured = |kind: &str| {
         let times = view.totals.phases.get(&format!("{kind}/{phase}"));
         times.filter(|times| times.count() >= MEASURED_MIN).and_then(median_ms)
@@ -107,8 +108,8 @@ mod tests {
 
     const TIMING: FailoverTiming = FailoverTiming { suspect_ms: 300.0, heartbeat_ms: 50.0 };
 
-    /// The prediction for the cluster of the fixture, in which all standbys are warm, with changes.
-    fn of(change: impl FnOnce(&mut View)) -> PredictedDoc {
+    /// The prediction for the fully caught-up fixture cluster after applying `change`.
+    fn prediction_after(change: impl FnOnce(&mut View)) -> PredictedDoc {
         let mut view = healthy_view();
         view.nodes.iter_mut().flat_map(|node| &mut node.report.as_mut().unwrap().replicas).for_each(|replica| {
             replica.lag_records = 0;
@@ -129,7 +130,7 @@ mod tests {
 
     #[test]
     fn without_measured_changes_the_built_in_times_count() {
-        let found = of(|_| {});
+        let found = prediction_after(|_| {});
         near(found.killed, 0.2 + 19.0);
         near(found.silent, 310.0 + 19.0);
         near(found.switchover, 19.0 - 5.2);
@@ -137,7 +138,7 @@ mod tests {
 
     #[test]
     fn where_the_active_is_on_the_raft_leaders_node_an_election_comes_before() {
-        let (apart, together) = (of(|_| {}), of(|view| view.leader = Some(NodeId(3))));
+        let (apart, together) = (prediction_after(|_| {}), prediction_after(|view| view.leader = Some(NodeId(3))));
         near(together.killed, apart.killed.unwrap() + 5.1);
         assert_eq!(together.silent, apart.silent);
     }
@@ -145,26 +146,26 @@ mod tests {
     #[test]
     fn measured_changes_count_once_there_are_enough() {
         let measured = |count: u32| {
-            of(|view| {
+            prediction_after(|view| {
                 view.totals.phases.clear();
                 let fence = view.totals.phases.entry("failover/fence".to_owned()).or_default();
                 (0..count).for_each(|_| fence.observe(PHASE_BOUNDS_S, 0.2));
             })
         };
-        let before = of(|view| view.totals.phases.clear());
+        let before = prediction_after(|view| view.totals.phases.clear());
         assert_eq!(measured(9), before);
-        // Between the bounds 0.1 s and 0.25 s, where all of them are.
+        // All samples are in the bucket from 0.1 s to 0.25 s, so the interpolated median is 175 ms.
         near(measured(10).killed, before.killed.unwrap() - 5.5 + 175.0);
         near(measured(10).switchover, before.switchover.unwrap() - 5.5 + 175.0);
     }
 
     #[test]
     fn the_partition_that_is_furthest_behind_decides_by_its_best_standby() {
-        let near_by = of(|_| {});
-        let far = of(|view| lag(view, 1, 5_000));
+        let near_by = prediction_after(|_| {});
+        let far = prediction_after(|view| lag(view, 1, 5_000));
         near(far.killed, near_by.killed.unwrap() + 50.0);
-        // Another standby of that partition is near.
-        let other = of(|view| {
+        // Add a second standby that has caught up.
+        let other = prediction_after(|view| {
             lag(view, 1, 5_000);
             view.partitions[1].standbys.push(NodeId(3));
             let replicas = &mut view.nodes[0].report.as_mut().unwrap().replicas;
@@ -177,14 +178,14 @@ mod tests {
 
     #[test]
     fn a_cold_standby_is_slow_for_a_failover_and_none_for_a_planned_change() {
-        let cold = of(|view| lag(view, 1, 1_000_000));
+        let cold = prediction_after(|view| lag(view, 1, 1_000_000));
         assert!(cold.killed.unwrap() > 10_000.0 && cold.silent > cold.killed, "{cold:?}");
         assert_eq!(cold.switchover, None);
     }
 
     #[test]
-    fn a_partition_without_a_candidate_has_no_end_in_sight() {
-        let none = of(|view| view.partitions[1].standbys.clear());
+    fn a_partition_without_a_candidate_has_no_prediction() {
+        let none = prediction_after(|view| view.partitions[1].standbys.clear());
         assert_eq!((none.killed, none.silent, none.switchover), (None, None, None));
         assert_eq!(predict(&View::default(), &[], &TIMING), None);
     }

@@ -1,13 +1,13 @@
 use hotspare_api::document::{HealthState, PartitionState, StatusDoc};
 use hotspare_cluster::Liveness;
-use hotspare_replica::devices::Split;
+use hotspare_replica::devices::SplitDevice;
 use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, ReplicaReport, Role};
 use serde_json::Value;
 
 use super::{Snapshot, status};
 use crate::http::fixture::{healthy_view, incidents, snapshot, view};
 
-fn of(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
+fn status_after(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
     let mut snapshot = snapshot(healthy_view());
     change(&mut snapshot);
     status(&snapshot)
@@ -22,8 +22,8 @@ fn role(snapshot: &mut Snapshot, node: usize, replica: usize, role: Role) {
 }
 
 #[test]
-fn a_cluster_of_which_nothing_is_missing_is_ok() {
-    let status = of(|_| {});
+fn a_healthy_cluster_is_ok() {
+    let status = status_after(|_| {});
     assert_eq!((status.health, status.problems.len()), (HealthState::Ok, 0), "{:?}", status.problems);
     assert_eq!(
         status.summary,
@@ -34,7 +34,7 @@ fn a_cluster_of_which_nothing_is_missing_is_ok() {
 #[test]
 fn where_no_standby_is_wanted_none_is_missing() {
     let alone = |standbys| {
-        of(|s| {
+        status_after(|s| {
             s.standbys = standbys;
             s.view.partitions.iter_mut().for_each(|partition| partition.standbys.clear());
         })
@@ -46,7 +46,7 @@ fn where_no_standby_is_wanted_none_is_missing() {
     assert_eq!(alone(1).health, HealthState::Degraded);
 }
 
-/// What is changed in a healthy cluster.
+/// A change that a test applies to a healthy cluster.
 type Change = fn(&mut Snapshot);
 
 #[test]
@@ -64,7 +64,7 @@ fn a_partition_without_a_working_active_is_an_outage() {
 }
 
 #[test]
-fn what_else_is_missing_is_degraded() {
+fn other_problems_degrade_the_cluster() {
     let standby = "no promotable standby for 1";
     let other_settings =
         "[input], [window] or [output] in the configuration of hotspare-0 are not those of the cluster";
@@ -88,7 +88,7 @@ fn what_else_is_missing_is_degraded() {
 }
 
 #[test]
-fn a_partition_that_stands_still_is_an_outage_with_its_cause_on_whichever_node_one_asks() {
+fn every_node_reports_a_stalled_partition_as_an_outage_with_its_cause() {
     let refused = |s: &mut Snapshot| {
         let replica = reported(s, 0, 0);
         (replica.waiting_ms, replica.problem) = (12_000, Some("kafka refuses it".to_owned()));
@@ -99,23 +99,28 @@ fn a_partition_that_stands_still_is_an_outage_with_its_cause_on_whichever_node_o
         "partition 0 stands still: input has waited for 12 s, and nothing was committed: kafka refuses it",
     );
     let slow = |s: &mut Snapshot| reported(s, 0, 0).waiting_ms = 9_900;
-    assert_eq!(of(slow).health, HealthState::Ok);
+    assert_eq!(status_after(slow).health, HealthState::Ok);
     let throttled = |s: &mut Snapshot| {
         reported(s, 0, 0).waiting_ms = 12_000;
         s.view.nodes[0].report.as_mut().unwrap().kafka_problem = Some("a quota".to_owned());
     };
-    assert!(of(throttled).partitions[0].problem.as_deref().is_some_and(|text| text.ends_with("committed: a quota")));
+    assert!(
+        status_after(throttled).partitions[0]
+            .problem
+            .as_deref()
+            .is_some_and(|text| text.ends_with("committed: a quota"))
+    );
     let barred = |s: &mut Snapshot| {
         let replica = reported(s, 0, 0);
         (replica.role, replica.barred, replica.problem) = (Role::Standby, true, Some("of another cluster".to_owned()));
     };
-    let status = of(barred);
+    let status = status_after(barred);
     assert_eq!(status.partitions[0].state, PartitionState::NoActive);
     assert_eq!(status.problems[..2], ["no active for 0", "partition 0: of another cluster"]);
 }
 
 #[test]
-fn a_producers_open_transaction_is_named_with_its_place_and_is_no_outage() {
+fn an_open_input_transaction_is_reported_with_its_offset_but_is_not_an_outage() {
     let open = |s: &mut Snapshot| {
         reported(s, 0, 0).open_transaction = Some(OpenTransaction { offset: Offset(812), for_ms: 25_000 });
     };
@@ -130,8 +135,8 @@ fn partitions_that_nobody_reads_are_an_outage() {
 }
 
 #[test]
-fn a_voter_that_lacks_the_raft_log_saves_nobody() {
-    let status = of(|s| {
+fn a_lagging_voter_adds_no_failure_tolerance() {
+    let status = status_after(|s| {
         s.view.committed_index = Some(5_000);
         s.view.nodes[0].last_log_index = Some(5_000);
         s.view.nodes[1].last_log_index = Some(5_000);
@@ -140,13 +145,13 @@ fn a_voter_that_lacks_the_raft_log_saves_nobody() {
 }
 
 fn split(snapshot: &mut Snapshot) {
-    let split = Split { device: "b".to_owned(), partitions: vec![PartitionId(0), PartitionId(3)] };
+    let split = SplitDevice { device: "b".to_owned(), partitions: vec![PartitionId(0), PartitionId(3)] };
     snapshot.devices_split = (2, vec![split]);
 }
 
 #[test]
 fn every_runbook_that_a_problem_names_is_there() {
-    let status = of(|s| {
+    let status = status_after(|s| {
         s.view.leader = None;
         s.view.nodes.iter_mut().for_each(|node| node.state = Liveness::Dead);
         s.view.problems = vec!["no raft leader".into(), "hotspare join".into(), "it was fenced".into()];
@@ -168,7 +173,7 @@ fn every_runbook_that_a_problem_names_is_there() {
 }
 
 fn first_problem(change: Change, health: HealthState, problem: &str) {
-    let status = of(change);
+    let status = status_after(change);
     assert_eq!(status.health, health, "{problem}: {:?}", status.problems);
     assert!(status.problems[0].starts_with(problem), "{problem}: {:?}", status.problems);
     assert!(status.summary.starts_with(problem), "{problem}: {}", status.summary);
@@ -176,7 +181,7 @@ fn first_problem(change: Change, health: HealthState, problem: &str) {
 
 #[test]
 fn an_active_that_was_not_heard_of_yet_is_unknown_and_no_outage() {
-    let status = of(|s| {
+    let status = status_after(|s| {
         s.view.nodes[0].state = Liveness::Unknown;
         s.view.nodes[0].report = None;
     });
@@ -187,15 +192,15 @@ fn an_active_that_was_not_heard_of_yet_is_unknown_and_no_outage() {
 
 #[test]
 fn a_node_that_hears_nobody_says_so() {
-    let status = of(|s| s.view.nodes.iter_mut().take(2).for_each(|node| node.state = Liveness::Dead));
+    let status = status_after(|s| s.view.nodes.iter_mut().take(2).for_each(|node| node.state = Liveness::Dead));
     assert!(status.problems.iter().any(|p| p.starts_with("cut off")), "{:?}", status.problems);
     assert_eq!(status.tolerance, Some(0));
 }
 
 #[test]
-fn a_failed_disk_and_a_clock_that_is_off_are_named_wherever_one_asks() {
-    assert!(of(|_| {}).problems.is_empty());
-    let status = of(|s| {
+fn disk_failures_and_clock_skew_of_peers_are_reported() {
+    assert!(status_after(|_| {}).problems.is_empty());
+    let status = status_after(|s| {
         s.view.nodes[1].report.as_mut().unwrap().disk_failed = Some("no space left".to_owned());
         s.view.nodes[0].clock_ahead_ms = Some(-3_600_500);
     });
@@ -217,7 +222,7 @@ fn a_standby_that_cannot_take_over_says_why() {
         (|s| s.view.nodes[1].report.as_mut().unwrap().replicas[0].lag_ms = 1_001, "cold"),
     ];
     for (change, reason) in cases {
-        let status = of(change);
+        let status = status_after(change);
         let standby = &status.partitions[1].standbys[0];
         assert_eq!((standby.promotable, standby.reason.as_deref()), (false, Some(reason)));
         assert_eq!(status.partitions[1].promotable, 0);
@@ -226,7 +231,7 @@ fn a_standby_that_cannot_take_over_says_why() {
 
 #[test]
 fn what_is_not_known_is_null_and_never_zero() {
-    let status = of(|s| {
+    let status = status_after(|s| {
         let replica = &mut s.view.nodes[1].report.as_mut().unwrap().replicas[0];
         (replica.role, replica.lag_records, replica.lag_ms) = (Role::Restoring, 0, i64::MAX);
         s.view.nodes[2].report.as_mut().unwrap().replicas[0].lag_records = 5;
@@ -239,22 +244,22 @@ fn what_is_not_known_is_null_and_never_zero() {
 
 #[test]
 fn the_age_of_a_commit_includes_that_of_the_report() {
-    let status = of(|_| {});
+    let status = status_after(|_| {});
     assert_eq!(status.partitions[0].commit_age_ms, Some(12 + 21));
     assert_eq!(status.partitions[1].commit_age_ms, Some(12));
 }
 
 #[test]
 fn tolerance_counts_voters_and_copies() {
-    assert_eq!(of(|_| {}).tolerance, Some(1));
+    assert_eq!(status_after(|_| {}).tolerance, Some(1));
     assert_eq!(status(&snapshot(view())).tolerance, Some(0), "partition 1 has one copy");
-    assert_eq!(of(|s| s.view.voters = vec![NodeId(57)]).tolerance, Some(1));
+    assert_eq!(status_after(|s| s.view.voters = vec![NodeId(57)]).tolerance, Some(1));
     assert_eq!(
-        of(|s| s.view.nodes[0].state = Liveness::Suspect).tolerance,
+        status_after(|s| s.view.nodes[0].state = Liveness::Suspect).tolerance,
         Some(0),
         "two of three voters are a quorum"
     );
-    assert_eq!(of(|s| s.view.voters.clear()).tolerance, None);
+    assert_eq!(status_after(|s| s.view.voters.clear()).tolerance, None);
 }
 
 #[test]
@@ -294,7 +299,7 @@ fn the_document_has_the_names_that_clients_read_and_can_be_read_back() {
 
 #[test]
 fn of_all_incidents_only_lost_outputs_are_a_problem() {
-    let status = of(|s| s.view.recent_incidents = incidents());
+    let status = status_after(|s| s.view.recent_incidents = incidents());
     let until = status.at.after(24 * 3_600_000);
     assert_eq!(status.health, HealthState::Degraded);
     assert_eq!(
@@ -305,7 +310,7 @@ fn of_all_incidents_only_lost_outputs_are_a_problem() {
 
 #[test]
 fn a_reseed_is_named() {
-    let status = of(|s| {
+    let status = status_after(|s| {
         role(s, 0, 0, Role::Promoting);
         reported(s, 0, 0).reseeding = true;
     });
@@ -315,7 +320,7 @@ fn a_reseed_is_named() {
 #[test]
 fn a_voter_whose_raft_has_stopped_counts_for_no_quorum() {
     let stopped = |nodes: &[usize]| {
-        of(|s| {
+        status_after(|s| {
             for node in nodes {
                 s.view.nodes[*node].report.as_mut().unwrap().disk_failed = Some("raft has stopped there: full".into());
             }

@@ -1,29 +1,30 @@
-//! What the status amounts to: health, problems, how many failures it survives, one sentence.
+//! Derives the problems, health, failure tolerance and summary of a status.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hotspare_api::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use hotspare_cluster::{
-    Incident, Liveness, PartitionView, Pause, View, Waits, follows, partition_state, reseeding_node, trouble, waits,
+    Incident, InputStall, Liveness, PartitionView, Pause, View, counts_for_quorum, input_stall, partition_problem,
+    partition_state, reseeding_node,
 };
 use hotspare_types::{IncidentKind, PartitionId};
 
 use super::Snapshot;
 
-/// A leader without an answer of a quorum for so long has perhaps lost it.
+/// A leader that has not heard from a quorum for this long may have lost it.
 const QUORUM_AGE_MS_MAX: u64 = 1000;
-/// Kafka is taken for unreachable after so long without an answer.
+/// Kafka counts as unreachable after this long without a response.
 const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// A wall clock that is further off is not synchronised.
-const CLOCK_OFF_MS_MAX: i64 = 5_000;
+/// A wall clock with a larger skew is reported as a problem.
+const CLOCK_SKEW_MS_MAX: i64 = 5_000;
 
 /// Status and metrics name at most this many losses of outputs. The history has the others.
 pub(in crate::http) const LOSSES_SHOWN_MAX: usize = 10;
 
-/// Whether a quorum is known to be there: a leader is known and, where it is this node, was answered lately; where it is
-/// another, that one lives. (A follower that cannot win an election goes on naming the last leader.)
+/// Whether a quorum is known to exist. The leader needs a recent response from a quorum. A follower needs a live
+/// leader, because Raft keeps naming the last leader when no election can succeed.
 pub(in crate::http) fn has_quorum(view: &View) -> bool {
     let is_gone = |leader| {
         let node = view.nodes.iter().find(|node| node.node_id == leader);
@@ -37,7 +38,7 @@ pub(in crate::http) fn has_quorum(view: &View) -> bool {
     }
 }
 
-/// Whether Raft has stopped on so many voters that the other live voters are no quorum.
+/// Whether Raft has stopped on so many voters that the remaining live voters cannot form a quorum.
 pub(super) fn is_majority_stopped(view: &View) -> bool {
     let live = view.nodes.iter().filter(|node| node.voter && !matches!(node.state, Liveness::Dead | Liveness::Stopped));
     let (stopped, running): (Vec<_>, Vec<_>) = live.partition(|node| node.raft_stopped());
@@ -62,13 +63,15 @@ fn losses(view: &View, found: &mut Vec<Finding>) {
     }
 }
 
-/// How many nodes, whichever they are, may die so that a quorum is left and every partition still has a live active or
-/// a promotable standby; none while there is nothing to judge by.
+/// How many arbitrary nodes can fail while a quorum remains and every partition keeps an active or a promotable
+/// standby. `None` until voters and partitions are known.
 pub(super) fn tolerance(view: &View, partitions: &[PartitionDoc]) -> Option<u32> {
     if view.voters.is_empty() || partitions.is_empty() {
         return None;
     }
-    let live = |node: &&hotspare_cluster::NodeView| node.voter && node.state == Liveness::Live && follows(view, node);
+    let live = |node: &&hotspare_cluster::NodeView| {
+        node.voter && node.state == Liveness::Live && counts_for_quorum(view, node)
+    };
     let live = view.nodes.iter().filter(live).count();
     let quorum = view.voters.len() / 2 + 1;
     let copies = |partition: &PartitionDoc| {
@@ -139,7 +142,7 @@ fn predicted(document: &StatusDoc) -> String {
         Some(PredictedDoc { killed: Some(killed), silent: Some(silent), .. }) => {
             format!("; predicted failover {:.2} s killed, {:.2} s silent", killed / 1000.0, silent / 1000.0)
         }
-        // Where nobody could take over, that is said already.
+        // A missing standby is already reported as a problem.
         _ => String::new(),
     }
 }
@@ -154,7 +157,7 @@ fn list(partitions: &[PartitionDoc], which: impl Fn(&PartitionDoc) -> bool) -> O
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Why input waits and nothing comes out, in words, and how bad that is; the same on every node.
+/// Why a partition produces no output although input is waiting. All nodes reach the same result.
 pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<(HealthState, String)> {
     if let Some(node) = reseeding_node(view, partition) {
         let text = format!(
@@ -163,15 +166,15 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<(Heal
         );
         return Some((HealthState::Outage, text));
     }
-    let (health, text) = match waits(view, partition)? {
-        Waits::Standstill { for_ms, cause } => {
+    let (health, text) = match input_stall(view, partition)? {
+        InputStall::Standstill { for_ms, cause } => {
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             let text =
                 format!("stands still: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
             (HealthState::Outage, text)
         }
-        // Whoever writes the input decides how long its transactions are.
-        Waits::OpenTransaction { offset, for_ms } => {
+        // This is not our outage: the input's producer controls how long its transactions last.
+        InputStall::OpenTransaction { offset, for_ms } => {
             let text = format!(
                 "waits for a producer to end the transaction that begins at input offset {offset}, for {} s: nothing behind \
                  it can be read",
@@ -183,12 +186,12 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<(Heal
     Some((health, format!("partition {} {text}", partition.partition)))
 }
 
-/// What replicas say of their troubles, the same words once; what is said already is left out.
-fn troubles(view: &View, found: &mut Vec<Finding>) {
+/// Adds the problems that replicas report, grouping partitions with the same text and skipping causes already listed.
+fn replica_problems(view: &View, found: &mut Vec<Finding>) {
     let mut by_text: BTreeMap<String, (HealthState, Vec<String>)> = BTreeMap::new();
     for partition in &view.partitions {
         let is_said = |text: &String| found.iter().any(|said| said.text.ends_with(text.as_str()));
-        let Some(text) = trouble(view, partition).filter(|text| !is_said(text)) else { continue };
+        let Some(text) = partition_problem(view, partition).filter(|text| !is_said(text)) else { continue };
         let works = partition_state(view, partition) == PartitionState::Active;
         let health = if works { HealthState::Degraded } else { HealthState::Outage };
         let (worst, partitions) = by_text.entry(text).or_default();
@@ -221,7 +224,7 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding
         );
         found.push(outage("HotspareTopicSettingWrong", text));
     }
-    troubles(view, found);
+    replica_problems(view, found);
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Unknown) {
         let text = format!("the active of {names} was not heard of yet");
         found.push(degraded("HotspareNoActive", text));
@@ -324,14 +327,14 @@ fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
         found.push(degraded("HotspareConfigMismatch", text));
     }
     for node in document.nodes.iter().filter(|node| node.state == Liveness::Live) {
-        // Of this node itself all is said in full.
+        // This node's own disk failures are reported separately, in more detail.
         if let Some(why) = node.disk_failed.as_ref().filter(|_| node.node_id != document.this.node_id) {
             let runbook =
                 if why.starts_with("raft has stopped") { "HotspareRaftStopped" } else { "HotspareCheckpointOld" };
             found.push(degraded(runbook, format!("the disk of {} failed: {why}", node.slot)));
         }
         let off_ms = node.clock_ahead_ms.unwrap_or_default();
-        if off_ms.abs() >= CLOCK_OFF_MS_MAX {
+        if off_ms.abs() >= CLOCK_SKEW_MS_MAX {
             let (off_s, way) = (off_ms.abs() / 1000, if off_ms > 0 { "ahead of" } else { "behind" });
             let text = format!(
                 "the clock of {} is {off_s} s {way} those of most nodes: no window depends on it, but times in the history and \
@@ -356,7 +359,7 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>)
     if let Some(problem) = &snapshot.topics {
         found.push(degraded("HotspareTopicSettingWrong", problem.clone()));
     }
-    // Where this node is known to the cluster, its own report tells the same.
+    // Once this node is a member, its heartbeat reports an unreachable Kafka.
     let is_known = document.nodes.iter().any(|node| node.node_id == document.this.node_id);
     if !is_known && snapshot.kafka_age.is_none_or(|age| age >= KAFKA_AGE_MAX) {
         let age = snapshot.kafka_age.map_or_else(|| "not yet".to_owned(), |age| format!("not for {} s", age.as_secs()));
@@ -374,7 +377,7 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>)
         );
         found.push(degraded("", text));
     }
-    // What else is wrong with a replica its report tells.
+    // All other replica problems arrive through the heartbeats.
     for (partition, status) in &snapshot.replicas {
         if let Some(problem) = &status.checkpoint_problem {
             found.push(degraded("HotspareCheckpointOld", format!("partition {partition}: {problem}")));

@@ -1,10 +1,10 @@
 use std::io::Write as _;
 
-use hotspare_cluster::{Act, Liveness, OperationState, Verdict, Which};
+use hotspare_cluster::{Liveness, OperationKind, OperationState, PartitionSelector, Verdict};
 use hotspare_config::sections::DrillSection;
 use hotspare_types::{OperationId, PartitionId, Role, Slot};
 
-use super::{Rules, Server, fixture};
+use super::{Server, ServerOptions, fixture};
 
 const ALICE: &str = "alice-0123456789-0123456789-0123456789";
 const BOB: &str = "bob---0123456789-0123456789-0123456789";
@@ -13,15 +13,15 @@ fn server() -> (Server, tempfile::NamedTempFile) {
     server_with(fixture::rules())
 }
 
-/// A server that knows Alice and Bob.
-pub(super) fn server_with(rules: Rules) -> (Server, tempfile::NamedTempFile) {
+/// Starts a server where Alice has the role `operate` and Bob has the role `read`.
+pub(super) fn server_with(rules: ServerOptions) -> (Server, tempfile::NamedTempFile) {
     let mut tokens = tempfile::NamedTempFile::new().unwrap();
     write!(tokens, "alice operate {ALICE}\nbob read {BOB}\n").unwrap();
-    let server = Server::start(Rules { tokens_file: tokens.path().to_owned(), ..rules });
+    let server = Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), ..rules });
     (server, tokens)
 }
 
-/// Of a change that Alice asks for.
+/// The headers of a POST request by Alice.
 pub(super) fn alice() -> String {
     headers(ALICE)
 }
@@ -31,7 +31,7 @@ fn headers(token: &str) -> String {
 }
 
 #[test]
-fn an_act_is_asked_of_the_leader_with_name_reason_and_request_id() {
+fn an_operation_reaches_the_leader_with_name_reason_and_request_id() {
     let (server, _tokens) = server();
     let body = r#"{"partitions":[0],"to":"hotspare-1","reason":"rack 4"}"#;
     let answer = server.post("/v1/switchover", &headers(ALICE), body);
@@ -42,12 +42,12 @@ fn an_act_is_asked_of_the_leader_with_name_reason_and_request_id() {
         (asked.by.as_str(), asked.reason.as_str(), asked.request_id.as_deref()),
         ("alice", "rack 4", Some("r1"))
     );
-    let which = Which::Partitions(vec![PartitionId(0)]);
-    assert_eq!(asked.act, Act::Switchover { which, to: Some(Slot("hotspare-1".into())), allow_cold: false });
+    let which = PartitionSelector::Partitions(vec![PartitionId(0)]);
+    assert_eq!(asked.act, OperationKind::Switchover { which, to: Some(Slot("hotspare-1".into())), allow_cold: false });
 }
 
 #[test]
-fn who_may_not_changes_nothing() {
+fn an_unauthorized_request_changes_nothing() {
     let (server, _tokens) = server();
     let json = "Content-Type: application/json\r\n";
     let body = r#"{"all":true}"#;
@@ -66,19 +66,19 @@ fn who_may_not_changes_nothing() {
 }
 
 #[test]
-fn who_belongs_to_the_cluster_is_changed_by_an_admin_only() {
+fn only_an_admin_changes_the_membership() {
     const CAROL: &str = "carol-0123456789-0123456789-0123456789";
     let (_, tokens) = server();
     let mut file = tokens.as_file();
     writeln!(file, "carol admin {CAROL}").unwrap();
-    let server = Server::start(Rules { tokens_file: tokens.path().to_owned(), ..fixture::rules() });
+    let server = Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), ..fixture::rules() });
     let remove = |token| server.post("/v1/remove", &headers(token), r#"{"slot":"hotspare-1","reason":"old"}"#).status;
     assert_eq!((remove(ALICE), remove(CAROL)), (403, 202));
     let replace = server.post("/v1/replace", &headers(ALICE), r#"{"slot":"hotspare-1","reason":"disk"}"#).status;
     assert_eq!(replace, 202);
     let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.act.clone()).collect();
     let slot = Slot("hotspare-1".into());
-    assert_eq!(asked, [Act::Remove { slot: slot.clone() }, Act::Replace { slot }]);
+    assert_eq!(asked, [OperationKind::Remove { slot: slot.clone() }, OperationKind::Replace { slot }]);
     let join = |token, body| server.post("/v1/join", &headers(token), body);
     assert_eq!(join(ALICE, r#"{"discard_state":true}"#).status, 403);
     let kept = join(CAROL, "{}");
@@ -90,7 +90,8 @@ fn who_belongs_to_the_cluster_is_changed_by_an_admin_only() {
 #[test]
 fn a_token_may_read_where_reading_needs_one() {
     let (_, tokens) = server();
-    let server = Server::start(Rules { tokens_file: tokens.path().to_owned(), read_open: false, ..fixture::rules() });
+    let server =
+        Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), read_open: false, ..fixture::rules() });
     assert_eq!(server.get("/v1/status").status, 401);
     let request =
         format!("GET /v1/status HTTP/1.1\r\nHost: a\r\nConnection: close\r\nAuthorization: Bearer {BOB}\r\n\r\n");
@@ -99,7 +100,7 @@ fn a_token_may_read_where_reading_needs_one() {
 }
 
 #[test]
-fn what_is_not_understood_is_refused_before_anybody_is_asked() {
+fn an_invalid_request_never_reaches_the_leader() {
     let (server, _tokens) = server();
     for (path, body) in [
         ("switchover", "{}"),
@@ -168,7 +169,7 @@ fn can_stop_names_what_would_break() {
     *server.source.view.lock() = fixture::healthy_view();
     assert_eq!(server.get("/v1/can-stop/hotspare-1").status, 200);
     assert_eq!(server.get("/v1/can-stop/hotspare-9").status, 404);
-    // The last heartbeat of the others' actives is older than their first commit, which is known here.
+    // The heartbeats still say "promoting", but the replicated state has already confirmed the promotions.
     let promoting = |report: &mut hotspare_cluster::NodeReport| {
         report.replicas.iter_mut().filter(|r| r.role == Role::Active).for_each(|r| r.role = Role::Promoting);
     };
@@ -193,7 +194,7 @@ fn can_stop_names_what_would_break() {
 }
 
 #[test]
-fn a_drill_begins_hurts_and_ends_where_the_settings_allow_it() {
+fn a_drill_runs_only_if_the_settings_allow_it() {
     let (server, tokens) = server();
     let begin = |server: &Server| server.post("/v1/drill", &headers(ALICE), r#"{"scenarios":["kill"],"for":"30s"}"#);
     assert_eq!(begin(&server).status, 202);
@@ -212,11 +213,12 @@ fn a_drill_begins_hurts_and_ends_where_the_settings_allow_it() {
     assert_eq!(server.post("/v1/drill/finish", &headers(ALICE), body).status, 202);
     let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.act.clone()).collect();
     let verdicts = [("kill".to_owned(), Verdict::Pass)].into();
-    let finish = Act::FinishDrill { drill: OperationId(812), verdicts, detail: "all well".into() };
-    assert_eq!(asked, [Act::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 }, finish]);
+    let finish = OperationKind::FinishDrill { drill: OperationId(812), verdicts, detail: "all well".into() };
+    assert_eq!(asked, [OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 }, finish]);
 
     let drill = DrillSection { enabled: true, protected: true, ..DrillSection::default() };
-    let rules = Rules { tokens_file: tokens.path().to_owned(), drill_refusal: drill.refusal(), ..fixture::rules() };
+    let rules =
+        ServerOptions { tokens_file: tokens.path().to_owned(), drill_refusal: drill.refusal(), ..fixture::rules() };
     let refused = begin(&Server::start(rules));
     assert!(refused.status == 409 && refused.body.contains("drill.protected is true"), "{}", refused.body);
 }

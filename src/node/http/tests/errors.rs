@@ -1,7 +1,7 @@
 use super::actions::{alice, server_with};
 use super::*;
 
-/// Every error says the same in the status line, in the type and in the body.
+/// Asserts that the response is a problem document whose status matches the status line.
 fn assert_problem(answer: &str, status: u16, request: &str) {
     let request = &request[..request.len().min(80)];
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{request}: {answer:?}"));
@@ -20,7 +20,7 @@ fn assert_problem(answer: &str, status: u16, request: &str) {
 
 #[test]
 fn errors_that_the_libraries_find_are_problems_too() {
-    let (server, _tokens) = server_with(Rules { request_timeout: Duration::from_secs(1), ..fixture::rules() });
+    let (server, _tokens) = server_with(ServerOptions { request_timeout: Duration::from_secs(1), ..fixture::rules() });
     let close = "Host: a\r\nConnection: close\r\n";
     let get = |path: &str| format!("GET {path} HTTP/1.1\r\n{close}\r\n");
     let post =
@@ -57,7 +57,7 @@ fn errors_that_the_libraries_find_are_problems_too() {
 }
 
 #[test]
-fn a_method_that_a_route_does_not_take_is_answered_with_those_that_it_takes() {
+fn a_wrong_method_gets_an_allow_header() {
     let server = Server::start(fixture::rules());
     for (method, path, allowed) in [
         ("POST", "/livez", "get,head"),
@@ -75,8 +75,8 @@ fn a_method_that_a_route_does_not_take_is_answered_with_those_that_it_takes() {
 }
 
 #[test]
-fn whoever_needs_a_token_is_told_how_to_show_it() {
-    let (server, _tokens) = server_with(Rules { read_open: false, ..fixture::rules() });
+fn a_missing_token_gets_a_www_authenticate_header() {
+    let (server, _tokens) = server_with(ServerOptions { read_open: false, ..fixture::rules() });
     for answer in [server.get("/v1/status"), server.post("/v1/switchover", "", "{}")] {
         assert_eq!(answer.status, 401);
         assert!(answer.head.contains("www-authenticate: bearer"), "{}", answer.head);

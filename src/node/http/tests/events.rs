@@ -19,7 +19,7 @@ impl Reader {
         Self(BufReader::new(stream))
     }
 
-    /// The next event of this name; None when the server closes.
+    /// Returns the next event with this name, or `None` when the server closes the stream.
     fn next(&mut self, name: &str) -> Option<Value> {
         let mut line = String::new();
         let mut is_it = false;

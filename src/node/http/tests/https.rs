@@ -7,7 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use super::*;
 
-/// Writes an authority, and a certificate of it for 127.0.0.1, into a folder.
+/// Writes a CA and a certificate for 127.0.0.1, signed by that CA, into a folder.
 fn write(folder: &Path) {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -24,7 +24,7 @@ fn load(folder: &Path) -> Arc<HttpTls> {
     Arc::new(HttpTls::load(named("tls.http_cert", "cert.pem"), named("tls.http_key", "key.pem")).unwrap())
 }
 
-/// What the command line gets from `/livez`.
+/// Requests `/livez` with the client of the command line.
 fn ask(server: String, ca: Option<&Path>) -> Result<String, String> {
     let client = Client::new(&ClientArgs {
         servers: vec![server],
@@ -37,7 +37,7 @@ fn ask(server: String, ca: Option<&Path>) -> Result<String, String> {
 }
 
 #[test]
-fn over_tls_who_knows_the_authority_is_answered_and_nobody_else() {
+fn https_works_only_with_the_right_ca() {
     let (folder, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     write(folder.path());
     write(other.path());
@@ -52,9 +52,9 @@ fn over_tls_who_knows_the_authority_is_answered_and_nobody_else() {
     let no_pem = ask(https.clone(), Some(&folder.path().join("key.pem"))).unwrap_err();
     assert!(no_pem.contains("there is no certificate in it"), "{no_pem}");
     assert!(!Server::raw_at(server.address, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 200"));
-    // Metrics and health have no TLS where they have an address of their own.
-    assert_eq!(Server::ask_at(server.watched, "GET", "/livez").status, 200);
-    // A new certificate, of another authority, is shown from the next connection on.
+    // The monitoring listener has no TLS.
+    assert_eq!(Server::request_at(server.monitoring, "GET", "/livez").status, 200);
+    // After a reload, new connections get the certificate of the other CA.
     assert_eq!(tls.reload(), Ok(false));
     for name in ["cert.pem", "key.pem"] {
         std::fs::copy(other.path().join(name), folder.path().join(name)).unwrap();

@@ -1,9 +1,9 @@
 use super::{Server, fixture};
-use crate::http::Rules;
+use crate::http::ServerOptions;
 
 #[test]
 fn the_page_needs_no_token_and_may_load_nothing_but_its_own_files() {
-    let server = Server::start(Rules { read_open: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { read_open: false, ..fixture::rules() });
     let page = server.get("/");
     assert!(page.status == 200 && page.head.contains("content-type: text/html"), "{}", page.head);
     assert!(page.head.contains("default-src 'none'; script-src 'self';"), "{}", page.head);
@@ -18,7 +18,7 @@ fn the_page_needs_no_token_and_may_load_nothing_but_its_own_files() {
 
 #[test]
 fn a_page_that_is_not_wanted_is_not_there() {
-    let server = Server::start(Rules { page: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { page: false, ..fixture::rules() });
     assert_eq!([server.get("/").status, server.get("/assets/page.js").status], [404, 404]);
     assert_eq!(server.get("/v1/status").status, 200);
 }

@@ -11,22 +11,22 @@ fn open(address: SocketAddr, request: &str) -> TcpStream {
     stream
 }
 
-/// Asks until the answer is as expected, for what was begun on other connections comes to the server a moment later.
-fn ask_until(address: SocketAddr, path: &str, is_expected: impl Fn(&Answer) -> bool) {
+/// Polls until the response is as expected, because requests on other connections arrive asynchronously.
+fn poll_until(address: SocketAddr, path: &str, is_expected: impl Fn(&TestResponse) -> bool) {
     let answers = std::iter::repeat_with(|| {
         std::thread::sleep(Duration::from_millis(10));
-        Server::ask_at(address, "GET", path)
+        Server::request_at(address, "GET", path)
     });
     assert!(answers.take(1000).any(|answer| is_expected(&answer)), "{path}");
 }
 
 #[test]
-fn of_too_many_connections_the_longest_idle_gives_way() {
-    let server = Server::start(Rules { connections_max: 3, ..fixture::rules() });
+fn the_longest_idle_connection_is_evicted() {
+    let server = Server::start(ServerOptions { connections_max: 3, ..fixture::rules() });
     let mut idle: Vec<_> = (0..3).map(|_| open(server.address, "")).collect();
     assert_eq!(server.get("/livez").status, 200);
     assert_eq!(idle[0].read(&mut [0; 9]).unwrap(), 0, "it was closed");
-    // The last of them is still served.
+    // The newest idle connection is still served.
     idle[2].write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     idle[2].read_to_string(&mut answer).unwrap();
@@ -34,15 +34,15 @@ fn of_too_many_connections_the_longest_idle_gives_way() {
 }
 
 #[test]
-fn waits_keep_out_other_waits_alone() {
-    let (server, _tokens) = server_with(Rules { requests_max: 2, ..fixture::rules() });
+fn long_polls_block_only_other_long_polls() {
+    let (server, _tokens) = server_with(ServerOptions { requests_max: 2, ..fixture::rules() });
     let operation = serde_json::json!({"id":"op-7","kind":"resume","partition":null,"by":"alice","reason":"",
         "request_id":null,"at":"2026-03-01T14:02:11.532Z","ended_at":null,"state":"running","detail":null,"steps":[]});
     server.source.operations.lock().push(serde_json::from_value(operation).unwrap());
     let wait = "GET /v1/operations/op-7?wait=5s HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let waits = [(); 3].map(|()| open(server.address, wait));
-    let is_refused = |answer: &Answer| answer.body.contains("route=\"/v1/operations/{id}\",code=\"503\"} 1");
-    ask_until(server.address, "/metrics", is_refused);
+    let is_refused = |answer: &TestResponse| answer.body.contains("route=\"/v1/operations/{id}\",code=\"503\"} 1");
+    poll_until(server.address, "/metrics", is_refused);
     for path in ["/livez", "/v1/status"] {
         assert_eq!(server.get(path).status, 200, "{path}");
     }
@@ -60,8 +60,8 @@ fn waits_keep_out_other_waits_alone() {
 }
 
 #[test]
-fn a_body_that_comes_slowly_holds_no_place() {
-    let (server, _tokens) = server_with(Rules { requests_max: 1, ..fixture::rules() });
+fn a_slow_body_holds_no_permit() {
+    let (server, _tokens) = server_with(ServerOptions { requests_max: 1, ..fixture::rules() });
     let begun = "POST /v1/switchover HTTP/1.1\r\nHost: a\r\nContent-Length: 12\r\n\r\n{";
     let _slow = open(server.address, begun);
     for _ in 0..20 {
@@ -70,14 +70,19 @@ fn a_body_that_comes_slowly_holds_no_place() {
 }
 
 #[test]
-fn an_event_stream_outlives_the_bounds_of_requests_and_frees_its_place() {
+fn an_event_stream_outlives_the_request_timeout_and_frees_its_permit() {
     let short = Duration::from_millis(100);
-    let rules =
-        Rules { events_max: 1, connections_max: 1, request_timeout: short, header_timeout: short, ..fixture::rules() };
+    let rules = ServerOptions {
+        events_max: 1,
+        connections_max: 1,
+        request_timeout: short,
+        header_timeout: short,
+        ..fixture::rules()
+    };
     let server = Server::start(rules);
     let ask = || open(server.address, "GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut stream = BufReader::new(ask());
-    // One comes each second, which is ten times as long as a request may take.
+    // A status arrives every second, which is ten times the request timeout.
     let mut wait_for_status = || {
         let mut line = String::new();
         while !line.starts_with("event: status") {
@@ -92,7 +97,7 @@ fn an_event_stream_outlives_the_bounds_of_requests_and_frees_its_place() {
     assert_eq!(server.get("/livez").status, 200);
     wait_for_status();
     stream.get_ref().shutdown(Shutdown::Both).unwrap();
-    // This answer has no end, so its beginning is enough.
+    // The stream never ends, so read only its status line.
     let again = std::iter::repeat_with(|| {
         std::thread::sleep(Duration::from_millis(10));
         let mut begin = [0; 12];

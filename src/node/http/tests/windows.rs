@@ -4,7 +4,7 @@ use super::super::fixture;
 use super::Server;
 
 #[test]
-fn the_open_windows_of_a_device_come_with_their_age_and_with_where_the_rest_is() {
+fn a_query_returns_windows_their_age_and_other_holders() {
     let server = Server::start(fixture::rules());
     let found = server.get("/v1/windows?device=b").json();
     let windows = found["partitions"][0]["windows"].as_array().unwrap();
@@ -46,7 +46,7 @@ fn all_windows_come_in_pages() {
 }
 
 #[test]
-fn what_cannot_be_answered_says_why_and_whom_to_ask() {
+fn a_failed_query_names_the_cause_and_another_node() {
     let server = Server::start(fixture::rules());
     for (query, status, kind, word) in [
         ("partition=1&max_age=5ms", 503, "stale", "12 ms old, and max_age is 5 ms"),

@@ -1,4 +1,4 @@
-//! Files that are cut off, changed or not finished.
+//! Tests with truncated, corrupt and unfinished files.
 
 use hotspare_system::atomic_file::disk;
 
@@ -10,10 +10,10 @@ fn a_file_cut_off_at_any_byte_is_refused() {
     let (directory, path, bytes) = one_small_checkpoint(folder.path());
     for length in 0..bytes.len() {
         fs::write(&path, &bytes[..length]).unwrap();
-        let (loaded, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+        let (loaded, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
         assert!(loaded.is_none(), "cut off at {length} of {}", bytes.len());
         assert!(
-            matches!(&refused[..], [Refused { reason: Reason::Truncated { length: at, .. }, .. }] if *at == length as u64),
+            matches!(&refused[..], [RefusedCheckpoint { reason: RefusalReason::Truncated { length: at, .. }, .. }] if *at == length as u64),
             "{refused:?}"
         );
     }
@@ -28,13 +28,13 @@ fn a_file_with_any_bit_flipped_is_refused() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1 << bit;
             fs::write(&path, &damaged).unwrap();
-            let (loaded, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+            let (loaded, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
             assert!(loaded.is_none(), "bit {bit} of byte {at}");
             assert_eq!(refused.len(), 1);
         }
     }
     fs::write(&path, &bytes).unwrap();
-    assert!(directory.newest_valid(&expect(), Loaded::check).unwrap().0.is_some());
+    assert!(directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.is_some());
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn bytes_after_the_end_are_refused() {
     let length = bytes.len();
     bytes.push(0);
     fs::write(&path, &bytes).unwrap();
-    let (_, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+    let (_, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
     assert_eq!(
         refused[0].reason.to_string(),
         format!("not a checkpoint's layout at byte {length}: 1 bytes follow the end")
@@ -52,7 +52,7 @@ fn bytes_after_the_end_are_refused() {
 }
 
 #[test]
-fn a_block_taken_out_or_twice_is_refused() {
+fn a_missing_or_duplicate_block_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let directory = open(folder.path());
     let entries = some_entries(2, 2 * BLOCK_BYTES);
@@ -65,7 +65,7 @@ fn a_block_taken_out_or_twice_is_refused() {
     let (first, rest) = blocks.split_at(block_bytes);
     for changed in [[start, rest].concat(), [start, first, first, rest].concat()] {
         fs::write(&path, changed).unwrap();
-        let (loaded, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+        let (loaded, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
         assert!(loaded.is_none());
         assert_eq!(
             refused[0].reason.to_string(),
@@ -84,11 +84,11 @@ fn a_truncated_checkpoint_never_replaces_a_good_one() {
     let bytes = fs::read(&newer).unwrap();
     fs::write(&newer, &bytes[..bytes.len() / 2]).unwrap();
 
-    let (loaded, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+    let (loaded, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
     assert_eq!(loaded.unwrap().header.changelog_offset, Offset(10));
     assert_eq!(refused.iter().map(|r| r.path.clone()).collect::<Vec<_>>(), [newer]);
 
-    // The next one takes the place of the damaged one, not of the good one.
+    // The next checkpoint replaces the damaged file and keeps the valid one.
     write(&directory, &header_of(&entries, 30), &entries).unwrap();
     assert_eq!(offsets(&directory), [30, 10]);
 }
@@ -100,7 +100,7 @@ fn a_disk_that_is_full_at_any_byte_leaves_the_old_checkpoints_and_nothing_else()
     let entries = some_entries(3, 5);
     let header = header_of(&entries, 20);
     for room in 0..=old_bytes.len() {
-        let error = disk::with_room_for(room, || write(&directory, &header, &entries)).unwrap_err();
+        let error = disk::with_free_bytes(room, || write(&directory, &header, &entries)).unwrap_err();
         assert!(matches!(error, CheckpointError::Io { .. }), "room for {room}: {error}");
         assert_eq!(only_file(&directory), old_path);
         assert_eq!(fs::read(&old_path).unwrap(), old_bytes);
@@ -110,7 +110,7 @@ fn a_disk_that_is_full_at_any_byte_leaves_the_old_checkpoints_and_nothing_else()
 }
 
 #[test]
-fn entries_that_are_not_those_of_the_header_are_not_written() {
+fn entries_that_contradict_the_header_are_not_written() {
     let folder = tempfile::tempdir().unwrap();
     let directory = open(folder.path());
     let entries = some_entries(3, 5);
@@ -142,7 +142,7 @@ fn an_entry_beyond_the_limit_is_refused() {
 fn a_file_that_changes_between_check_and_use_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, path, mut bytes) = one_small_checkpoint(folder.path());
-    let mut loaded = directory.newest_valid(&expect(), Loaded::check).unwrap().0.unwrap();
+    let mut loaded = directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.unwrap();
     let at = bytes.len() - 60;
     bytes[at] ^= 1;
     fs::write(&path, bytes).unwrap();

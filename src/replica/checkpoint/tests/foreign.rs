@@ -1,9 +1,9 @@
-//! Sound files that belong elsewhere.
+//! Tests with valid files of another cluster, topic or partition.
 
 use super::*;
 
 #[test]
-fn one_of_a_recreated_topic_does_not_push_out_the_one_just_written() {
+fn checkpoints_of_a_deleted_topic_do_not_displace_new_ones() {
     let folder = tempfile::tempdir().unwrap();
     let directory = open(folder.path());
     let entries = some_entries(3, 5);
@@ -23,7 +23,7 @@ fn one_of_a_recreated_topic_does_not_push_out_the_one_just_written() {
 }
 
 #[test]
-fn foreign_files_in_the_folder_are_passed_over() {
+fn unrelated_files_are_ignored() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, ..) = one_small_checkpoint(folder.path());
     for name in ["README", "1.ckpt", "+1-2.ckpt", "1-.ckpt", "x-1.ckpt", "99999999999999999999999-1.ckpt"] {
@@ -32,7 +32,7 @@ fn foreign_files_in_the_folder_are_passed_over() {
     assert_eq!(offsets(&directory), [10]);
 }
 
-/// Headers that are refused, with the label and the words of the reason.
+/// Headers that must be refused, each with the expected label and message.
 fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
     let (now, h) = (1_700_000_000_000, header_of(&some_entries(3, 5), 20));
     let found = |change: fn(&mut Header)| {
@@ -85,7 +85,7 @@ fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
 }
 
 #[test]
-fn one_that_belongs_elsewhere_is_refused_with_the_reason_and_the_next_one_is_used() {
+fn a_foreign_checkpoint_is_refused_and_the_next_is_used() {
     for (header, label, text) in foreign_headers() {
         let folder = tempfile::tempdir().unwrap();
         let directory = open(folder.path());
@@ -95,7 +95,10 @@ fn one_that_belongs_elsewhere_is_refused_with_the_reason_and_the_next_one_is_use
         let path = directory.path().join(foreign.file_name().unwrap());
         fs::rename(foreign, &path).unwrap();
         let (loaded, refused) = directory
-            .newest_valid(&Expect { log_start: Some(Offset(5)), log_end: Some(Offset(500)), ..expect() }, Loaded::check)
+            .newest_valid(
+                &Requirements { log_start: Some(Offset(5)), log_end: Some(Offset(500)), ..expect() },
+                CheckpointFile::check,
+            )
             .unwrap();
         assert_eq!(loaded.unwrap().header.changelog_offset, Offset(10));
         assert_eq!(refused.len(), 1);
@@ -105,11 +108,12 @@ fn one_that_belongs_elsewhere_is_refused_with_the_reason_and_the_next_one_is_use
 }
 
 #[test]
-fn one_before_the_start_of_the_changelog_is_refused() {
+fn a_checkpoint_before_the_log_start_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, ..) = one_small_checkpoint(folder.path());
-    let (loaded, refused) =
-        directory.newest_valid(&Expect { log_start: Some(Offset(11)), ..expect() }, Loaded::check).unwrap();
+    let (loaded, refused) = directory
+        .newest_valid(&Requirements { log_start: Some(Offset(11)), ..expect() }, CheckpointFile::check)
+        .unwrap();
     assert!(loaded.is_none());
     assert_eq!(
         refused[0].reason.to_string(),
@@ -118,13 +122,13 @@ fn one_before_the_start_of_the_changelog_is_refused() {
 }
 
 #[test]
-fn one_of_a_newer_format_is_refused_with_both_numbers() {
+fn a_newer_format_is_refused_with_both_versions() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, path, mut bytes) = one_small_checkpoint(folder.path());
     bytes[8] = 9;
     fs::write(&path, bytes).unwrap();
-    let (_, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
-    assert_eq!(refused[0].reason, Reason::Format { found: 9, supported: 2 });
+    let (_, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
+    assert_eq!(refused[0].reason, RefusalReason::Format { found: 9, supported: 2 });
     assert_eq!(
         refused[0].reason.to_string(),
         "it has format 9, this version reads 1 to 2: it was written by another version of hotspare"
@@ -132,15 +136,15 @@ fn one_of_a_newer_format_is_refused_with_both_numbers() {
 }
 
 #[test]
-fn what_is_not_known_is_not_checked() {
+fn unknown_requirements_are_not_checked() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, ..) = one_small_checkpoint(folder.path());
-    let unknown = Expect {
+    let unknown = Requirements {
         kafka_cluster_id: String::new(),
         changelog_topic_id: String::new(),
         age_max_ms: None,
         now_ms: i64::MAX,
         ..expect()
     };
-    assert!(directory.newest_valid(&unknown, Loaded::check).unwrap().0.is_some());
+    assert!(directory.newest_valid(&unknown, CheckpointFile::check).unwrap().0.is_some());
 }

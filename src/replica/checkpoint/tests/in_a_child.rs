@@ -1,4 +1,4 @@
-//! Tests that need a process of their own: they change what holds for the whole process.
+//! Tests that run in a child process, because they change process-wide state.
 
 use std::process::Command;
 
@@ -47,7 +47,7 @@ fn writes_one_and_is_killed() {
 fn a_write_that_the_system_refuses_leaves_the_old_one() {
     let folder = tempfile::tempdir().unwrap();
     let (directory, path, bytes) = one_small_checkpoint(folder.path());
-    // A file may grow to 64 blocks of at most 1 KiB, and the signal that tells so is ignored: write(2) fails.
+    // Limit files to 64 blocks and ignore SIGXFSZ, so that write(2) fails.
     let child = run("writes_a_large_one_and_fails", "trap '' XFSZ; ulimit -f 64", folder.path(), "");
     assert!(
         child.status.success() && String::from_utf8_lossy(&child.stdout).contains("1 passed"),
@@ -86,7 +86,7 @@ fn killed_before_the_rename_the_old_one_is_used_and_after_it_the_new_one() {
         let (directory, ..) = one_small_checkpoint(folder.path());
         let child = run("writes_one_and_is_killed", ":", folder.path(), failpoints);
         assert!(!child.status.success(), "{failpoints}");
-        let loaded = directory.newest_valid(&expect(), Loaded::check).unwrap().0.unwrap();
+        let loaded = directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.unwrap();
         assert_eq!(loaded.header.changelog_offset, Offset(newest), "{failpoints}");
     }
 }

@@ -40,7 +40,7 @@ fn damaged_files_do_not_push_out_the_last_good_copy() {
     for offset in 2..6 {
         let written = directory.write(&header_at(offset, 9, 5000), |_| ()).unwrap();
         fs::File::options().write(true).open(&written.path).unwrap().set_len(written.bytes - 1).unwrap();
-        let (_, refused) = directory.newest_valid(&expect(), Loaded::check).unwrap();
+        let (_, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
         directory.set_aside(&refused[0].path);
     }
     assert_eq!(all_offsets(&directory), [1]);

@@ -7,7 +7,7 @@ use hotspare_api::client::ClientError;
 use hotspare_api::document::StatusDoc;
 use hotspare_cluster::{Fault, HistoryEvent, Liveness, Operation};
 use hotspare_node::http::{ActBody, InjectBody, Injected};
-use hotspare_replica::status::OF_LATE;
+use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Epoch, OperationId, PartitionId, PromotionPoint, Slot, WallTime};
 use serde::Deserialize;
@@ -46,7 +46,7 @@ impl Run<'_> {
             (Scenario::KillLeader, Some(leader)) => Some(leader.slot.clone()),
             _ => active_of(status, partition),
         };
-        let slot = slot.ok_or_else(|| DrillError::Unknown(format!("partition {partition} has no active")))?;
+        let slot = slot.ok_or_else(|| DrillError::Inconclusive(format!("partition {partition} has no active")))?;
         if scenario == Scenario::KillLeader && active_of(status, partition).as_ref() != Some(&slot) {
             // The planner keeps actives away from the leader where it can.
             self.switchover(partition, Some(slot.clone()))?;
@@ -66,7 +66,7 @@ impl Run<'_> {
         self.wait_whole()?;
         // How long Kafka may be silent is judged by how long it was silent for the others of late: that of the last drill is too.
         if scenario == Scenario::CutKafka {
-            self.rest(OF_LATE * 2)?;
+            self.rest(RECENT_PERIOD * 2)?;
         }
         let victim = self.victim(scenario, turn)?;
         let newest = self.events(0)?.first().map_or(0, |event| event.seq);
@@ -152,7 +152,7 @@ impl Run<'_> {
         self.reader.watch(|watch| watch.begin(at));
         let epochs: BTreeMap<PartitionId, _> =
             self.status.1.partitions.iter().map(|part| (part.partition, part.epoch)).collect();
-        let least = preflight::live(&self.status.1).count().saturating_sub(scenario.nodes_away());
+        let least = preflight::live_slots(&self.status.1).count().saturating_sub(scenario.nodes_down());
         let outages = |run: &Self| {
             let outage = |partition: &PartitionId| {
                 let outage = run.reader.watch(|watch| watch.outage(*partition))?;
@@ -164,7 +164,7 @@ impl Run<'_> {
         let within = self.options.abort_after;
         self.wait(
             within + LOOK_EVERY * 5,
-            |_| DrillError::Unknown("no node answers".to_owned()),
+            |_| DrillError::Inconclusive("no node answers".to_owned()),
             |run| {
                 let found = outages(run);
                 if found.len() == victim.touched.len() {
@@ -173,10 +173,10 @@ impl Run<'_> {
                 if !run.look() {
                     return Ok(None);
                 }
-                let live = preflight::live(&run.status.1).count();
+                let live = preflight::live_slots(&run.status.1).count();
                 if live < least {
                     let text = format!("a node is missing that the drill did not touch: {}", run.status.1.summary);
-                    return Err(DrillError::Unknown(text));
+                    return Err(DrillError::Inconclusive(text));
                 }
                 if begin.elapsed() < within {
                     return Ok(None);
@@ -186,7 +186,7 @@ impl Run<'_> {
                     found.is_some_and(|found| found.confirmed && epochs.get(&found.partition) != Some(&found.epoch))
                 };
                 match victim.touched.iter().find(|part| !works(part)) {
-                    Some(part) => Err(DrillError::Broken(format!(
+                    Some(part) => Err(DrillError::Failed(format!(
                         "partition {part} has no active {} s after {} of {}",
                         within.as_secs(),
                         scenario.name(),
@@ -244,7 +244,7 @@ impl Run<'_> {
         let before = process(&self.status.1);
         let within = self.config.node.shutdown_timeout.get() + self.options.abort_after;
         let late =
-            |_: &mut Self| DrillError::Broken(format!("{slot} does not end {} s after SIGTERM", within.as_secs()));
+            |_: &mut Self| DrillError::Failed(format!("{slot} does not end {} s after SIGTERM", within.as_secs()));
         self.wait(within, late, |run| Ok((run.look() && process(&run.status.1) != before).then_some(())))
     }
 
@@ -252,7 +252,7 @@ impl Run<'_> {
         let body = ActBody { reason: format!("drill {}: {}", self.hold.drill, self.options.reason), ..body.clone() };
         let begun: Begun = self.acts.post(&format!("/v1/{name}"), &body, &uuid::Uuid::new_v4().to_string())?;
         let id: OperationId = begun.operation;
-        let late = |_: &mut Self| DrillError::Broken(format!("{name} ({id}) does not end"));
+        let late = |_: &mut Self| DrillError::Failed(format!("{name} ({id}) does not end"));
         self.wait(Duration::from_secs(60), late, |run| {
             let operation: Result<Operation, ClientError> = run.nodes.get(&format!("/v1/operations/{id}?wait=500ms"));
             Ok(operation.ok().filter(|operation| !operation.is_running()).map(|_| ()))
@@ -290,7 +290,7 @@ impl Run<'_> {
         let within = self.options.back_within.max(self.options.abort_after);
         let late = |_: &mut Self| {
             let within = within.as_secs();
-            DrillError::Broken(format!("no node works on partition {partition} {within} s after the second death"))
+            DrillError::Failed(format!("no node works on partition {partition} {within} s after the second death"))
         };
         self.wait(within, late, |run| {
             run.look();

@@ -1,32 +1,32 @@
-//! One line to its parts.
+//! Parses one line of line protocol.
 
 use std::ops::Range;
 
 use super::{Kind, LineNode, NAMES, Pair, STRINGS, Span, unescaped, written};
 use crate::formats::number;
 
-/// More pairs than this are sorted to find equal ones.
+/// Above this many pairs, duplicate keys are found by sorting instead of by pairwise comparison.
 const COMPARED_MAX: usize = 16;
 
-/// Reads a line from its beginning; every method gives None when the line does not go on as it must.
+/// Each method returns `None` on a syntax error and sets `expected`.
 pub(super) struct Parser<'a> {
     text: &'a str,
     bytes: &'a [u8],
-    /// The byte that is looked at.
+    /// The current byte offset.
     pub(super) at: usize,
     pairs: &'a mut Vec<Pair>,
-    /// Why the line cannot be read.
+    /// What the parser expected at the syntax error.
     pub(super) expected: &'static str,
 }
 
 impl<'a> Parser<'a> {
-    /// The range must end before the text's last 4 GiB, and not inside a character.
+    /// The range must end within the first 4 GiB, on a character boundary.
     pub(super) fn new(text: &'a str, range: Range<usize>, pairs: &'a mut Vec<Pair>) -> Self {
         let bytes = text.as_bytes().get(..range.end).unwrap_or(&[]);
         Self { text, bytes, at: range.start, pairs, expected: "" }
     }
 
-    /// Adds the line's pairs to the list; after None some may have been added.
+    /// Appends the tags and fields of the line to `pairs`. A failed parse may leave some appended.
     pub(super) fn parse(&mut self) -> Option<LineNode> {
         let tags = self.next_pair();
         let name = self.name(b", ", "a measurement")?;
@@ -84,14 +84,14 @@ impl<'a> Parser<'a> {
         if self.eat(b'=') { Some(key) } else { self.fail("\"=\" after a name") }
     }
 
-    /// Unescaped text up to one of the bytes in `ends`; it must not be empty.
+    /// Reads a non-empty name up to the first unescaped byte in `ends`.
     fn name(&mut self, ends: &[u8], what: &'static str) -> Option<Span> {
         let start = self.at;
         let is_escaped = self.skip(ends, NAMES);
         if self.at == start { self.fail(what) } else { Some(self.span(start, is_escaped)) }
     }
 
-    /// Goes on to one of the bytes in `ends` that is not escaped; whether anything was.
+    /// Advances to the first unescaped byte in `ends`. Returns whether it passed an escape.
     fn skip(&mut self, ends: &[u8], escapable: &[u8]) -> bool {
         let mut is_escaped = false;
         while let Some(byte) = self.peek().filter(|byte| !ends.contains(byte)) {
@@ -153,7 +153,7 @@ impl<'a> Parser<'a> {
         Some(has_digits.then_some(span))
     }
 
-    /// No two of the pairs from there on have the same key.
+    /// Checks that `pairs[from..]` has no duplicate keys.
     fn check_unique(&mut self, from: u32) -> Option<()> {
         let pairs = self.pairs.get(from as usize..).unwrap_or(&[]);
         let key = |pair: &Pair| unescaped(self.text, pair.key, NAMES);

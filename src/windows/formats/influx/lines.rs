@@ -1,10 +1,10 @@
-//! A text to lines.
+//! Splits line protocol into lines.
 
 use std::ops::Range;
 
 use super::{NAMES, STRINGS};
 
-/// Where the lines stand that are neither blank nor comments, without leading spaces and line ends.
+/// The byte range of each line, without leading spaces and the line ending. Skips blank lines and comments.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = Range<usize>> {
     let bytes = text.as_bytes();
     let mut at = 0;

@@ -1,8 +1,8 @@
 //! InfluxDB line protocol. SEMANTICS 3.6.
 //!
-//! Own code, because no crate is faithful: `influxdb-line-protocol`, InfluxData's own, gives fields and times as f64 and
-//! i64, where devices, ids and times need numbers as they are written, and has InfluxDB's own rules of where a line ends
-//! and what a backslash escapes; the others go by regular expressions or only write.
+//! No existing crate fits. `influxdb-line-protocol` converts fields and times to f64 and i64, but devices, ids and
+//! times need the original digits. It also has different rules for line ends and escapes. Other crates use regular
+//! expressions or only write.
 
 mod line;
 mod lines;
@@ -12,16 +12,16 @@ use std::borrow::Cow;
 use line::Parser;
 use lines::lines;
 
-use super::body::{Body, BodyOf, Shared, Written, count_pointed};
-use super::evidence::{Evidence, Fault, Metric, ValuePlace};
+use super::body::{Body, BodyContext, BodyFields, RawValue, count_values};
+use super::evidence::{Evidence, Fault, Metric, ValueLocation};
 use super::json::Content;
 use super::{Candidate, InputRecord};
 use crate::settings::{InputRules, NumberRules, Pointer, ValueRules};
 
-/// Room for more pairs or lines than this is not kept for the next record.
-const KEPT_MAX: usize = 65_536;
+/// Buffers shrink to this many elements between records.
+const RETAINED_CAPACITY_MAX: usize = 65_536;
 
-/// Room that is used again from record to record.
+/// Buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     lines: Vec<LineNode>,
@@ -29,7 +29,7 @@ pub(super) struct Scratch {
     metric: String,
 }
 
-/// Where a part of the text stands.
+/// A byte range in the record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Span {
     start: u32,
@@ -37,19 +37,19 @@ struct Span {
     is_escaped: bool,
 }
 
-/// Where a line does not go on as it must, and what must be there.
+/// A syntax error: its byte offset and what was expected there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct BadLine {
     at: usize,
     expected: &'static str,
 }
 
-/// A line that can be read, or not.
+/// A parsed line, or its syntax error.
 #[derive(Clone, Copy, Debug, Default)]
 struct LineNode {
     bad: Option<BadLine>,
     name: Span,
-    /// Tags stand from here in the list of pairs, fields from `fields` to `end`.
+    /// The tags are `pairs[tags..fields]`, and the fields are `pairs[fields..end]`.
     tags: u32,
     fields: u32,
     end: u32,
@@ -84,7 +84,7 @@ impl Kind {
     }
 }
 
-/// A record's lines, cut into their parts.
+/// The parsed lines of a record.
 #[derive(Clone, Copy)]
 pub(super) struct Lines<'d> {
     text: &'d str,
@@ -105,9 +105,9 @@ impl Scratch {
     fn parse<'d>(&'d mut self, value: &'d [u8]) -> Result<(Lines<'d>, &'d mut String), Fault> {
         let Self { lines: nodes, pairs, metric } = self;
         nodes.clear();
-        nodes.shrink_to(KEPT_MAX);
+        nodes.shrink_to(RETAINED_CAPACITY_MAX);
         pairs.clear();
-        pairs.shrink_to(KEPT_MAX);
+        pairs.shrink_to(RETAINED_CAPACITY_MAX);
         let text = std::str::from_utf8(value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value))
             .map_err(|error| Fault::NotUtf8 { at: error.valid_up_to() })?;
         // Positions are 32 bits wide; Kafka's records are smaller.
@@ -126,7 +126,6 @@ impl Scratch {
     }
 }
 
-/// An error means that the whole record is one rejection; no candidate was given then.
 pub(super) fn read(
     scratch: &mut Scratch,
     (rules, values): (&InputRules, &[ValueRules<Pointer>]),
@@ -149,38 +148,38 @@ pub(super) fn read(
                 continue;
             }
         };
-        let of = BodyOf { rules, record, body: line };
-        let shared = Shared::of(&of, index);
+        let of = BodyContext { rules, record, body: line };
+        let shared = BodyFields::of(&of, index);
         if values.is_empty() {
-            give_all(rules, &line, &shared, metric, each);
+            emit_numeric_fields(rules, &line, &shared, metric, each);
         } else {
-            shared.give_pointed(values, &line, each);
+            shared.emit_values(values, &line, each);
         }
     }
     Ok(())
 }
 
-/// A record must not hold too many candidates.
+/// Enforces `max_readings_per_record`.
 fn check_candidates(rules: &InputRules, values: &[ValueRules<Pointer>], lines: &Lines<'_>) -> Result<(), Fault> {
-    // Counting exactly is needed only where the record could hold too many.
+    // Count exactly only if the cheap upper bound exceeds the limit.
     let surely = if values.is_empty() { lines.pairs.len() } else { lines.nodes.len().saturating_mul(values.len()) };
     if surely.saturating_add(lines.nodes.len()) <= rules.readings_max {
         return Ok(());
     }
     let candidates_of = |line: Result<Line<'_>, BadLine>| match line {
         Ok(line) if values.is_empty() => line.numeric(&rules.other_values).count().max(1),
-        Ok(line) => count_pointed(values, &line),
+        Ok(line) => count_values(values, &line),
         Err(_) => 1,
     };
     let candidates = lines.iter().map(candidates_of).sum();
     if candidates <= rules.readings_max { Ok(()) } else { Err(Fault::TooMany { candidates }) }
 }
 
-/// Gives each numeric field, named after measurement and field.
-fn give_all<'d>(
+/// Emits each numeric field as the metric `measurement.field`.
+fn emit_numeric_fields<'d>(
     rules: &InputRules,
     line: &Line<'d>,
-    shared: &Shared<'_, 'd>,
+    shared: &BodyFields<'_, 'd>,
     metric: &mut String,
     each: &mut impl FnMut(Candidate<'_>),
 ) {
@@ -189,22 +188,22 @@ fn give_all<'d>(
     for field in line.numeric(numbers) {
         has_value = true;
         line.write_metric(field, metric);
-        let written = Written {
+        let written = RawValue {
             metric: Metric::of_data(rules, metric),
-            place: ValuePlace::Field(written(line.text, field.key)),
+            place: ValueLocation::Field(written(line.text, field.key)),
             content: &line.content(field),
             numbers,
             base: 0.0,
         };
-        shared.give(&written, each);
+        shared.emit(&written, each);
     }
     if !has_value {
-        shared.give_without_value(each);
+        shared.emit_without_value(each);
     }
 }
 
 impl<'d> Lines<'d> {
-    /// In order, with those that cannot be read.
+    /// All lines in order, including malformed ones.
     fn iter(&self) -> impl Iterator<Item = Result<Line<'d>, BadLine>> + use<'d> {
         let Self { text, nodes, pairs } = *self;
         nodes.iter().map(move |node| {
@@ -231,7 +230,7 @@ impl<'d> Line<'d> {
         }
     }
 
-    /// Measurement and field with a dot between; dots of the measurement are escaped, so that no two collide.
+    /// Writes `measurement.field`. Dots in the measurement are escaped so that names cannot collide.
     fn write_metric(&self, field: &Pair, metric: &mut String) {
         metric.clear();
         for character in unescaped(self.text, self.node.name, NAMES).chars() {
@@ -251,7 +250,7 @@ impl<'d> Line<'d> {
 }
 
 impl<'d> Body<'d> for Line<'d> {
-    fn look(&self, pointer: &Pointer) -> Option<Content<'d>> {
+    fn get(&self, pointer: &Pointer) -> Option<Content<'d>> {
         let mut tokens = pointer.tokens().iter().map(|token| token.name.as_str());
         let (Some(part), key, deeper) = (tokens.next(), tokens.next(), tokens.next()) else {
             return Some(Content::Container);
@@ -266,12 +265,12 @@ impl<'d> Body<'d> for Line<'d> {
         }
     }
 
-    fn look_in_document(&self, pointer: &Pointer) -> Option<Content<'d>> {
-        self.look(pointer)
+    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>> {
+        self.get(pointer)
     }
 }
 
-/// The lines that can be read as the JSON of their bodies, and how many cannot. None: not UTF-8.
+/// Converts the valid lines to JSON bodies and counts the malformed ones. `None` if the value is not UTF-8.
 pub(crate) fn to_json(value: &[u8]) -> Option<(Vec<serde_json::Value>, usize)> {
     let mut scratch = Scratch::default();
     let (lines, _) = scratch.parse(value).ok()?;
@@ -305,16 +304,16 @@ fn json_of(content: &Content<'_>) -> serde_json::Value {
     }
 }
 
-/// What a backslash escapes in names, keys and tags.
+/// The bytes that a backslash escapes in names, keys and tag values.
 const NAMES: &[u8] = b",= ";
-/// What a backslash escapes in quoted strings.
+/// The bytes that a backslash escapes in quoted strings.
 const STRINGS: &[u8] = b"\"\\";
 
 fn written(text: &str, span: Span) -> &str {
     text.get(span.start as usize..span.end as usize).unwrap_or("")
 }
 
-/// The text of a span; a backslash before anything that it does not escape stands for itself.
+/// Unescapes a span. A backslash before a byte that is not in `escapable` is literal.
 fn unescaped<'d>(text: &'d str, span: Span, escapable: &[u8]) -> Cow<'d, str> {
     let written = written(text, span);
     if !span.is_escaped {

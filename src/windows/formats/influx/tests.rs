@@ -11,11 +11,11 @@ fn read(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn lines_end_where_the_page_says() {
+fn lines_end_at_newlines_outside_strings() {
     let text = " # c =\"\n\nm f=\"a\nb\\\"c\"\r\n m g=1\n";
     let found: Vec<_> = lines(text).map(|range| &text[range]).collect();
     assert_eq!(found, ["m f=\"a\nb\\\"c\"", "m g=1"]);
-    // A quote before the fields, or not right after an unescaped =, begins no string.
+    // A quote opens a string only in the field set, directly after an unescaped `=`.
     let text = "m,a=\" f=1\nm f\\=\"=2\nm f=x\"\n\r\n   \r\nm f=\"\n";
     let found: Vec<_> = lines(text).map(|range| &text[range]).collect();
     assert_eq!(found, ["m,a=\" f=1", "m f\\=\"=2", "m f=x\"", "m f=\"\n"]);
@@ -100,7 +100,7 @@ fn a_bad_line_is_rejected_by_itself() {
 }
 
 #[test]
-fn many_fields_are_compared_too() {
+fn duplicate_keys_are_found_among_many_fields() {
     let fields: Vec<_> = (0..40).map(|number| format!("f{number}=1")).collect();
     let line = format!("m,device_id=a {}", fields.join(","));
     assert_eq!(read(&line).len(), 40);
@@ -108,7 +108,7 @@ fn many_fields_are_compared_too() {
 }
 
 #[test]
-fn too_many_are_counted_by_what_is_read() {
+fn the_reading_limit_counts_only_selected_fields() {
     let config = format!("{CONFIG}[input.limits]\nmax_readings_per_record = 2\n");
     let count = |text: &str| outcomes(&config, text.as_bytes());
     assert_eq!(count("m,device_id=a f=1,g=2,h=3"), ["- too_many_readings"]);

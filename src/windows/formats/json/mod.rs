@@ -1,10 +1,10 @@
-//! JSON by the strict rules of RFC 8259, into a flat list of nodes that is used again for every record.
+//! A strict RFC 8259 parser that fills a flat, reusable list of nodes.
 //!
-//! Own code, because no well-kept crate is faithful to SEMANTICS 3.2 in one pass. serde_json checks neither the depth
-//! nor lone surrogates in what it skips, and keeps numbers as written only with `arbitrary_precision`, which would hold
-//! for every user of serde_json in the workspace. sonic-rs and simd-json convert numbers, take the first of equal names
-//! in lazy reading, and leave unvisited parts unchecked. Here every byte is checked, numbers and texts stay where they
-//! are in the record, and nothing is allocated for a record that is not larger than those before it.
+//! No maintained crate meets SEMANTICS 3.2 in one pass. serde_json checks neither depth nor lone surrogates in skipped
+//! values, and keeps the original digits only with `arbitrary_precision`, which would affect the whole workspace.
+//! sonic-rs and simd-json convert numbers, and in lazy mode take the first duplicate key and leave unvisited parts
+//! unchecked. This parser validates every byte, borrows numbers and strings from the record, and allocates only when a
+//! record is larger than earlier ones.
 
 mod parser;
 mod pattern;
@@ -20,24 +20,23 @@ use pattern::Pattern;
 
 use crate::settings::{DecodeRules, Pointer};
 
-/// A list of nodes that grew beyond this is not kept for the next record: 1 MiB.
+/// A node buffer that has grown beyond this size (1 MiB) is freed before the next record.
 const KEPT_NODES_MAX: usize = 65_536;
 
-/// The bytes are not JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadJson {
-    /// The byte at which the text does not go on as JSON must.
+    /// The byte offset of the syntax error.
     pub(crate) at: usize,
-    /// Of the text that `decode` leads to, not of the record.
+    /// Whether the offset is in the embedded JSON at `input.decode` instead of in the record.
     pub(crate) is_inner: bool,
 }
 
-/// What stands somewhere in a document.
+/// A decoded value of any input format.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Content<'d> {
     Null,
     Bool(bool),
-    /// As it is written.
+    /// The original digits.
     Number(&'d str),
     Text(Cow<'d, str>),
     /// An array or object.
@@ -52,26 +51,26 @@ enum Kind {
     Number,
     Text,
     EscapedText,
-    /// Of a member.
+    /// An object key.
     Name,
     EscapedName,
     Array,
     Object,
-    /// What the text at this place held; `start` is its node.
+    /// A string that held embedded JSON. `start` is the index of the root node of that JSON.
     Decoded,
 }
 
-/// A value, or the name of a member right before its value. Texts are without their quotes.
+/// A value, or an object key directly before its value. The range of a string excludes the quotes.
 #[derive(Clone, Copy, Debug)]
 struct Node {
     kind: Kind,
     start: u32,
     end: u32,
-    /// The node after this one and all that is in it.
+    /// The index of the first node after this node and its children.
     next: u32,
 }
 
-/// Room that is used again from record to record.
+/// Buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
     pattern: Pattern,
@@ -85,23 +84,22 @@ pub(crate) struct Document<'d> {
     text: &'d str,
     nodes: &'d [Node],
     decoded: &'d str,
-    /// Nodes from here on are of `decoded`.
+    /// Nodes from this index on point into `decoded`.
     decoded_at: usize,
-    /// Which it fits; of nothing that is in `decoded`.
+    /// The pattern that the outer document matches. It does not cover `decoded`.
     pattern: &'d Pattern,
 }
 
-/// A place in a document.
+/// The index of a node in a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place(usize);
+pub(crate) struct NodeId(usize);
 
-impl Place {
-    /// The whole document.
-    pub(crate) const ROOT: Place = Place(0);
+impl NodeId {
+    pub(crate) const ROOT: NodeId = NodeId(0);
 }
 
 impl Scratch {
-    /// Parses a record. If `decode` leads to a text, what that holds takes its place.
+    /// Parses a record. If `decode` points to a string, the JSON in that string replaces it.
     pub(crate) fn parse<'d>(
         &'d mut self,
         bytes: &'d [u8],
@@ -113,7 +111,7 @@ impl Scratch {
         self.decoded.clear();
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         let text = std::str::from_utf8(bytes).map_err(|error| BadJson { at: error.valid_up_to(), is_inner: false })?;
-        if !self.pattern.fit(text, &mut self.nodes) {
+        if !self.pattern.try_match(text, &mut self.nodes) {
             self.nodes.clear();
             parse_text(text, &mut self.nodes).map_err(|at| BadJson { at, is_inner: false })?;
             self.pattern.learn(text, &self.nodes);
@@ -128,7 +126,7 @@ impl Scratch {
     fn decode(&mut self, text: &str, DecodeRules { pointer, is_base64 }: &DecodeRules) -> Result<(), BadJson> {
         let inner_at = self.nodes.len();
         let document = Document { text, nodes: &self.nodes, decoded: "", decoded_at: inner_at, pattern: &self.pattern };
-        let Some(place) = document.resolve(Place::ROOT, pointer) else {
+        let Some(place) = document.resolve(NodeId::ROOT, pointer) else {
             return Ok(());
         };
         let Content::Text(inner) = document.content(place) else {
@@ -145,30 +143,30 @@ impl Scratch {
 }
 
 impl<'d> Document<'d> {
-    /// Where the pointer leads, from a place.
-    pub(crate) fn resolve(&self, from: Place, pointer: &Pointer) -> Option<Place> {
-        if from == Place::ROOT && self.decoded_at == self.nodes.len() {
-            self.pattern.place(pointer, || self.walk(from, pointer))
+    /// Resolves a pointer relative to the node `from`.
+    pub(crate) fn resolve(&self, from: NodeId, pointer: &Pointer) -> Option<NodeId> {
+        if from == NodeId::ROOT && self.decoded_at == self.nodes.len() {
+            self.pattern.resolve_cached(pointer, || self.walk(from, pointer))
         } else {
             self.walk(from, pointer)
         }
     }
 
-    fn walk(&self, from: Place, pointer: &Pointer) -> Option<Place> {
+    fn walk(&self, from: NodeId, pointer: &Pointer) -> Option<NodeId> {
         let mut at = self.follow(from.0)?;
         for token in pointer.tokens().iter() {
             at = match self.nodes.get(at)?.kind {
                 Kind::Object => self.member(at, &token.name)?,
-                Kind::Array => self.elements(Place(at)).nth(token.index?)?.0,
+                Kind::Array => self.elements(NodeId(at)).nth(token.index?)?.0,
                 _ => return None,
             };
             at = self.follow(at)?;
         }
-        Some(Place(at))
+        Some(NodeId(at))
     }
 
-    /// The members of an object in order, of equal names all; none if it is no object.
-    pub(crate) fn members(&self, place: Place) -> impl Iterator<Item = (Cow<'d, str>, Place)> + use<'d> {
+    /// The members of an object in order, including duplicate keys. Empty for any other node.
+    pub(crate) fn members(&self, place: NodeId) -> impl Iterator<Item = (Cow<'d, str>, NodeId)> + use<'d> {
         let document = *self;
         let object = self.nodes.get(place.0).filter(|node| node.kind == Kind::Object);
         let (mut at, end) = object.map_or((0, 0), |node| (place.0 + 1, node.next as usize));
@@ -181,22 +179,20 @@ impl<'d> Document<'d> {
             let written = document.written(at, name);
             at = document.nodes.get(value)?.next as usize;
             let name = if name.kind == Kind::Name { Cow::Borrowed(written) } else { Cow::Owned(unescape(written)) };
-            Some((name, Place(value)))
+            Some((name, NodeId(value)))
         })
     }
 
-    /// Whether an object stands there.
-    pub(crate) fn is_object(&self, place: Place) -> bool {
+    pub(crate) fn is_object(&self, place: NodeId) -> bool {
         self.nodes.get(place.0).is_some_and(|node| node.kind == Kind::Object)
     }
 
-    /// Whether an array stands there.
-    pub(crate) fn is_array(&self, place: Place) -> bool {
+    pub(crate) fn is_array(&self, place: NodeId) -> bool {
         self.nodes.get(place.0).is_some_and(|node| node.kind == Kind::Array)
     }
 
-    /// The places of an array's elements, in order; none if it is no array.
-    pub(crate) fn elements(&self, place: Place) -> impl Iterator<Item = Place> + use<'d> {
+    /// The elements of an array in order. Empty for any other node.
+    pub(crate) fn elements(&self, place: NodeId) -> impl Iterator<Item = NodeId> + use<'d> {
         let nodes = self.nodes;
         let array = nodes.get(place.0).filter(|node| node.kind == Kind::Array);
         let (mut at, end) = array.map_or((0, 0), |node| (place.0 + 1, node.next as usize));
@@ -206,12 +202,11 @@ impl<'d> Document<'d> {
                 return None;
             }
             at = nodes.get(element)?.next as usize;
-            Some(Place(element))
+            Some(NodeId(element))
         })
     }
 
-    /// What stands at a place.
-    pub(crate) fn content(&self, place: Place) -> Content<'d> {
+    pub(crate) fn content(&self, place: NodeId) -> Content<'d> {
         let at = self.follow(place.0).unwrap_or(place.0);
         let Some(node) = self.nodes.get(at) else {
             return Content::Null;
@@ -227,13 +222,13 @@ impl<'d> Document<'d> {
         }
     }
 
-    /// From a text that was decoded to what it held.
+    /// Redirects a decoded string to the root of its embedded JSON.
     fn follow(&self, at: usize) -> Option<usize> {
         let node = self.nodes.get(at)?;
         Some(if node.kind == Kind::Decoded { node.start as usize } else { at })
     }
 
-    /// Of equal names the last counts.
+    /// Finds an object member. If a key repeats, the last member wins.
     fn member(&self, object: usize, name: &str) -> Option<usize> {
         let end = self.nodes.get(object)?.next as usize;
         let (mut at, mut found) = (object + 1, None);
@@ -257,7 +252,7 @@ impl<'d> Document<'d> {
     }
 }
 
-/// The text that is written in base64, in either alphabet, with or without padding.
+/// Decodes standard or URL-safe base64, with or without padding, to a UTF-8 string.
 pub(crate) fn from_base64(text: &str) -> Option<String> {
     let padding =
         if text.ends_with('=') { DecodePaddingMode::RequireCanonical } else { DecodePaddingMode::RequireNone };
@@ -268,7 +263,7 @@ pub(crate) fn from_base64(text: &str) -> Option<String> {
     Some(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 
-/// The text that valid escapes stand for.
+/// Unescapes a string that the parser has validated.
 fn unescape(written: &str) -> String {
     let mut text = String::with_capacity(written.len());
     let mut rest = written;

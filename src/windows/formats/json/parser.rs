@@ -1,34 +1,34 @@
-//! Text to nodes, checking every byte of it.
+//! Validates JSON text and splits it into nodes.
 
 use super::{Kind, Node, is_high_surrogate};
 
 /// Deepest nesting of arrays and objects.
 const DEPTH_MAX: u32 = 127;
 
-/// Where the text goes on after what was read; an error is the byte at which it does not go on as JSON must.
+/// The byte offset after the parsed item, or the offset of a syntax error.
 type Next = Result<usize, usize>;
 
-/// Adds the nodes of a text that is one JSON value. An error is the byte at which it does not go on as it must.
+/// Parses exactly one JSON value into `nodes`. The error is the byte offset of the syntax error.
 pub(super) fn parse_text(text: &str, nodes: &mut Vec<Node>) -> Result<(), usize> {
     if u32::try_from(text.len()).is_err() {
         return Err(0); // positions are 32 bits wide; Kafka's records are smaller
     }
     let mut parser = Parser { bytes: text.as_bytes(), nodes };
-    let value = parser.skip_blanks(0);
+    let value = parser.skip_whitespace(0);
     let end = parser.value(value, 0)?;
-    let end = parser.skip_blanks(end);
+    let end = parser.skip_whitespace(end);
     if end == text.len() { Ok(()) } else { Err(end) }
 }
 
-/// The end of the JSON value that begins there, with the blanks after it. An error is as that of [`parse_text`].
+/// The offset after the JSON value at `begin` and any trailing whitespace, or the offset of a syntax error.
 pub(crate) fn document_end(bytes: &[u8], begin: usize) -> Result<usize, usize> {
     let parser = &mut Parser { bytes, nodes: &mut Vec::new() };
     let begin = if bytes[begin..].starts_with(b"\xef\xbb\xbf") { begin + 3 } else { begin };
-    let end = parser.value(parser.skip_blanks(begin), 0)?;
-    Ok(parser.skip_blanks(end))
+    let end = parser.value(parser.skip_whitespace(begin), 0)?;
+    Ok(parser.skip_whitespace(end))
 }
 
-/// Each method reads from a position on.
+/// Each method parses one item that starts at a given byte offset.
 struct Parser<'a> {
     bytes: &'a [u8],
     nodes: &'a mut Vec<Node>,
@@ -43,7 +43,7 @@ impl Parser<'_> {
         if self.is(at, byte) { Ok(at + 1) } else { Err(at) }
     }
 
-    fn skip_blanks(&self, mut at: usize) -> usize {
+    fn skip_whitespace(&self, mut at: usize) -> usize {
         while matches!(self.bytes.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             at += 1;
         }
@@ -70,14 +70,14 @@ impl Parser<'_> {
             Some(b'{') => self.object(at, depth + 1),
             Some(b'[') => self.array(at, depth + 1),
             Some(b'-' | b'0'..=b'9') => self.number(at),
-            Some(b'n') => self.word(at, b"null", Kind::Null),
-            Some(b't') => self.word(at, b"true", Kind::True),
-            Some(b'f') => self.word(at, b"false", Kind::False),
+            Some(b'n') => self.literal(at, b"null", Kind::Null),
+            Some(b't') => self.literal(at, b"true", Kind::True),
+            Some(b'f') => self.literal(at, b"false", Kind::False),
             _ => Err(at),
         }
     }
 
-    fn word(&mut self, at: usize, word: &[u8], kind: Kind) -> Next {
+    fn literal(&mut self, at: usize, word: &[u8], kind: Kind) -> Next {
         let end = at + word.len();
         if self.bytes.get(at..end) != Some(word) {
             return Err(at);
@@ -97,14 +97,14 @@ impl Parser<'_> {
                 return Err(at);
             }
             at = self.text(at, [Kind::Name, Kind::EscapedName])?;
-            at = self.expect(self.skip_blanks(at), b':')?;
-            at = self.value(self.skip_blanks(at), depth)?;
-            at = self.skip_blanks(at);
+            at = self.expect(self.skip_whitespace(at), b':')?;
+            at = self.value(self.skip_whitespace(at), depth)?;
+            at = self.skip_whitespace(at);
             if self.is(at, b'}') {
                 self.close(object);
                 return Ok(at + 1);
             }
-            at = self.skip_blanks(self.expect(at, b',')?);
+            at = self.skip_whitespace(self.expect(at, b',')?);
         }
     }
 
@@ -116,12 +116,12 @@ impl Parser<'_> {
         }
         loop {
             at = self.value(at, depth)?;
-            at = self.skip_blanks(at);
+            at = self.skip_whitespace(at);
             if self.is(at, b']') {
                 self.close(array);
                 return Ok(at + 1);
             }
-            at = self.skip_blanks(self.expect(at, b',')?);
+            at = self.skip_whitespace(self.expect(at, b',')?);
         }
     }
 
@@ -130,7 +130,7 @@ impl Parser<'_> {
             return Err(at);
         }
         self.push(kind, at, at);
-        Ok(self.skip_blanks(at + 1))
+        Ok(self.skip_whitespace(at + 1))
     }
 
     fn number(&mut self, start: usize) -> Next {
@@ -139,7 +139,7 @@ impl Parser<'_> {
         Ok(end)
     }
 
-    /// Kinds of a text as it is written, and of one with escapes.
+    /// Parses a string. Its node gets the kind `escaped` if the string has escapes, and `plain` otherwise.
     fn text(&mut self, at: usize, [plain, escaped]: [Kind; 2]) -> Next {
         let start = at + 1;
         let (mut at, mut kind) = (plain_end(self.bytes, start), plain);
@@ -173,7 +173,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The unit of `\uXXXX`.
+    /// Parses `\uXXXX` to a UTF-16 code unit.
     fn unit(&self, at: usize) -> Result<u16, usize> {
         let digits = self.bytes.get(at..at + 6).and_then(|escape| escape.strip_prefix(b"\\u")).ok_or(at)?;
         digits.iter().try_fold(0, |unit, digit| {
@@ -183,7 +183,7 @@ impl Parser<'_> {
     }
 }
 
-/// The end of the number that begins there.
+/// The offset after the number at `start`.
 pub(super) fn number_end(bytes: &[u8], start: usize) -> Next {
     let byte = |at: usize| bytes.get(at).copied();
     let mut at = start + usize::from(byte(start) == Some(b'-'));
@@ -203,12 +203,12 @@ fn digits_end(bytes: &[u8], start: usize) -> Next {
     if end > start { Ok(end) } else { Err(start) }
 }
 
-/// Where the first byte from there on stands that does not stand for itself in a text.
+/// The offset of the first quote, backslash or control character at or after `start`.
 pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
     end_of_run(bytes, start, |bytes| first_of(special(bytes)), |byte| byte >= 0x20 && byte != b'"' && byte != b'\\')
 }
 
-/// The first byte from there on that is none of its kind: eight at a time, as long as there are so many.
+/// The offset after a run of matching bytes. Scans eight bytes at a time, then the remainder one by one.
 fn end_of_run(bytes: &[u8], start: usize, run: impl Fn(u64) -> usize, is_it: impl Fn(u8) -> bool) -> usize {
     let mut at = start;
     while let Some(next) = bytes.get(at..).and_then(<[u8]>::first_chunk) {
@@ -223,12 +223,12 @@ fn end_of_run(bytes: &[u8], start: usize, run: impl Fn(u64) -> usize, is_it: imp
 
 const ONES: u64 = u64::MAX / 0xFF;
 
-/// The first byte whose highest bit is set; 8 if there is none.
+/// The index of the first byte whose high bit is set, or 8 if there is none.
 fn first_of(marked: u64) -> usize {
     (marked & (ONES * 0x80)).trailing_zeros() as usize / 8
 }
 
-/// Marks the bytes that do not stand for themselves in a text, and perhaps some after the first of them.
+/// Sets the high bit of each quote, backslash and control character. Only the first mark is reliable.
 ///
 /// Source: Bit Twiddling Hacks, "Determine if a word has a byte less than n".
 fn special(word: u64) -> u64 {
@@ -236,7 +236,7 @@ fn special(word: u64) -> u64 {
     below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5C), 1)
 }
 
-/// The same for digits.
+/// Sets the high bit of each non-digit. Only the first mark is reliable.
 fn not_digits(word: u64) -> u64 {
     let digits = word ^ (ONES * 0x30);
     digits.wrapping_add(ONES * 0x76) | digits

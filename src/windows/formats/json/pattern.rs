@@ -1,29 +1,29 @@
-//! Most records of a topic differ from the one before in their numbers and texts only. Such a record is not parsed anew: what stands
-//! between those is compared with a record that was, and only they are read.
+//! A parser fast path. Most records differ from the previous one only in their numbers and strings. For such a record
+//! it is enough to scan these values and compare the bytes between them with the last fully parsed record.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
 use super::parser::{number_end, plain_end};
-use super::{Kind, Node, Place};
+use super::{Kind, Node, NodeId};
 use crate::settings::{Pointer, Token};
 
-/// A text that was parsed.
+/// The last fully parsed record.
 #[derive(Debug, Default)]
 pub(super) struct Pattern {
     text: String,
     nodes: Vec<Node>,
     /// The nodes that may differ: numbers, and texts without escapes.
     varying: Vec<usize>,
-    /// Where pointers lead in all texts that fit it.
-    places: RefCell<Vec<Known>>,
+    /// Cached pointer lookups, valid for every record that matches the pattern.
+    resolved: RefCell<Vec<ResolvedPointer>>,
 }
 
-/// Where a pointer leads; None if there is nothing.
+/// A pointer and its node, or `None` if the pointer does not resolve.
 #[derive(Debug)]
-struct Known {
+struct ResolvedPointer {
     tokens: Arc<[Token]>,
-    place: Option<Place>,
+    place: Option<NodeId>,
 }
 
 impl Pattern {
@@ -35,31 +35,31 @@ impl Pattern {
         self.varying.clear();
         let varies = |node: &Node| matches!(node.kind, Kind::Number | Kind::Text);
         self.varying.extend(nodes.iter().enumerate().filter(|(_, node)| varies(node)).map(|(place, _)| place));
-        self.places.get_mut().clear();
+        self.resolved.get_mut().clear();
     }
 
-    /// The text in which all names and all texts with escapes stand, at the places that their nodes tell: these do not differ.
+    /// The text that the nodes of keys and escaped strings point into. These are equal in all matching records.
     pub(super) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Where a pointer leads from the root, which is looked for once.
-    pub(super) fn place(&self, pointer: &Pointer, find: impl FnOnce() -> Option<Place>) -> Option<Place> {
-        let mut places = self.places.borrow_mut();
+    /// Resolves a pointer from the root. Calls `find` only on a cache miss.
+    pub(super) fn resolve_cached(&self, pointer: &Pointer, find: impl FnOnce() -> Option<NodeId>) -> Option<NodeId> {
+        let mut places = self.resolved.borrow_mut();
         if let Some(known) = places.iter().find(|known| Arc::ptr_eq(&known.tokens, pointer.tokens())) {
             return known.place;
         }
         let place = find();
-        places.push(Known { tokens: Arc::clone(pointer.tokens()), place });
+        places.push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), place });
         place
     }
 
-    /// Gives the nodes of a text that differs in those that may only, the others with their places in the pattern. False if it does
-    /// not: the nodes mean nothing then.
-    pub(super) fn fit(&self, text: &str, nodes: &mut Vec<Node>) -> bool {
+    /// Fills `nodes` if the text matches the pattern. Varying nodes then point into the text, and all others into the
+    /// pattern. After `false`, the content of `nodes` is unspecified.
+    pub(super) fn try_match(&self, text: &str, nodes: &mut Vec<Node>) -> bool {
         nodes.clone_from(&self.nodes);
         let (pattern, text) = (self.text.as_bytes(), text.as_bytes());
-        // Up to where both are the same but for what differed.
+        // The offsets in the pattern and in the text up to which both match.
         let (mut before, mut at) = (0, 0);
         for place in &self.varying {
             let Some(node) = nodes.get_mut(*place) else { return false };

@@ -1,13 +1,13 @@
 use proptest::prelude::*;
 
-use super::{BadJson, Content, Place, Scratch};
+use super::{BadJson, Content, NodeId, Scratch};
 use crate::settings::{DecodeRules, Pointer};
 
 fn is_json(text: impl AsRef<[u8]>) -> bool {
     Scratch::default().parse(text.as_ref(), None).is_ok()
 }
 
-/// What a pointer leads to, as text that shows its type.
+/// The value at the pointer, formatted so that its type is visible.
 fn look(text: &str, decode: Option<&str>, pointer: &str) -> Result<Option<String>, BadJson> {
     let decode = decode.and_then(Pointer::parse);
     look_in(&mut Scratch::default(), text, decode.as_ref(), &Pointer::parse(pointer).expect("a pointer"))
@@ -24,7 +24,7 @@ fn look_in(
     pointer: &Pointer,
 ) -> Result<Option<String>, BadJson> {
     let document = scratch.parse(text.as_bytes(), rules(decode).as_ref())?;
-    let place = document.resolve(Place::ROOT, pointer);
+    let place = document.resolve(NodeId::ROOT, pointer);
     Ok(place.map(|place| match document.content(place) {
         Content::Null => "null".to_owned(),
         Content::Bool(value) => value.to_string(),
@@ -39,7 +39,7 @@ fn found(text: &str, pointer: &str) -> Option<String> {
 }
 
 #[test]
-fn what_is_not_json_is_refused_wherever_it_stands() {
+fn invalid_json_is_rejected_at_any_depth() {
     let deep = "[".repeat(128) + &"]".repeat(128);
     for text in [
         "",
@@ -90,7 +90,7 @@ fn what_is_not_json_is_refused_wherever_it_stands() {
 }
 
 #[test]
-fn what_is_json_is_read() {
+fn valid_json_is_accepted() {
     let deep = "[".repeat(127) + &"]".repeat(127);
     let brackets = format!("\"{}\"", "[".repeat(200));
     for text in [
@@ -135,7 +135,7 @@ fn pointers_lead_where_the_rfc_says() {
 }
 
 #[test]
-fn of_equal_names_the_last_counts_however_it_is_escaped() {
+fn the_last_duplicate_key_wins_however_it_is_escaped() {
     assert_eq!(found(r#"{"a":{"b":1},"\u0061":{"c":2},"b":0}"#, "/a/c").as_deref(), Some("2"));
     assert_eq!(found(r#"{"a":{"b":1},"a":{"c":2}}"#, "/a/b"), None);
     assert_eq!(found(r#"{"a":1,"a":null}"#, "/a").as_deref(), Some("null"));
@@ -149,7 +149,7 @@ fn numbers_stay_as_they_are_written() {
 }
 
 #[test]
-fn a_decoded_text_takes_its_place() {
+fn embedded_json_replaces_its_string() {
     let decoded = |text: &str, decode: &str, pointer: &str| look(text, Some(decode), pointer);
     let text = r#"{"p":"{\"t\":[1,\"\\u00e9\"],\"p\":2}","t":3,"a":[0,"[4,5]",6]}"#;
     assert_eq!(decoded(text, "/p", "/p/t/1"), Ok(Some("\"é\"".to_owned())));
@@ -172,7 +172,7 @@ fn an_element_that_was_decoded_is_an_element_still() {
     let (decode, records) = (Pointer::parse("/0").expect("a pointer"), Pointer::parse("").expect("a pointer"));
     let mut scratch = Scratch::default();
     let document = scratch.parse(br#"["{\"v\":1}",{"v":2}]"#, rules(Some(&decode)).as_ref()).expect("JSON");
-    let array = document.resolve(Place::ROOT, &records).expect("the root");
+    let array = document.resolve(NodeId::ROOT, &records).expect("the root");
     let pointer = Pointer::parse("/v").expect("a pointer");
     let values: Vec<_> = document
         .elements(array)
@@ -182,7 +182,7 @@ fn an_element_that_was_decoded_is_an_element_still() {
 }
 
 #[test]
-fn a_text_with_escapes_is_found_where_it_stands_now() {
+fn an_escaped_string_is_found_after_its_offset_changes() {
     let pointer = Pointer::parse("/id").expect("a pointer");
     let mut scratch = Scratch::default();
     for text in [r#"{"v":9.5,"id":"caf\u00e9"}"#, r#"{"v":10.25,"id":"caf\u00e9"}"#] {
@@ -190,13 +190,13 @@ fn a_text_with_escapes_is_found_where_it_stands_now() {
     }
 }
 
-/// All that stands in a text.
+/// The content of every node of the document.
 fn contents(scratch: &mut Scratch, text: &str, decode: Option<&Pointer>) -> Result<Vec<String>, BadJson> {
     let document = scratch.parse(text.as_bytes(), rules(decode).as_ref())?;
-    Ok((0..document.nodes.len()).map(|at| format!("{:?}", document.content(Place(at)))).collect())
+    Ok((0..document.nodes.len()).map(|at| format!("{:?}", document.content(NodeId(at)))).collect())
 }
 
-/// Texts of which each differs from the one before in one place, not all of them JSON.
+/// A sequence of texts, each differing from the previous one in one value. Some are invalid JSON.
 fn alike() -> impl Strategy<Value = Vec<String>> {
     const SHAPES: [&str; 4] = ["{\"a\":@,\"b\":[@,{\"b\":@}]}", "{\"a\":@, \"a\":@,\"\\u0062\":@}", "[@,@,@]", "@"];
     const LEAVES: [&str; 16] = [
@@ -259,7 +259,7 @@ proptest! {
     }
 
     #[test]
-    fn a_text_is_read_alike_whatever_was_read_before(texts in alike(), is_decoded: bool) {
+    fn parsing_does_not_depend_on_earlier_records(texts in alike(), is_decoded: bool) {
         let [pointer, other] = ["/a", "/b/1/b"].map(|pointer| Pointer::parse(pointer).expect("a pointer"));
         let decode = Some(&pointer).filter(|_| is_decoded);
         let mut scratch = Scratch::default();
@@ -273,7 +273,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_taken_are_json_for_serde_json_too(text in "[\\[\\]{}\",:\\\\u0dDcC8e+.1 -]{0,12}") {
+    fn serde_json_accepts_all_accepted_input(text in "[\\[\\]{}\",:\\\\u0dDcC8e+.1 -]{0,12}") {
         if is_json(&text) {
             prop_assert!(serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok());
         }

@@ -1,4 +1,4 @@
-//! The table `[input]`.
+//! Validates `[input]` and compiles it to rules.
 
 use super::Errors;
 use crate::formats::instant;
@@ -96,7 +96,7 @@ fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceRul
         section.pointer.is_some() && first.is_some(),
         "a device without pointers",
     );
-    let of = |pointer| Placed { table: "input.device", from: &section.from, pointer, default };
+    let of = |pointer| SourceKeys { table: "input.device", from: &section.from, pointer, default };
     let source = of(section.pointer.as_ref().or(first).map(String::as_str)).source(input.format, errors)?;
     let more: Option<Vec<_>> = rest.iter().map(|pointer| of(Some(pointer)).source(input.format, errors)).collect();
     let is_outside = matches!(source, Source::Key | Source::Header(_));
@@ -117,7 +117,7 @@ fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<Filt
         if section.equals.is_empty() {
             errors.add(&format!("{table}.equals"), "is required: what may stand there, such as [\"good\"]");
         }
-        let source = apart(&table, &section.from, section.pointer.as_deref(), input.format, errors);
+        let source = filter_or_label_source(&table, &section.from, section.pointer.as_deref(), input.format, errors);
         Some(FilterRules { source: source?, equals: section.equals.clone(), keeps: name == "keep" })
     };
     let filters: Vec<_> = kept.chain(dropped).map(&mut compile).collect();
@@ -128,13 +128,19 @@ fn compile_labels(input: &InputSection, errors: &mut Errors) -> Option<Vec<Sourc
     let mut labels = Vec::new();
     for (index, section) in input.label.iter().enumerate() {
         let table = format!("input.label[{index}]");
-        labels.push(apart(&table, &section.from, section.pointer.as_deref(), input.format, errors));
+        labels.push(filter_or_label_source(&table, &section.from, section.pointer.as_deref(), input.format, errors));
     }
     labels.into_iter().collect()
 }
 
-/// A place that is neither that of a device nor of a time: SenML has pointers there too.
-fn apart(table: &str, from: &str, pointer: Option<&str>, format: Format, errors: &mut Errors) -> Option<Source> {
+/// Compiles the source of a filter or label. These need an explicit pointer, in every format.
+fn filter_or_label_source(
+    table: &str,
+    from: &str,
+    pointer: Option<&str>,
+    format: Format,
+    errors: &mut Errors,
+) -> Option<Source> {
     if pointer.is_none() && (from == "body" || from == "document") {
         errors.add(&format!("{table}.pointer"), "is required: where to look, such as \"/quality\"");
         return None;
@@ -142,13 +148,13 @@ fn apart(table: &str, from: &str, pointer: Option<&str>, format: Format, errors:
     if format == Format::Senml && from == "body" {
         return errors.pointer(&format!("{table}.pointer"), pointer?).map(Source::Body);
     }
-    Placed { table, from, pointer, default: "" }.source(format, errors)
+    SourceKeys { table, from, pointer, default: "" }.source(format, errors)
 }
 
 fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> {
     let (section, is_influx) = (&input.time, input.format == Format::Influx);
     let default = if is_influx { INFLUX_TIMESTAMP } else { "/ts" };
-    let place = Placed { table: "input.time", from: &section.from, pointer: section.pointer.as_deref(), default };
+    let place = SourceKeys { table: "input.time", from: &section.from, pointer: section.pointer.as_deref(), default };
     let source = match (input.format, section.from.as_str()) {
         (_, "record") => {
             errors.out_of_place("input.time.pointer", section.pointer.is_some(), WITH_POINTERS);
@@ -180,16 +186,16 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
     })
 }
 
-/// The settings that say where a device or a time stands.
-struct Placed<'a> {
+/// The `from` and `pointer` keys of one table.
+struct SourceKeys<'a> {
     table: &'a str,
     from: &'a str,
     pointer: Option<&'a str>,
-    /// The pointer if there is none.
+    /// The default for `pointer`.
     default: &'a str,
 }
 
-impl Placed<'_> {
+impl SourceKeys<'_> {
     fn source(&self, format: Format, errors: &mut Errors) -> Option<Source> {
         let pointer_key = format!("{}.pointer", self.table);
         let has_pointer = self.pointer.is_some();
@@ -202,14 +208,13 @@ impl Placed<'_> {
             (Format::Json, "document") => Source::Document,
             _ => {
                 errors.out_of_place(&pointer_key, has_pointer, WITH_POINTERS);
-                return self.outside(format, errors);
+                return self.key_or_header(format, errors);
             }
         };
         errors.pointer(&pointer_key, self.pointer.unwrap_or(self.default)).map(place)
     }
 
-    /// In the record, but not in its value.
-    fn outside(&self, format: Format, errors: &mut Errors) -> Option<Source> {
+    fn key_or_header(&self, format: Format, errors: &mut Errors) -> Option<Source> {
         match self.from.strip_prefix("header:") {
             Some(name) if !name.is_empty() => Some(Source::Header(name.to_owned())),
             None if self.from == "key" => Some(Source::Key),
@@ -294,7 +299,7 @@ fn metric_of(index: usize, section: &ValueSection, errors: &mut Errors) -> Optio
     Some(metric.clone())
 }
 
-/// With the defaults of `[input]` filled in.
+/// The number settings of a value. Unset ones are inherited from `[input]`.
 fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
     NumberRules {
         missing: section.missing.as_ref().unwrap_or(&input.missing).clone(),
@@ -306,7 +311,7 @@ fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
     }
 }
 
-/// The outer None is an error.
+/// `None` after an error, `Some(None)` if deduplication is off.
 fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<DedupRules>> {
     let keep_ms = errors.duration_ms("input.dedup.keep", &section.keep);
     if keep_ms == Some(0) {
@@ -327,7 +332,6 @@ fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<D
     Some(Some(DedupRules { by, keep_ms: keep_ms? }))
 }
 
-/// Which times are plausible.
 struct Limits {
     future_max_ms: Option<i64>,
     past_max_ms: Option<i64>,
@@ -373,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_of_recognising_copies_is_read() {
+    fn every_dedup_mode_is_parsed() {
         let dedup = |by| input(by, "2m").0.expect("rules").dedup;
         let rules = |by| Some(DedupRules { by, keep_ms: 120_000 });
         let pointer = |text| Pointer::parse(text).expect("a pointer");
@@ -384,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tells_no_copies_apart_is_refused() {
+    fn invalid_dedup_settings_are_rejected() {
         for by in ["", "id", "id:", "id:x", "header", "header:", "reading:", "none:", "reading:x", "Reading"] {
             assert_eq!(input(by, "1h").1, ["input.dedup.by"], "{by}");
         }

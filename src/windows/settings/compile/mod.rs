@@ -1,4 +1,4 @@
-//! The tables as they are written to the rules that the code follows, with everything checked.
+//! Validates the configuration tables and compiles them into [`Semantics`].
 
 mod input;
 mod output;
@@ -44,12 +44,12 @@ pub(super) fn compile(
                 dead_letter: output.dead_letter.clone(),
                 hash: 0,
                 settings_hash: 0,
-                written: written::write(input, window, output),
-                before: None,
+                serialized: written::write(input, window, output),
+                predecessor: None,
                 changes: 0,
                 rules: Rules::default(),
                 series_since_ms: None,
-                given_up_ms: i64::MIN,
+                expired_until_ms: i64::MIN,
             };
             semantics.settings_hash = fingerprint::hash(&semantics);
             semantics.record_rules(Rules::of_program(&semantics));
@@ -59,7 +59,7 @@ pub(super) fn compile(
     }
 }
 
-/// What was found to be wrong. The methods that read a setting give None after they noted an error.
+/// Collects validation errors. The parsing methods record an error and return `None` if a setting is invalid.
 #[derive(Default)]
 struct Errors(Vec<SemanticsError>);
 
@@ -82,7 +82,7 @@ impl Errors {
         pointer
     }
 
-    /// The outer None is an error.
+    /// `None` after an error, `Some(None)` if the setting is absent.
     fn optional_pointer(&mut self, key: &str, text: Option<&str>) -> Option<Option<Pointer>> {
         match text {
             None => Some(None),
@@ -94,7 +94,7 @@ impl Errors {
         duration::parse_ms(text).map_err(|message| self.add(key, message)).ok()
     }
 
-    /// Of a length that cannot be 0.
+    /// Parses a duration that must be above 0.
     fn length_ms(&mut self, key: &str, text: &str) -> Option<i64> {
         let length_ms = self.duration_ms(key, text)?;
         if length_ms == 0 {
@@ -105,7 +105,7 @@ impl Errors {
     }
 
     fn zone(&mut self, key: &str, name: &str) -> Option<TimeZone> {
-        // The bundled rules, never those of the machine: replicas must agree.
+        // Use the bundled zone data, never the host's: all replicas must agree.
         let zone = TimeZoneDatabase::bundled().get(name).ok();
         if zone.is_none() {
             self.add(key, format!("unknown time zone {name:?}: write an IANA name such as \"Europe/Berlin\""));

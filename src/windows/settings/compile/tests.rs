@@ -8,7 +8,7 @@ fn with_topic(text: &str) -> String {
     format!("[input]\ntopic = \"t\"\n{text}")
 }
 
-/// The keys of what is refused.
+/// Returns the keys of the invalid settings.
 fn refused(text: &str) -> Vec<String> {
     errors(&with_topic(text)).into_iter().map(|error| error.key).collect()
 }
@@ -44,7 +44,7 @@ fn unknown_keys_are_refused_by_name() {
 }
 
 #[test]
-fn what_is_wrong_is_named() {
+fn errors_name_the_invalid_key() {
     for (text, key) in [
         ("records = \"r\"\n", "input.records"),
         ("decode = \"r\"\n", "input.decode"),
@@ -144,7 +144,7 @@ fn windows_have_what_their_kind_needs_and_nothing_else() {
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once() {
+fn all_errors_are_reported_at_once() {
     let found = refused("records = \"r\"\n[input.time]\nzone = \"x\"\n[window]\nsize = \"x\"\nretention = \"x\"\n");
     assert_eq!(found, ["input.records", "input.time.zone", "window.size", "window.retention"]);
 }

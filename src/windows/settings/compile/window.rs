@@ -1,23 +1,23 @@
-//! The table `[window]`, or the tables `[[window]]`.
+//! Validates and compiles the window definitions.
 
 use super::Errors;
 use crate::settings::{WindowKind, WindowRules, WindowSection, WindowsSection};
 use crate::window::{Calendar, Shape};
 
-/// The most windows that one reading counts in.
+/// The maximum number of hopping windows that can contain one reading.
 const WINDOWS_PER_READING_MAX: i64 = 1000;
 
-/// The most tables `[[window]]`.
+/// The maximum number of `[[window]]` tables.
 const DEFINITIONS_MAX: usize = 16;
 
-/// The definitions, and how long a silent series is kept.
+/// Returns the window definitions and their common retention in milliseconds.
 pub(super) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<(Vec<WindowRules>, Option<i64>)> {
     let sections = sections.0.as_slice();
     if sections.is_empty() || sections.len() > DEFINITIONS_MAX {
         errors.add("window", format!("there are {} tables; there must be 1 to {DEFINITIONS_MAX}", sections.len()));
         return None;
     }
-    check_together(sections, errors);
+    check_names(sections, errors);
     let compiled: Vec<_> = sections.iter().map(|section| definition(section, errors)).collect();
     let compiled: Vec<_> = compiled.into_iter().collect::<Option<_>>()?;
     let retention_ms = compiled.first()?.1;
@@ -27,8 +27,8 @@ pub(super) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<
     Some((compiled.into_iter().map(|(rules, _)| rules).collect(), retention_ms))
 }
 
-/// What several definitions need.
-fn check_together(sections: &[WindowSection], errors: &mut Errors) {
+/// Checks that multiple definitions have unique names.
+fn check_names(sections: &[WindowSection], errors: &mut Errors) {
     for (index, section) in sections.iter().enumerate() {
         let name = section.name.as_deref();
         if name == Some("") || (name.is_none() && sections.len() > 1) {
@@ -40,7 +40,7 @@ fn check_together(sections: &[WindowSection], errors: &mut Errors) {
 }
 
 fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRules, Option<i64>)> {
-    out_of_place(section, errors);
+    check_keys(section, errors);
     let shape = match section.kind {
         WindowKind::Tumbling => size_ms(section, errors).map(|size_ms| Shape::Tumbling { size_ms }),
         WindowKind::Hopping => hopping(section, errors),
@@ -71,8 +71,8 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
     Some((rules, retention_ms?))
 }
 
-/// Refuses the keys of other kinds.
-fn out_of_place(section: &WindowSection, errors: &mut Errors) {
+/// Refuses keys that belong to a different window kind.
+fn check_keys(section: &WindowSection, errors: &mut Errors) {
     let kind = section.kind;
     let has_size = matches!(kind, WindowKind::Tumbling | WindowKind::Hopping);
     for (key, is_set, has_it, belongs_to) in [
@@ -117,7 +117,7 @@ fn calendar(section: &WindowSection, errors: &mut Errors) -> Option<Shape> {
     Some(Shape::Calendar(Calendar::new(section.unit?, zone?, zone_name)))
 }
 
-/// A length that has no default.
+/// Parses a required duration above 0.
 fn required(key: &str, text: Option<&str>, example: &str, errors: &mut Errors) -> Option<i64> {
     let Some(text) = text else {
         errors.add(key, format!("is required: a duration such as {example}"));
@@ -126,7 +126,7 @@ fn required(key: &str, text: Option<&str>, example: &str, errors: &mut Errors) -
     errors.length_ms(key, text)
 }
 
-/// A length that can be off. The outer None is an error.
+/// Parses a duration above 0. Returns `Some(None)` for `off` and `None` for an invalid value.
 fn optional(key: &str, text: &str, errors: &mut Errors) -> Option<Option<i64>> {
     if text == "off" { Some(None) } else { errors.length_ms(key, text).map(Some) }
 }

@@ -50,13 +50,13 @@ fn lengths(settings: &Semantics) -> Vec<i64> {
 
 fn assert_computes_alike(one: &Semantics, other: &Semantics) {
     assert_eq!((&one.windows, &one.input.time.zone), (&other.windows, &other.input.time.zone));
-    assert_eq!((one.series_since_ms, one.given_up_ms), (other.series_since_ms, other.given_up_ms));
+    assert_eq!((one.series_since_ms, one.expired_until_ms), (other.series_since_ms, other.expired_until_ms));
     assert_eq!(one.input.clone().sinces(), other.input.clone().sinces());
 }
 
 fn assert_round_trip(settings: &Semantics) {
-    let read = Semantics::read(settings.written()).unwrap();
-    assert_eq!((read.hash(), read.written()), (settings.hash(), settings.written()));
+    let read = Semantics::from_serialized(settings.serialized()).unwrap();
+    assert_eq!((read.hash(), read.serialized()), (settings.hash(), settings.serialized()));
     assert_computes_alike(&read, settings);
 }
 
@@ -64,7 +64,7 @@ fn assert_round_trip(settings: &Semantics) {
 fn the_baseline_keeps_the_hash_and_the_text_of_format_level_4() {
     let baseline = days("", Rules::default());
     assert_eq!(baseline.hash(), 0xbfc0_2231_9b39_4800, "as release 7219f4c reports it");
-    assert!(!baseline.written().contains("rules"));
+    assert!(!baseline.serialized().contains("rules"));
     let newer = Arc::new(days("", early_winter()));
     assert!(newer.hash() != baseline.hash() && newer.settings_hash() == baseline.hash());
     assert_ne!(newer.input.time.zone, baseline.input.time.zone);
@@ -89,7 +89,7 @@ fn neither_an_older_program_nor_a_change_of_settings_takes_zone_data_back() {
     assert_eq!(Rules::default().upgraded(early_winter(), "2099a"), early_winter());
     assert_eq!(Rules::default().upgraded(Rules::default(), "2099a"), Rules::default());
     let changed = newer.changed(&days("grace = \"1h\"\n", Rules::default()), change(0)).unwrap();
-    assert_eq!(changed.afresh().unwrap().rules, early_winter());
+    assert_eq!(changed.without_lineage().unwrap().rules, early_winter());
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn unknown_versions_and_damaged_zone_data_are_refused() {
     let newer = days("", early_winter());
     assert_round_trip(&newer);
     for (from, to) in [("\"version\":1", "\"version\":999"), ("VFppZ", "AAAAA")] {
-        assert!(Semantics::read(&newer.written().replace(from, to)).is_none(), "{to}");
+        assert!(Semantics::from_serialized(&newer.serialized().replace(from, to)).is_none(), "{to}");
     }
 }
 
@@ -110,14 +110,14 @@ fn folding_and_rebasing_keep_all_that_is_in_force() {
         let more = format!("grace = \"{}h\"\n{retention}[[input.value]]\nname = \"b\"\npointer = \"/b\"\n", step % 7);
         let (wanted, change) = (days(&more, early_winter()), change(october(12, step)));
         let next = Arc::new(folded.changed(&wanted, change).unwrap());
-        assert!(next.carries_on(folded.hash()) && !folded.supersedes(next.written()));
+        assert!(next.descends_from(folded.hash()) && !folded.supersedes(next.serialized()));
         assert_eq!(next.needs_newer_program(&folded), step == 99);
         (folded, whole) = (next, Arc::new(whole.followed_by(wanted, change).unwrap()));
     }
     assert_eq!((folded.hash(), folded.folded_changes(), folded.lineage().count()), (whole.hash(), 102, 60));
-    assert!(whole.lineage().all(|old| folded.carries_on(old.hash()) != folded.supersedes(old.written())));
+    assert!(whole.lineage().all(|old| folded.descends_from(old.hash()) != folded.supersedes(old.serialized())));
     let moved = folded.rebased("other").unwrap();
-    assert!(moved.topic() == "other" && moved.before().is_none() && moved.hash() != folded.hash());
+    assert!(moved.topic() == "other" && moved.predecessor().is_none() && moved.hash() != folded.hash());
     for settings in [&*folded, &moved] {
         assert_computes_alike(settings, &whole);
         assert_round_trip(settings);

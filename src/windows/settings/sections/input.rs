@@ -1,4 +1,4 @@
-//! `[input]` as it is written.
+//! The tables inside `[input]` that all formats share.
 
 use std::borrow::Cow;
 
@@ -6,62 +6,62 @@ use serde::{Deserialize, Serialize};
 
 use super::InputStart;
 
-/// `[input]`: the input topic and how its records become readings. Equal on all nodes. `docs/FORMATS.md` has
+/// `[input]`: the input topic and how its records become readings. Must be the same on all nodes. `docs/FORMATS.md` has
 /// examples.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct InputSection {
-    /// The input topic. Required. hotspare never changes it.
+    /// The input topic. Required. hotspare never changes this topic.
     pub topic: String,
-    /// Where a new cluster begins to read: `earliest`, `latest`, or a time with its zone such as
-    /// `2026-03-01T00:00:00Z`. A cluster that has begun goes on where it is.
+    /// Where a new cluster starts to consume: `earliest`, `latest`, or a time with an offset such as
+    /// `2026-03-01T00:00:00Z`. An existing cluster continues from its stored offsets.
     pub start: InputStart,
-    /// How the records are written: `json`, `senml` or `influx`.
+    /// The format of the record values: `json`, `senml` or `influx`.
     pub format: Format,
-    /// json: pointer to an array of readings. An empty text means that the record itself is the array.
+    /// json: pointer to an array of readings. An empty string means that the record itself is the array.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records: Option<String>,
-    /// json: pointer to a text that holds JSON. The text is replaced by what it holds.
+    /// json: pointer to a string that contains JSON. The parsed JSON replaces the string.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decode: Option<String>,
-    /// json: `true` if the text at `decode` is in base64.
+    /// json: whether the string at `decode` is base64-encoded.
     pub decode_base64: bool,
-    /// json: `true` if a single object may stand where `records` leads, in place of an array.
+    /// json: whether `records` may point to a single object instead of an array.
     pub records_object: bool,
-    /// json: `many` if a record may hold several JSON documents, one after another.
+    /// json: `many` if a record may contain several concatenated JSON documents.
     pub documents: Documents,
-    /// Numbers that mean that nothing was measured, such as `-999`.
+    /// Numbers that mean "no measurement", such as `-999`.
     pub missing: Vec<f64>,
-    /// Texts that mean that nothing was measured, such as `"n/a"`.
+    /// Strings that mean "no measurement", such as `"n/a"`.
     pub missing_text: Vec<String>,
-    /// `true`: the values true and false count as 1 and 0.
+    /// Whether true and false count as 1 and 0.
     pub booleans: bool,
-    /// `true`: a text such as `"21.5"` is a number.
+    /// Whether a string such as `"21.5"` counts as a number.
     pub numeric_strings: bool,
-    /// Where the device's name stands.
+    /// Where to find the device name.
     pub device: DeviceSection,
-    /// Where the time of a reading stands.
+    /// Where to find the event time.
     pub time: TimeSection,
-    /// The values to aggregate, each with a table `[[input.value]]`. Without any: json reads the value at `/value`,
-    /// senml and influx read all numbers.
+    /// The values to aggregate, one `[[input.value]]` table each. By default, json reads `/value`, and senml and influx
+    /// read all numbers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub value: Vec<ValueSection>,
-    /// Only readings that fit each of these are counted. The others have the outcome `missing`.
+    /// Only readings that match all of these filters are counted. The others get the outcome `missing`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub keep: Vec<FilterSection>,
-    /// Readings that fit one of these are not counted. Their outcome is `missing`.
+    /// Readings that match any of these filters are not counted. They get the outcome `missing`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub drop: Vec<FilterSection>,
-    /// Texts of the data that are copied into the outputs.
+    /// Input fields to copy into the outputs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub label: Vec<LabelSection>,
-    /// senml: how names are cut into device and metric.
+    /// senml: how names are split into device and metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub senml: Option<SenmlSection>,
     /// Readings beyond these limits are rejected.
     pub limits: LimitsSection,
-    /// How copies of a reading are recognised.
+    /// How duplicate readings are detected.
     pub dedup: DedupSection,
 }
 
@@ -94,7 +94,7 @@ impl Default for InputSection {
 }
 
 impl InputSection {
-    /// The values that are read, with the one that json reads without any.
+    /// The configured values, or the default value of the format if there are none.
     pub(in crate::settings) fn values(&self) -> Cow<'_, [ValueSection]> {
         if self.format != Format::Json || !self.value.is_empty() {
             return Cow::Borrowed(&self.value);
@@ -104,12 +104,12 @@ impl InputSection {
     }
 }
 
-/// How the records of the input topic are written.
+/// The format of the input records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Format {
-    /// JSON by RFC 8259, read with JSON Pointers.
+    /// JSON (RFC 8259), read with JSON Pointers.
     Json,
     /// Sensor Measurement Lists, RFC 8428, in JSON.
     Senml,
@@ -122,13 +122,13 @@ pub enum Format {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Documents {
-    /// One.
+    /// Exactly one document.
     One,
-    /// One or more, one after another.
+    /// One or more concatenated documents.
     Many,
 }
 
-/// `[input.device]`: where the device's name stands.
+/// `[input.device]`: where to find the device name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -136,15 +136,15 @@ pub struct DeviceSection {
     /// `body`: in the reading. `document`: in the JSON around the array of readings. `key`: in the record's key.
     /// `header:NAME`: in a header of the record.
     pub from: String,
-    /// JSON pointer, for `body` and `document`. If absent: `/device_id`, for influx `/tags/device_id`. Not for senml.
+    /// JSON Pointer for `body` and `document`. Default: `/device_id`, or `/tags/device_id` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
-    /// In place of `pointer`: several pointers. The texts at these places, with `/` between them, are the name.
+    /// Several pointers instead of `pointer`. Their values are joined with `/` to form the name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pointers: Vec<String>,
-    /// How a key or a header is written. `text`: as it is. `json`: a JSON text in quotes. `amqp`: a text as AMQP 1.0 encodes it.
+    /// The encoding of a key or header. `text`: plain UTF-8. `json`: a quoted JSON string. `amqp`: an AMQP 1.0 string.
     pub encoding: Encoding,
-    /// Cuts the text at each `/` and takes this piece, counted from 0.
+    /// Splits the name at each `/` and takes this segment, counted from 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub segment: Option<u32>,
 }
@@ -155,40 +155,41 @@ impl Default for DeviceSection {
     }
 }
 
-/// How a device's name is written in a key or a header.
+/// The encoding of a device name in a key or header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Encoding {
-    /// As it is.
+    /// Plain UTF-8.
     Text,
-    /// As a JSON string or number; other bytes as they are.
+    /// A JSON string or number. Anything else is read as plain UTF-8.
     Json,
-    /// As a string of AMQP 1.0; other bytes as they are.
+    /// An AMQP 1.0 string. Anything else is read as plain UTF-8.
     Amqp,
 }
 
-/// `[input.time]`: where the time of a reading stands.
+/// `[input.time]`: where to find the event time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeSection {
-    /// `body`, `document`, `key` or `header:NAME`, as for the device. `record`: the time of the Kafka record.
+    /// `body`, `document`, `key` or `header:NAME`, as for the device. `record` uses the Kafka timestamp.
     pub from: String,
-    /// JSON pointer, for `body` and `document`. If absent: `/ts`, for influx `/timestamp`. Not for senml.
+    /// JSON Pointer for `body` and `document`. Default: `/ts`, or `/timestamp` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
-    /// Unit of a time that is a number: `s`, `ms`, `us`, `ns`, or `auto` by the size of the number. If absent:
-    /// `auto`, for influx `ns`. Not for senml.
+    /// The unit of numeric times: `s`, `ms`, `us`, `ns`, or `auto` to infer it from the magnitude. Default: `auto`, or
+    /// `ns` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unit: Option<TimeUnit>,
     /// Time zone of times without an offset, such as `Europe/Berlin`. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// What happens to a time in the future or before `min_time`. `reject`: the reading is rejected. `record_time`:
-    /// the reading gets the time of the Kafka record.
+    /// What to do with a time outside `[input.limits]`. `reject` rejects the reading. `record_time` uses the Kafka
+    /// timestamp instead.
     pub on_implausible: TimeFallback,
-    /// What happens to a reading without a time: `reject` or `record_time`, as above.
+    /// What to do with a reading that has no time. `reject` rejects the reading. `record_time` uses the Kafka
+    /// timestamp.
     pub on_absent: TimeFallback,
 }
 
@@ -205,7 +206,7 @@ impl Default for TimeSection {
     }
 }
 
-/// Unit of times that are written as numbers.
+/// The unit of numeric times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -218,18 +219,19 @@ pub enum TimeUnit {
     Us,
     /// Nanoseconds.
     Ns,
-    /// By size: below 1e11 seconds, below 1e14 milliseconds, below 1e17 microseconds, else nanoseconds.
+    /// Inferred from the magnitude: seconds below 1e11, milliseconds below 1e14, microseconds below 1e17, otherwise
+    /// nanoseconds.
     Auto,
 }
 
-/// What happens to a reading whose time is before `min_time` or in the future.
+/// What to do with a reading whose time is missing or outside the limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TimeFallback {
-    /// It is rejected.
+    /// Reject the reading.
     Reject,
-    /// The record's own timestamp takes the place of its time.
+    /// Use the Kafka timestamp instead.
     RecordTime,
 }
 
@@ -238,51 +240,52 @@ pub enum TimeFallback {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct ValueSection {
-    /// Name of the metric in the outputs. Required, and used once.
+    /// The metric name in the outputs. Required and unique.
     pub name: String,
-    /// json and influx: where the value stands in the reading. Required there.
+    /// Pointer to the value in the reading. Required for json and influx.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
-    /// json: where the name of the metric stands in the reading. `name` is for readings without one.
+    /// json: pointer to the metric name in the reading. Readings without a name there use `name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name_pointer: Option<String>,
-    /// json: `true` if `pointer` leads to an object in which each number is a value of its own, named as in the object. Without `name`.
+    /// json: whether `pointer` selects an object whose numeric members each become a metric, named after their keys.
+    /// Omit `name` then.
     pub members: bool,
-    /// Each value is multiplied by this number. If absent: 1.
+    /// Each value is multiplied by this number. Default: 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scale: Option<f64>,
-    /// This number is added to each value, after `scale`. If absent: 0.
+    /// This number is added to each value, after `scale`. Default: 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<f64>,
     /// senml: name of the metric in the data, if it differs from `name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metric: Option<String>,
-    /// As in `[input]`, for this metric.
+    /// Overrides `input.missing` for this metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing: Option<Vec<f64>>,
-    /// As in `[input]`, for this metric.
+    /// Overrides `input.missing_text` for this metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_text: Option<Vec<String>>,
-    /// As in `[input]`, for this metric.
+    /// Overrides `input.booleans` for this metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub booleans: Option<bool>,
-    /// As in `[input]`, for this metric.
+    /// Overrides `input.numeric_strings` for this metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub numeric_strings: Option<bool>,
 }
 
-/// `[[input.keep]]` and `[[input.drop]]`: a place in the data, and what may stand there.
+/// `[[input.keep]]` and `[[input.drop]]`: a filter that compares a field with a list of values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FilterSection {
     /// `body`, `document`, `key` or `header:NAME`, as for the device.
     pub from: String,
-    /// JSON pointer, for `body` and `document`. Required there.
+    /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
-    /// Texts, numbers, `true` or `false`. One of them must stand at the place. Required.
-    pub equals: Vec<Plain>,
+    /// Strings, numbers or booleans. The filter matches if the field equals one of them. Required.
+    pub equals: Vec<Literal>,
 }
 
 impl Default for FilterSection {
@@ -291,29 +294,29 @@ impl Default for FilterSection {
     }
 }
 
-/// A text, a number, true or false.
+/// A string, number or boolean.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged)]
-pub enum Plain {
+pub enum Literal {
     /// True or false.
     Flag(bool),
     /// A number.
     Number(f64),
-    /// A text.
+    /// A string.
     Text(String),
 }
 
-/// `[[input.label]]`: a text of the data that is copied into the outputs.
+/// `[[input.label]]`: an input field to copy into the outputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LabelSection {
-    /// Name of the field in the outputs. Required, and used once.
+    /// The field name in the outputs. Required and unique.
     pub name: String,
     /// `body`, `document`, `key` or `header:NAME`, as for the device.
     pub from: String,
-    /// JSON pointer, for `body` and `document`. Required there.
+    /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
 }
@@ -324,12 +327,13 @@ impl Default for LabelSection {
     }
 }
 
-/// `[input.senml]`: how names are cut into device and metric.
+/// `[input.senml]`: how names are split into device and metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct SenmlSection {
-    /// `base`: the base name is the device. Any other text: the name is cut at the last place where the text stands.
+    /// `base` uses the base name as the device. Any other string is a separator: the full name is split at its last
+    /// occurrence.
     pub split: String,
 }
 
@@ -344,16 +348,16 @@ impl Default for SenmlSection {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsSection {
-    /// How far the time of a reading may be after the time of its Kafka record: a duration, or `off`.
+    /// How far the event time may be after the Kafka timestamp: a duration, or `off`.
     pub max_future: String,
-    /// How far the time of a reading may be before the time of its Kafka record: a duration, or `off`. Refuses the times of clocks
-    /// that were never set.
+    /// How far the event time may be before the Kafka timestamp: a duration, or `off`. Catches device clocks that were
+    /// never set.
     pub max_past: String,
     /// Earliest time of a reading: ISO 8601 with an offset.
     pub min_time: String,
-    /// Longest name of a device, in bytes. It also holds for names of metrics that come from the data.
+    /// Maximum length of a device name in bytes. Also applies to metric names that come from the data.
     pub max_device_id: u32,
-    /// Most readings in one record.
+    /// Maximum number of readings in one record.
     pub max_readings_per_record: u32,
 }
 
@@ -369,13 +373,13 @@ impl Default for LimitsSection {
     }
 }
 
-/// `[input.dedup]`: how copies of a reading are recognised.
+/// `[input.dedup]`: how duplicate readings are detected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct DedupSection {
-    /// `none`: copies are not looked for. `id:/pointer`: by an id in the reading. `header:NAME`: by a header of the
-    /// record. `reading`: by time and value.
+    /// `none`: no deduplication. `id:/pointer`: by an id in the reading. `header:NAME`: by a record header. `reading`:
+    /// by time and value.
     pub by: String,
     /// How long a reading is remembered: a duration.
     pub keep: String,

@@ -2,20 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `[output]`: what is published. Equal on all nodes.
+/// `[output]`: the content and format of the results. Must be the same on all nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct OutputSection {
-    /// `json`: a plain object. `connect`: the object with its schema, for sinks of Kafka Connect. `influx`: InfluxDB line protocol.
+    /// `json`: a plain object. `connect`: the object with its schema, for Kafka Connect sinks. `influx`: InfluxDB line
+    /// protocol.
     pub format: OutputFormat,
-    /// `final`: each window once, when it closes. `changes`: also at each commit, for each open window that has
-    /// changed.
+    /// `final`: publish each window once, when it closes. `changes`: also publish each changed open window at every
+    /// commit.
     pub emit: Emit,
     /// Adds variance and standard deviation: `none`, `sample` (divided by count - 1) or `population` (divided by
     /// count).
     pub variance: Variance,
-    /// Records that go to the dead-letter topic: any of `late`, `rejected`, `missing`, `duplicate` and `null_record`.
+    /// The outcomes that send a record to the dead-letter topic: any of `late`, `rejected`, `missing`, `duplicate` and
+    /// `null_record`.
     pub dead_letter: Vec<DeadLetterOutcome>,
     /// Adds the mean over time.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,14 +94,14 @@ pub struct PercentilesSection {
     pub metrics: Option<Vec<String>>,
 }
 
-/// When outputs are given.
+/// When windows are published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Emit {
-    /// Once a window, when it closes.
+    /// Publish each window once, when it closes.
     Final,
-    /// Also at every commit, for each open window that was counted into since the last.
+    /// Also publish, at every commit, each open window that received a reading.
     Changes,
 }
 
@@ -121,13 +123,13 @@ pub enum Variance {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeadLetterOutcome {
-    /// No window takes the reading any more.
+    /// All windows of the reading have closed.
     Late,
-    /// Refused for a reason.
+    /// The record or reading is invalid.
     Rejected,
-    /// Nothing was measured.
+    /// The reading has no measured value.
     Missing,
-    /// A copy of a counted reading.
+    /// The reading is a duplicate of a counted reading.
     Duplicate,
     /// The record's value is null.
     NullRecord,

@@ -1,4 +1,4 @@
-//! `input.start`.
+//! The setting `input.start`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,12 +9,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 /// Where a new cluster begins to read the input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum InputStart {
-    /// With the first record that the topic has.
+    /// At the oldest record in the topic.
     #[default]
     Earliest,
-    /// With the next record that comes.
+    /// At the next record that is produced.
     Latest,
-    /// With the first record of this time or later.
+    /// At the first record with this timestamp or a later one.
     At(Timestamp),
 }
 

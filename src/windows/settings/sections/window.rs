@@ -1,4 +1,4 @@
-//! `[window]` and `[[window]]` as they are written.
+//! The `[window]` and `[[window]]` tables of the configuration file.
 
 use std::fmt;
 
@@ -63,40 +63,39 @@ impl schemars::JsonSchema for WindowsSection {
     }
 }
 
-/// `[window]`: the windows of event time. Several tables `[[window]]` give windows of several kinds. Equal on all nodes.
-/// `docs/SEMANTICS.md` has the rules.
+/// `[window]`: the event-time windows. Use several `[[window]]` tables for several kinds of windows. Must be the same
+/// on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct WindowSection {
-    /// Name of these windows in the outputs, as the field `window`. Required if there are several tables `[[window]]`.
+    /// The value of the `window` field in outputs. Required if there are several `[[window]]` tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// `tumbling`: one after the other, all of one size. `hopping`: of one size, and they overlap. `session`: as long
-    /// as readings follow each other. `calendar`: local hours, days, weeks or months.
+    /// `tumbling`: fixed size, no overlap. `hopping`: fixed size, overlapping. `session`: ends after a gap in the
+    /// readings. `calendar`: local hours, days, weeks or months.
     pub kind: WindowKind,
-    /// tumbling and hopping: length of a window. If absent: `1h`.
+    /// The length of a tumbling or hopping window. If absent: `1h`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,
-    /// hopping: time between the starts of two windows. Required there.
+    /// The time between the starts of two windows. Required for hopping windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advance: Option<String>,
-    /// session: a silence of this length ends the session. Required there.
+    /// A session ends after this long without a reading. Required for session windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<String>,
-    /// calendar: `hour`, `day`, `week` or `month`. Required there.
+    /// `hour`, `day`, `week` or `month`. Required for calendar windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unit: Option<CalendarUnit>,
-    /// calendar: time zone, such as `Europe/Berlin`. If absent: `UTC`.
+    /// The time zone of calendar windows, such as `Europe/Berlin`. If absent: `UTC`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// How late a reading may be and still count. A window is published when its series has reached the end of the
-    /// window and this time more.
+    /// How late a reading may be and still count. A window is published when the event time of its series reaches the
+    /// window's end plus the grace.
     pub grace: String,
-    /// A window of a series that is silent for this time is published without waiting for the next reading: a
-    /// duration, or `off`.
+    /// Publishes the open windows of a series after this long without a reading: a duration, or `off`.
     pub idle_close: String,
-    /// A series that is silent for this time is forgotten: a duration, or `off`. Set it where devices come and go.
+    /// Removes a series after this long without a reading: a duration, or `off`. Set it if devices come and go.
     pub retention: String,
 }
 
@@ -122,11 +121,11 @@ impl Default for WindowSection {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum WindowKind {
-    /// One after the other, all of one length.
+    /// Fixed-size windows that do not overlap.
     Tumbling,
-    /// Of one length, each beginning a fixed time after the one before.
+    /// Fixed-size windows that start at a fixed interval.
     Hopping,
-    /// As long as readings follow one another closely enough.
+    /// Windows that end after a gap in the readings.
     Session,
     /// Hours, days, weeks or months of a time zone.
     Calendar,
@@ -139,10 +138,10 @@ pub enum WindowKind {
 pub enum CalendarUnit {
     /// Whole hours of the local clock.
     Hour,
-    /// Local dates.
+    /// Local calendar days.
     Day,
-    /// From Monday.
+    /// Weeks that start on Monday.
     Week,
-    /// From the first.
+    /// Calendar months.
     Month,
 }

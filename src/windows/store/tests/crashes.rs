@@ -1,4 +1,4 @@
-//! Whatever dies and when: the result is that of an uninterrupted run.
+//! A run with crashes at any point must give the same result as an uninterrupted run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::changelog::Progress;
 use crate::settings::Semantics;
 use crate::store::{Applied, Batch, DeadLetter, Store};
 
-/// The changelog as compaction leaves it: the last value of each key.
+/// A compacted changelog: the last value of each key.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Changelog(BTreeMap<Vec<u8>, Option<Vec<u8>>>);
 
@@ -23,7 +23,7 @@ impl Changelog {
         self.0.insert(Progress::key().to_vec(), Some(batch.progress.encode()));
     }
 
-    /// A store that knows nothing but these records, applied in one of many orders.
+    /// Restores a new store from the records, shuffled by `seed`.
     fn restore(&self, semantics: &Arc<Semantics>, seed: u64) -> Store {
         let mut store = store(semantics);
         let mut records: Vec<_> = self.0.iter().collect();
@@ -31,31 +31,30 @@ impl Changelog {
         for (key, value) in records {
             store.apply_changelog(key, value.as_deref()).expect("a record of this version");
         }
-        store.settle();
+        store.flush();
         store
     }
 }
 
-/// What came out of a run.
 #[derive(Debug, Default, PartialEq)]
-struct Result {
+struct RunResult {
     outputs: Vec<Output>,
     dead_letters: Vec<Arc<DeadLetter>>,
     progress: Option<Progress>,
     open: Vec<String>,
 }
 
-/// What happens after a record.
+/// The event that follows an input record.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Step {
     Nothing,
     Commit,
-    /// The process dies after the commit and another goes on from the changelog.
+    /// The process dies after the commit, and its successor restores from the changelog.
     CommitAndRestore,
     /// A transaction fails: everything since the last commit is undone and applied again.
     UndoAndReplay,
-    /// The same when some of the next batch was read already.
-    TakeBackAndReplay,
+    /// A transaction fails after part of the next batch has been applied.
+    RevertAndReplay,
     /// The process dies before the commit.
     Restore,
 }
@@ -67,7 +66,7 @@ struct Run<'a> {
     standby: Store,
     changelog: Changelog,
     committed: usize,
-    result: Result,
+    result: RunResult,
 }
 
 impl<'a> Run<'a> {
@@ -80,11 +79,11 @@ impl<'a> Run<'a> {
             standby,
             changelog: Changelog::default(),
             committed: 0,
-            result: Result::default(),
+            result: RunResult::default(),
         }
     }
 
-    fn all(mut self, steps: impl Iterator<Item = Step>) -> Result {
+    fn all(mut self, steps: impl Iterator<Item = Step>) -> RunResult {
         for (offset, (record, step)) in self.records.iter().zip(steps).enumerate() {
             self.store.apply(&record.borrowed(offset));
             self.step(offset + 1, step);
@@ -110,13 +109,13 @@ impl<'a> Run<'a> {
                 self.replay(done);
                 assert_eq!(self.uncommitted(), before);
             }
-            Step::TakeBackAndReplay => {
+            Step::RevertAndReplay => {
                 let before = self.uncommitted();
                 self.store.committed();
                 for (offset, record) in self.records.iter().enumerate().skip(done).take(done % 4) {
                     self.store.apply(&record.borrowed(offset));
                 }
-                self.store.take_back();
+                self.store.revert_commit();
                 assert!(!self.store.has_changes());
                 self.check_committed();
                 self.replay(done);
@@ -129,7 +128,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The open batch, its entries by key: their order means nothing.
+    /// Returns the open batch with its entries sorted by key, because their order is irrelevant.
     fn uncommitted(&mut self) -> (Changelog, usize, Vec<Output>, Vec<Arc<DeadLetter>>) {
         let (batch, mut entries) = (self.store.batch(Epoch(1), Offset(0)), Changelog::default());
         entries.write(&batch);
@@ -144,7 +143,7 @@ impl<'a> Run<'a> {
         assert_eq!(self.store.recompute_digest(), batch.progress.digest);
         self.store.committed();
         self.changelog.write(&batch);
-        // The standby sees the records of a transaction in any order: last things first.
+        // The order of entries within a transaction must not matter, so apply them in reverse.
         for record in batch.entries().rev() {
             self.standby.apply_changelog(record.key, record.value).expect("an entry");
         }
@@ -211,7 +210,7 @@ fn any_record() -> impl Strategy<Value = Record> {
 fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => Just(Step::Nothing), 2 => Just(Step::Commit), 1 => Just(Step::CommitAndRestore), 1 => Just(Step::UndoAndReplay),
-        1 => Just(Step::TakeBackAndReplay), 1 => Just(Step::Restore),
+        1 => Just(Step::RevertAndReplay), 1 => Just(Step::Restore),
     ]
 }
 
@@ -263,14 +262,14 @@ proptest! {
     ) {
         let harmless = |step: &Step| match step {
             Step::CommitAndRestore => Step::Commit,
-            Step::UndoAndReplay | Step::TakeBackAndReplay | Step::Restore => Step::Nothing,
+            Step::UndoAndReplay | Step::RevertAndReplay | Step::Restore => Step::Nothing,
             step => *step,
         };
         let uninterrupted = Run::new(&rules, &records).all(steps.iter().map(harmless));
         let interrupted = Run::new(&rules, &records).all(steps.iter().copied());
         prop_assert_eq!(&interrupted, &uninterrupted);
 
-        // Only the number of commits, and so of changes, tells how the records were cut into batches.
+        // Batch boundaries may affect only the commit number and the non-final outputs.
         let mut whole = Run::new(&rules, &records).all(std::iter::repeat(Step::Nothing));
         let mut cut = uninterrupted;
         for result in [&mut whole, &mut cut] {
@@ -288,7 +287,7 @@ proptest! {
     ) {
         let mut store = store(&semantics(""));
         let _ = store.apply_changelog(&key, value.as_deref());
-        store.settle();
+        store.flush();
         prop_assert_eq!(store.digest(), store.recompute_digest());
     }
 }

@@ -15,7 +15,7 @@ use crate::settings::Semantics;
 const BASE_MS: i64 = 1_704_067_200_000;
 const MINUTE_MS: i64 = 60_000;
 
-/// A record of a test, with its own bytes.
+/// An input record that owns its value.
 #[derive(Clone, Debug)]
 struct Record {
     timestamp_ms: i64,
@@ -52,7 +52,7 @@ fn store(semantics: &Arc<Semantics>) -> Store {
     Store::new(Arc::clone(semantics), PartitionId(7))
 }
 
-/// Device and text.
+/// The key and value of an output record.
 type Output = (Vec<u8>, Vec<u8>);
 
 fn outputs(batch: &Batch) -> Vec<Output> {
@@ -64,7 +64,7 @@ fn is_final((_, text): &Output) -> bool {
 }
 
 #[test]
-fn a_closed_window_is_given_once_and_its_entry_taken_away() {
+fn a_closed_window_is_emitted_once_and_its_entry_is_deleted() {
     let rules = semantics("");
     let mut store = store(&rules);
     store.apply(&reading("d", 10, "1.5").borrowed(0));
@@ -148,7 +148,7 @@ fn pending_grows_and_is_empty_after_the_commit() {
 }
 
 #[test]
-fn the_bytes_of_a_state_grow_with_its_series_and_squares_and_go_when_these_go() {
+fn reported_memory_follows_series_and_aggregates() {
     let bytes = |more: &str| {
         let rules = semantics(&format!("[input.limits]\nmax_future = \"off\"\n[window]\nretention = \"1h\"\n{more}"));
         let mut store = store(&rules);
@@ -165,10 +165,10 @@ fn the_bytes_of_a_state_grow_with_its_series_and_squares_and_go_when_these_go() 
         [at(&mut store, 1, 0), at(&mut store, 2_000, 1), at(&mut store, 1, 600)]
     };
     let ([few, many, fewer], [_, with_squares, _]) = (bytes(""), bytes("[output]\nvariance = \"sample\"\n"));
-    // A series with a window holds at least its name, its place and the aggregate.
+    // Each series needs at least its name, its slot and one accumulator.
     assert!((2_000 * 100..2_000 * 250).contains(&(many - few)), "{few} {many}");
     assert!(with_squares > many + 2_000 * 6, "{many} {with_squares}");
-    // The places stay, for series to come.
+    // The slots stay allocated for future series.
     assert!(fewer < many / 2, "{many} {fewer}");
 }
 
@@ -183,7 +183,7 @@ fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() 
     let mut standby = store(&rules);
     let mut refuse = |key: &[u8], value: &[u8]| {
         let error = standby.apply_changelog(key, Some(value)).expect_err("refused");
-        standby.settle();
+        standby.flush();
         assert_eq!((standby.digest(), standby.entries(), standby.series()), (0, 0, 0));
         error
     };
@@ -200,13 +200,13 @@ fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() 
     assert_eq!(standby.apply_changelog(&key, None), Ok(Applied::Tombstone));
     assert_eq!(standby.apply_changelog(&key, Some(&value)), Ok(Applied::Entry));
     assert_eq!(standby.apply_changelog(&key, Some(&value)), Ok(Applied::Entry));
-    standby.settle();
+    standby.flush();
     assert_eq!((standby.digest(), standby.entries()), (batch.progress.digest, 1));
 }
 
-/// `docs/measurements.md` has these figures.
+/// The measurements page of the docs quotes these sizes.
 #[test]
-fn a_window_takes_as_many_bytes_as_the_page_says() {
+fn window_sizes_match_the_docs() {
     let bytes = |more: &str| {
         let rules = semantics(&format!("[window]\ngrace = \"5m\"\n{more}"));
         let mut store = store(&rules);
@@ -239,9 +239,9 @@ fn a_panic_amid_a_record_is_undone() {
         store.batch(Epoch(1), Offset(1));
         store.committed();
     }
-    // As far as a record with two readings gets when the second one panics.
+    // Simulate a record with two readings that panics on the second.
     let record = reading("d", 90, "2");
-    store.active.begin(&rules, &record.borrowed(1));
+    store.engine.begin_record(&rules, &record.borrowed(1));
     let time_ms = BASE_MS + 90 * MINUTE_MS;
     let first = crate::formats::Reading {
         device: "d",
@@ -252,7 +252,7 @@ fn a_panic_amid_a_record_is_undone() {
         labels: &[],
         since_ms: i64::MIN,
     };
-    store.active.read(&rules, &first);
+    store.engine.apply_reading(&rules, &first);
     store.undo();
     for store in [&mut store, &mut other] {
         store.apply(&reading("d", 2, "4").borrowed(2));

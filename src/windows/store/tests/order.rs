@@ -1,11 +1,11 @@
-//! The order of readings within the grace and how they are cut into batches do not matter.
+//! Results depend neither on the order of readings within the grace nor on batch boundaries.
 
 use hotspare_types::{Epoch, Offset};
 use proptest::prelude::*;
 
 use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
 
-/// Minutes over which the readings are spread; the grace is as long, so that none is late in any order.
+/// The time span of the readings in minutes. The grace is equally long, so no order makes a reading late.
 const SPREAD: i64 = 180;
 
 fn window() -> impl Strategy<Value = &'static str> {
@@ -17,7 +17,7 @@ fn window() -> impl Strategy<Value = &'static str> {
     ])
 }
 
-/// A device, a time in milliseconds and a value; all times differ, for of equal ones the first read is first.
+/// Generates (device, time in milliseconds, value). Times are unique, because input order would break ties.
 fn readings() -> impl Strategy<Value = Vec<(u8, i64, f64)>> {
     let times = prop::collection::btree_set(0..SPREAD * MINUTE_MS, 1..60);
     let value = prop_oneof![
@@ -39,7 +39,8 @@ fn readings() -> impl Strategy<Value = Vec<(u8, i64, f64)>> {
     })
 }
 
-/// All final outputs and the counters of the readings, committed now and then, and of one that closes all windows.
+/// Applies the readings in batches and then closes all windows. Returns the final outputs and the number of counted
+/// readings.
 fn results(window: &str, readings: &[(u8, i64, f64)], batch: usize) -> (Vec<String>, u64) {
     let rules = semantics(&format!(
         "[input.limits]\nmax_future = \"off\"\n[window]\n{window}grace = \"{SPREAD}m\"\n[output]\nvariance = \"sample\"\n\

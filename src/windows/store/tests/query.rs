@@ -1,16 +1,16 @@
-//! What queries see is the last commit, whatever the open batch does.
+//! Queries see the last commit and never the open batch.
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::store::{Cursor, OtherState, Query};
+use crate::store::{Cursor, Query, StaleCursor};
 
 fn found(store: &Store, query: &Query) -> (Vec<String>, Option<Cursor>) {
     let found = store.find_open(query).expect("a cursor of this state");
     (found.windows().map(|window| window.text).collect(), found.next)
 }
 
-/// All windows, page by page.
+/// Collects the windows of all pages.
 fn pages(store: &Store, windows_max: usize) -> Vec<String> {
     let mut query = Query { windows_max, ..Query::default() };
     let mut all = Vec::new();
@@ -74,5 +74,5 @@ fn a_query_may_name_a_metric_and_a_cursor_belongs_to_one_state() {
     let (windows, next) = found(&here, &query);
     assert_eq!((windows.len(), next.is_some()), (1, true));
     let other = store(&rules);
-    assert_eq!(other.find_open(&Query { from: next, ..query }).map(|_| ()), Err(OtherState));
+    assert_eq!(other.find_open(&Query { from: next, ..query }).map(|_| ()), Err(StaleCursor));
 }

@@ -1,4 +1,4 @@
-//! What happens because log time rises.
+//! Tests of expiry by log time.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::{BASE_MS, MINUTE_MS, Record, semantics, store};
 use crate::formats::InputRecord;
 use crate::store::{Batch, Store};
 
-/// A reading of `a` with its record's timestamp, both in minutes.
+/// Builds a reading of metric `a` from its event time and record timestamp, both in minutes.
 fn at(device: &str, minute: i64, logged_minute: i64) -> Record {
     let time_ms = BASE_MS + minute * MINUTE_MS;
     let value = format!("{{\"device_id\":\"{device}\",\"ts\":{time_ms},\"a\":1}}");
@@ -27,12 +27,12 @@ fn keys(batch: &Batch) -> Vec<String> {
 }
 
 #[test]
-fn much_that_is_due_at_once_is_done_in_parts_with_the_same_result() {
+fn mass_expiry_in_chunks_gives_the_same_result() {
     let rules = semantics("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nretention = \"3h\"\n");
     let (mut whole, mut parts) = (store(&rules), store(&rules));
     for store in [&mut whole, &mut parts] {
         for (offset, device) in ["e", "b", "d", "a", "c"].into_iter().enumerate() {
-            // Two are due at the same moment.
+            // Pairs of devices expire at the same log time.
             store.apply(&at(device, 1, i64::try_from(offset).expect("small") / 2).borrowed(offset));
         }
         commit(store, 5);
@@ -61,19 +61,19 @@ fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);
     let later_ms = |minutes: i64| BASE_MS + minutes * MINUTE_MS;
-    assert!(!store.is_silence_due(later_ms(10)));
-    assert!(store.is_silence_due(later_ms(11)));
-    store.log_time_fact(Offset(1), later_ms(11), usize::MAX);
+    assert!(!store.is_expiry_due(later_ms(10)));
+    assert!(store.is_expiry_due(later_ms(11)));
+    store.record_log_time(Offset(1), later_ms(11), usize::MAX);
     let batch = commit(&mut store, 1);
     assert_eq!((keys(&batch), batch.progress.log_time_ms), (vec!["d".to_owned()], later_ms(11)));
-    assert!(!store.is_silence_due(later_ms(10_000)));
-    assert_eq!(store.facts().collect::<Vec<_>>(), [(Offset(1), later_ms(11))]);
-    // The watermark stays, and what is closed stays closed.
+    assert!(!store.is_expiry_due(later_ms(10_000)));
+    assert_eq!(store.log_time_facts().collect::<Vec<_>>(), [(Offset(1), later_ms(11))]);
+    // The closed window must not reopen.
     store.apply(&at("d", 59, 12).borrowed(1));
     assert_eq!(commit(&mut store, 2).progress.counters.late, 1);
     store.apply(&at("d", 12_000, 12_000).borrowed(2));
     let batch = commit(&mut store, 3);
-    assert_eq!(store.facts().count(), 0);
+    assert_eq!(store.log_time_facts().count(), 0);
     assert!(batch.entries().any(|record| record.key[0] == 3 && record.value.is_none()));
 }
 
@@ -84,12 +84,12 @@ fn an_undone_rise_of_log_time_is_due_again() {
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);
     for _ in 0..3 {
-        // Read again later than the silence would have ended, then undone: the old due time holds.
+        // A new reading postpones the deadline, and the rollback must restore it.
         store.apply(&at("d", 70, 9).borrowed(1));
         store.apply(&at("e", 1, 500).borrowed(2));
         assert_eq!(keys(&store.batch(Epoch(1), Offset(3))), ["d", "d"]);
         store.undo();
-        assert!(store.is_silence_due(BASE_MS + 11 * MINUTE_MS));
+        assert!(store.is_expiry_due(BASE_MS + 11 * MINUTE_MS));
     }
     store.apply(&at("e", 1, 11).borrowed(1));
     assert_eq!(keys(&commit(&mut store, 2)), ["d"]);
@@ -105,7 +105,7 @@ fn state_stays_small_over_very_many_devices_that_are_seen_once() {
     let (mut series_max, mut entries_max, mut text) = (0, 0, String::new());
     const DEVICES: i64 = 1_000_000;
     for device in 0..DEVICES {
-        // A thousand of them in a minute.
+        // A thousand new devices appear each minute.
         let time_ms = BASE_MS + device * 60;
         text.clear();
         std::fmt::Write::write_fmt(&mut text, format_args!("{{\"device_id\":\"{device}\",\"ts\":{time_ms},\"a\":1}}"))

@@ -1,18 +1,20 @@
 //! Exact sums of doubles.
 //!
-//! Every finite double is a whole number of units of 2^-1074, so a sum of doubles is a whole number of them too. It is
-//! kept as such, in two's complement, and rounded only when it is shown. The canonical bytes are a function of that
-//! number alone: the same readings give the same bytes in any order and batching, whatever form the sum has in memory.
+//! Every finite double is an integer multiple of 2^-1074, and so is any sum of doubles. The sum is stored as that
+//! integer in two's complement, and is rounded only for output. The canonical encoding depends on the integer alone, so
+//! order, batching and the in-memory form do not affect it.
 
 use std::cmp::Ordering;
 
-/// Limbs of 64 bits for every sum: a double needs 2098 bits, a count up to 2^64 another 64, the sign one.
+/// The number of 64-bit limbs that fits any sum: 2098 bits for a double, 64 bits for up to 2^64 additions, and a sign
+/// bit.
 const LIMBS: usize = 35;
-/// Limbs of the small form: enough while the readings' sizes are within some 2^64 of each other.
+/// The number of limbs in the small form. It suffices while the magnitudes of the values differ by less than about
+/// 2^64.
 const SMALL_LIMBS: usize = 4;
-/// The largest double has its 53 bits this far up; its exponent field is one more.
+/// The left shift of the mantissa of the largest double, which is its exponent field minus one.
 const SHIFT_MAX: usize = 2045;
-/// Longest canonical bytes.
+/// The maximum length of the canonical encoding.
 const BYTES_MAX: usize = LIMBS * 8;
 
 /// A sum of doubles without any rounding.
@@ -21,7 +23,8 @@ pub(crate) struct ExactSum(Form);
 
 #[derive(Clone, Debug)]
 enum Form {
-    /// Limbs, least first, of which the first has the index `base` in the large form; below are zeros, above is the sign.
+    /// A slice of the large form that starts at limb `base`, least significant first. Lower limbs are zero, and higher
+    /// limbs extend the sign.
     Small {
         base: u8,
         limbs: [u64; SMALL_LIMBS],
@@ -35,23 +38,23 @@ impl ExactSum {
     /// Adds a finite double.
     pub(crate) fn add(&mut self, value: f64) {
         let (mantissa, shift) = magnitude(value);
-        self.add_part(&Part::new(value.is_sign_negative(), mantissa, shift));
+        self.add_part(&Addend::new(value.is_sign_negative(), mantissa, shift));
     }
 
-    /// Adds a finite double as often as the factor says.
-    pub(crate) fn add_times(&mut self, value: f64, factor: u64) {
+    /// Adds `value * factor` exactly. The value must be finite.
+    pub(crate) fn add_product(&mut self, value: f64, factor: u64) {
         let (mantissa, shift) = magnitude(value);
         let product = u128::from(mantissa) * u128::from(factor);
         #[allow(clippy::cast_possible_truncation, reason = "the halves of 128 bits")]
         for (half, shift) in [(product as u64, shift), ((product >> 64) as u64, shift + 64)] {
             if half != 0 {
-                self.add_part(&Part::new(value.is_sign_negative(), half, shift));
+                self.add_part(&Addend::new(value.is_sign_negative(), half, shift));
             }
         }
     }
 
     #[inline]
-    fn add_part(&mut self, part: &Part) {
+    fn add_part(&mut self, part: &Addend) {
         match &mut self.0 {
             Form::Large(limbs) => {
                 part.add_to(&mut limbs[..], part.limb);
@@ -65,20 +68,19 @@ impl ExactSum {
                 {
                     *limbs = sum;
                 } else {
-                    self.add_elsewhere(part);
+                    self.add_slow(part);
                 }
             }
         }
     }
 
-    /// Adds what the small form cannot take as it stands: moves it, or goes over to the large form.
-    fn add_elsewhere(&mut self, part: &Part) {
+    /// Handles an addend that does not fit the small form, by moving its base or switching to the large form.
+    fn add_slow(&mut self, part: &Addend) {
         let mut limbs = self.all_limbs();
         part.add_to(&mut limbs, part.limb);
         *self = Self::from_limbs(&limbs);
     }
 
-    /// Adds another sum.
     pub(crate) fn merge(&mut self, other: &ExactSum) {
         let (mut limbs, mut carry) = (self.all_limbs(), false);
         for (limb, other) in limbs.iter_mut().zip(other.all_limbs()) {
@@ -87,11 +89,11 @@ impl ExactSum {
         *self = Self::from_limbs(&limbs);
     }
 
-    /// The nearest double of sum / divisor, ties to even, never -0.0; None when it is beyond the doubles.
-    /// The divisor is above 0.
+    /// Rounds `sum / divisor` to the nearest double, with ties to even and never -0.0. Returns `None` on overflow. The
+    /// divisor must be above 0.
     pub(crate) fn rounded(&self, divisor: u64) -> Option<f64> {
         match &self.0 {
-            // A quotient has its highest limbs that are not 0 no more than two below those of the sum.
+            // Two extra low limbs are enough to hold the significant bits of the quotient.
             Form::Small { base: below @ 2.., limbs } => {
                 let mut wide = [0; SMALL_LIMBS + 2];
                 wide[2..].copy_from_slice(limbs);
@@ -101,8 +103,8 @@ impl ExactSum {
         }
     }
 
-    /// Calls the function with the canonical bytes: those of the two's complement, least first, without the zeros at
-    /// the lower and the repeated signs at the upper end, and how many zeros were left out. No bytes are zero.
+    /// Passes the canonical encoding to the callback: the number of low zero bytes, and the remaining little-endian
+    /// two's complement bytes without redundant sign bytes. Zero has no bytes.
     pub(crate) fn with_canonical<R>(&self, take: impl FnOnce(usize, &[u8]) -> R) -> R {
         match &self.0 {
             Form::Small { base, limbs } => {
@@ -118,7 +120,7 @@ impl ExactSum {
         }
     }
 
-    /// Whether there is a sum of which these are the canonical bytes.
+    /// Whether the arguments are the canonical encoding of a sum.
     pub(crate) fn is_canonical(zeros: usize, bytes: &[u8]) -> bool {
         let is_canonical = match bytes {
             [] => zeros == 0,
@@ -128,13 +130,13 @@ impl ExactSum {
         is_canonical && zeros.checked_add(bytes.len()).is_some_and(|length| length <= BYTES_MAX)
     }
 
-    /// The sum of canonical bytes; None when they are not canonical or too large.
+    /// Returns `None` if the bytes are not canonical or the sum is too large.
     pub(crate) fn from_canonical(zeros: usize, bytes: &[u8]) -> Option<Self> {
         if !Self::is_canonical(zeros, bytes) {
             return None;
         }
         let sign = bytes.last().copied().map_or(0, sign_of);
-        // As `from_limbs` places it, without the way over all limbs.
+        // Fast path: build the small form directly, without expanding to all limbs.
         let base = (zeros / 8).saturating_sub(1).min(LIMBS - SMALL_LIMBS);
         let mut small = [sign; SMALL_LIMBS * 8];
         let skipped = zeros - base * 8;
@@ -163,7 +165,7 @@ impl ExactSum {
         }
     }
 
-    /// In the small form if it fits, with room to both sides if there is some.
+    /// Uses the small form if the number fits, and leaves a spare limb on each side if possible.
     fn from_limbs(all: &[u64; LIMBS]) -> Self {
         let sign = if is_negative(all) { u64::MAX } else { 0 };
         let lowest = all.iter().position(|limb| *limb != 0).unwrap_or(0);
@@ -188,15 +190,15 @@ impl PartialEq for ExactSum {
     }
 }
 
-/// A number as two limbs at a place.
-struct Part {
+/// A signed two-limb number whose low limb has the index `limb`.
+struct Addend {
     is_negative: bool,
     limb: usize,
     low: u64,
     high: u64,
 }
 
-impl Part {
+impl Addend {
     #[inline]
     fn new(is_negative: bool, size: u64, shift: usize) -> Self {
         let wide = u128::from(size) << (shift % 64);
@@ -204,7 +206,7 @@ impl Part {
         Self { is_negative, limb: shift / 64, low: wide as u64, high: (wide >> 64) as u64 }
     }
 
-    /// Adds it at the limb; false when the sum does not fit, which the limbs then do not hold.
+    /// Adds this number at limb `at`. Returns `false` on overflow, which leaves the limbs invalid.
     fn add_to(&self, limbs: &mut [u64], at: usize) -> bool {
         let was_negative = is_negative(limbs);
         let mut carry = false;
@@ -225,7 +227,7 @@ impl Part {
     }
 }
 
-/// The size of a finite double: a whole number below 2^53 and how far it is shifted up, in units of 2^-1074.
+/// Splits the absolute value of a finite double into a mantissa below 2^53 and its left shift, in units of 2^-1074.
 pub(super) fn magnitude(value: f64) -> (u64, usize) {
     let bits = value.to_bits();
     let (exponent, fraction) = (bits >> 52 & 0x7FF, bits & ((1 << 52) - 1));
@@ -257,7 +259,8 @@ fn negate(limbs: &mut [u64]) {
     }
 }
 
-/// The nearest double of limbs / divisor, where so many limbs of zeros are below them; None when it is beyond the doubles.
+/// Rounds `limbs / divisor` to the nearest double, or returns `None` on overflow. `below` is the number of omitted low
+/// zero limbs.
 fn quotient(limbs: &mut [u64], below: usize, divisor: u64) -> Option<f64> {
     let is_negative = is_negative(limbs);
     if is_negative {
@@ -268,8 +271,8 @@ fn quotient(limbs: &mut [u64], below: usize, divisor: u64) -> Option<f64> {
     Some(if is_negative && size > 0.0 { -size } else { size })
 }
 
-/// Divides in place, as far as [`round`] looks: the highest limb of the quotient that is not 0 and the one below it have more bits
-/// than a double. The limbs below those are 0, and what is given is 0 only if nothing is left there; else it is the remainder.
+/// Divides in place and returns the remainder. [`round`] needs only the top two significant limbs of the quotient, so
+/// lower limbs are zeroed. In that case the result is a sticky bit: 0 if the division was exact, otherwise 1.
 fn divide(limbs: &mut [u64], divisor: u64) -> u64 {
     if divisor == 1 {
         return 0;
@@ -294,7 +297,7 @@ fn divide(limbs: &mut [u64], divisor: u64) -> u64 {
                 ((u128::from(remainder) << 64 | u128::from(limb)) / u128::from(divisor)) as u64
             }
         };
-        // It is below the divisor, so its lower 64 bits are all of it.
+        // The remainder is less than the divisor, so wrapping 64-bit arithmetic is exact.
         remainder = limb.wrapping_sub(quotient.wrapping_mul(divisor));
         limbs[at] = quotient;
         if quotient != 0 || wanted == 1 {
@@ -304,8 +307,8 @@ fn divide(limbs: &mut [u64], divisor: u64) -> u64 {
     remainder
 }
 
-/// The nearest double of limbs + remainder / divisor units; None when it is beyond the doubles. Limbs of zeros may have been left
-/// out `below` where the limbs have more bits than a double, or none.
+/// Rounds `limbs + remainder / divisor` units to the nearest double, or returns `None` on overflow. `below` is the
+/// number of omitted low zero limbs. It must be 0 unless the limbs are zero or have more than 53 significant bits.
 pub(super) fn round(limbs: &[u64], below: usize, remainder: u64, divisor: u64) -> Option<f64> {
     let bits = limbs
         .iter()
@@ -313,7 +316,7 @@ pub(super) fn round(limbs: &[u64], below: usize, remainder: u64, divisor: u64) -
         .map_or(0, |top| (top + 1) * 64 - usize::try_from(limbs[top].leading_zeros()).unwrap_or(0));
     let shift = bits.saturating_sub(53);
     let mut mantissa = bits_from(limbs, shift);
-    // What is cut off, compared with half a unit in the last place.
+    // Compare the discarded bits with half a unit in the last place.
     let rest = if shift == 0 {
         (u128::from(remainder) * 2).cmp(&u128::from(divisor))
     } else if bits_from(limbs, shift - 1) & 1 == 0 {
@@ -338,7 +341,7 @@ pub(super) fn round(limbs: &[u64], below: usize, remainder: u64, divisor: u64) -
     if value.is_finite() { Some(value) } else { None }
 }
 
-/// 64 bits from a position on.
+/// Returns the 64 bits that start at bit `position`.
 fn bits_from(limbs: &[u64], position: usize) -> u64 {
     let (limb, shift) = (position / 64, position % 64);
     let limb_at = |index| limbs.get(index).copied().unwrap_or(0);
@@ -352,7 +355,7 @@ fn is_zero_below(limbs: &[u64], position: usize) -> bool {
     is_rest_zero && limbs.iter().take(whole).all(|limb| *limb == 0)
 }
 
-/// What the bytes above one are if they only repeat its sign.
+/// Returns the byte that sign-extends `byte`.
 fn sign_of(byte: u8) -> u8 {
     if byte & 0x80 == 0 { 0 } else { 0xFF }
 }

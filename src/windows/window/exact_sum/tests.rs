@@ -12,19 +12,19 @@ fn bytes_of(sum: &ExactSum) -> (usize, Vec<u8>) {
     sum.with_canonical(|zeros, bytes| (zeros, bytes.to_vec()))
 }
 
-/// A slow integer in base 2^32 with sign, in units of 2^-1074: another way to the same sums.
+/// An independent reference implementation: a signed base-2^32 integer in units of 2^-1074.
 #[derive(Clone, Default)]
-struct Slow {
+struct ReferenceSum {
     positive: Vec<u64>,
     negative: Vec<u64>,
 }
 
-impl Slow {
+impl ReferenceSum {
     fn add(&mut self, value: f64) {
         let size = value.abs();
         let side = if value < 0.0 { &mut self.negative } else { &mut self.positive };
         side.resize(90, 0);
-        // Bit by bit: whether the size has the bit 2^(position - 1074).
+        // Add the mantissa bit by bit. The bit at `position` is worth 2^(position - 1074).
         let exponent = i32::try_from(size.to_bits() >> 52).expect("small").max(1) - 1;
         let mantissa = (size.to_bits() & ((1 << 52) - 1)) | if size.to_bits() >> 52 == 0 { 0 } else { 1 << 52 };
         for bit in (0..53).filter(|bit| mantissa >> bit & 1 == 1) {
@@ -37,9 +37,9 @@ impl Slow {
         }
     }
 
-    /// Compares sum * factor with other * (divisor times units), by digits of 32 bits.
-    fn cmp_scaled(&self, factor: u64, other: &Slow, divisor: u64) -> std::cmp::Ordering {
-        // self.positive * factor + other.negative * divisor against self.negative * factor + other.positive * divisor
+    /// Compares `self * factor` with `other * divisor`.
+    fn cmp_scaled(&self, factor: u64, other: &ReferenceSum, divisor: u64) -> std::cmp::Ordering {
+        // Move the negative parts to the opposite side, so that both sides are unsigned.
         let left = weighted(&self.positive, factor, &other.negative, divisor);
         let right = weighted(&self.negative, factor, &other.positive, divisor);
         left.iter().rev().cmp(right.iter().rev())
@@ -58,20 +58,20 @@ fn weighted(a: &[u64], by: u64, b: &[u64], times: u64) -> Vec<u64> {
         .collect()
 }
 
-fn slow(values: &[f64]) -> Slow {
-    let mut sum = Slow::default();
+fn reference_sum(values: &[f64]) -> ReferenceSum {
+    let mut sum = ReferenceSum::default();
     values.iter().for_each(|value| sum.add(*value));
     sum
 }
 
-/// Whether the double is the nearest of sum / divisor: at most as far away as both its neighbours, even in ties.
+/// Whether `found` is the double nearest to `sum / divisor`, with ties to even.
 fn is_nearest(values: &[f64], divisor: u64, found: Option<f64>) -> bool {
-    let sum = slow(values);
-    // The middle between two doubles a, b: compare 2 * sum with (a + b) * divisor.
-    let against = |a: f64, b: f64| sum.cmp_scaled(2, &slow(&[a, b]), divisor);
+    let sum = reference_sum(values);
+    // To compare the quotient with the midpoint of a and b, compare 2 * sum with (a + b) * divisor.
+    let against = |a: f64, b: f64| sum.cmp_scaled(2, &reference_sum(&[a, b]), divisor);
     let Some(found) = found else {
         let edge = 2f64.powi(970); // half of the last place of the largest double
-        let beyond = |sign: f64| sum.cmp_scaled(1, &slow(&[sign * f64::MAX, sign * edge]), divisor);
+        let beyond = |sign: f64| sum.cmp_scaled(1, &reference_sum(&[sign * f64::MAX, sign * edge]), divisor);
         return beyond(1.0).is_ge() || beyond(-1.0).is_le();
     };
     let is_even = found.to_bits() & 1 == 0;
@@ -220,7 +220,7 @@ proptest! {
     }
 
     #[test]
-    fn what_goes_out_again_leaves_no_trace(values in prop::collection::vec(any_double(), 0..30), other in prop::collection::vec(any_double(), 0..30)) {
+    fn subtraction_undoes_addition_exactly(values in prop::collection::vec(any_double(), 0..30), other in prop::collection::vec(any_double(), 0..30)) {
         let mut sum = sum_of(&values);
         other.iter().for_each(|value| sum.add(*value));
         other.iter().rev().for_each(|value| sum.add(-*value));
