@@ -93,7 +93,7 @@ pub fn apply(config: &Config, args: &OperationArgs, out: &mut dyn Write, err: &m
         input_topic_problem(config)
     } else {
         let why = "the state of the cluster cannot go on with all of these. Repair: leave out what needs a second cluster, or start one \
-                   beside this one (docs/new-results.md)";
+                   beside this one (docs/guide/changing-settings.md)";
         Some(why.to_owned())
     };
     if let Some(why) = why {

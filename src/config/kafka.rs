@@ -16,7 +16,7 @@ section! {
     /// `[kafka]`: the Kafka client.
     pub struct KafkaSection {
         /// Client properties, named as in librdkafka. `"bootstrap.servers"` is required. A value `{ file = "/path" }`
-        /// is read from that file at each use. `docs/KAFKA.md` lists all properties.
+        /// is read from that file at each use. `docs/operate/kafka.md` lists all properties.
         pub properties: Properties = Properties::default(),
         /// Properties for consumers only. They override `properties`.
         pub consumer: Properties = Properties::default(),

@@ -172,7 +172,7 @@ fn page() -> String {
 
 #[test]
 fn the_page_of_settings_is_up_to_date() {
-    assert_up_to_date("docs/settings.md", &page());
+    assert_up_to_date("docs/reference/settings.md", &page());
 }
 
 #[test]

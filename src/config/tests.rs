@@ -315,7 +315,7 @@ fn the_configurations_of_the_manual_and_of_the_package_are_accepted() {
     let blocks =
         |text: &str| text.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect();
     let readme: Vec<String> = blocks(&text("README.md"));
-    let guide: Vec<String> = blocks(&text("docs/getting-started.md"));
+    let guide: Vec<String> = blocks(&text("docs/guide/getting-started.md"));
     for toml in [&readme[0], &guide.concat(), &text("deploy/debian/hotspare.toml.example")] {
         let config = load_with(toml, &[], &[]).unwrap_or_else(|errors| panic!("{errors}\n{toml}"));
         assert_eq!((config.cluster.name.as_str(), config.topics.output()), ("plant", "plant-windows"));

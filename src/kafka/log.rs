@@ -105,7 +105,10 @@ fn warn_of_ignored_properties(options: &KafkaOptions) -> Result<(), LogError> {
     }
     if !names.is_empty() {
         let names = Vec::from_iter(names).join(", ");
-        tracing::warn!(names, "these Kafka properties have no effect on replicas; docs/KAFKA.md names those that have");
+        tracing::warn!(
+            names,
+            "these Kafka properties have no effect on replicas; docs/operate/kafka.md names those that have"
+        );
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ pub enum AmendError {
 
 /// The warning that both `restart-input` commands print before they read a replaced topic.
 pub const MIRROR_WARNING: &str = "warning: if the input topic was replaced by a copy (a mirror or a restore), --from start counts \
-    readings twice and --from end skips readings. For a copy, use hotspare state import (docs/backup.md)";
+    readings twice and --from end skips readings. For a copy, use hotspare state import (docs/operate/backup-and-migration.md)";
 
 /// A move of the input offset that an operator asked for with `restart-input`. Open windows stay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -138,7 +138,7 @@ impl TopicPublisher {
             if chunk.is_denied && !self.is_denied {
                 let detail = format!(
                     "the active may not read the {topic} topic, so it cannot notice or repair what Kafka loses there. Repair: grant \
-                     the user of the nodes Read on that topic (docs/KAFKA.md)"
+                     the user of the nodes Read on that topic (docs/operate/kafka.md)"
                 );
                 findings.push((IncidentKind::ReadBackDenied, detail));
             }

@@ -65,7 +65,7 @@ fn allow(broker: &Broker, user: &str, words: &str) {
 
 /// Gives a user the rights that the manual gives by the shell function of this name.
 fn grant(cluster: &TestCluster<'_>, user: &str, function: &str) {
-    let manual = include_str!("../../docs/KAFKA.md");
+    let manual = include_str!("../../docs/operate/kafka.md");
     let lines = manual.lines().filter_map(|line| line.strip_prefix(function)?.strip_prefix(" --"));
     let mut granted = 0;
     for line in lines {

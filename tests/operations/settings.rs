@@ -170,7 +170,10 @@ fn of_two_operators_the_second_looks_again_and_what_needs_another_state_is_refus
     cluster.wait_clean();
     let window = |text: &str| format!("{INPUT}[window]\nsize = \"10s\"\n{text}");
     let (code, said) = apply(&tokens, &cluster, &window("").replace("10s", "1h"));
-    assert!(code == 3 && said.contains("needs a second cluster") && said.contains("docs/new-results.md"), "{said}");
+    assert!(
+        code == 3 && said.contains("needs a second cluster") && said.contains("docs/guide/changing-settings.md"),
+        "{said}"
+    );
     let status = cluster.nodes[0].status().expect("a status");
     let settings = |grace: &str| {
         let config: toml::Table =

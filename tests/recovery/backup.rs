@@ -1,4 +1,4 @@
-//! Export and import, with the commands of `docs/backup.md`.
+//! Export and import, with the commands of `docs/operate/backup-and-migration.md`.
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;

@@ -1,4 +1,4 @@
-//! Accidents, repaired with the commands of `deploy/RUNBOOKS.md`.
+//! Accidents, repaired with the commands of `docs/operate/runbooks.md`.
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;

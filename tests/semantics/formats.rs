@@ -1,4 +1,4 @@
-//! `docs/FORMATS.md` does what it says.
+//! `docs/guide/mapping-your-data.md` does what it says.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ struct Section {
 }
 
 fn sections() -> Vec<Section> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/FORMATS.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guide/mapping-your-data.md");
     let (mut sections, mut is_config) = (Vec::<Section>::new(), false);
     for line in std::fs::read_to_string(path).expect("the page").lines() {
         match (line, sections.last_mut()) {
@@ -92,10 +92,11 @@ fn blocks(page: &str) -> Vec<(String, String)> {
     blocks
 }
 
-/// `docs/windows.md`: a configuration, payloads, and for each output shown the fields that it has.
+/// `docs/guide/windows-and-aggregates.md`: a configuration, payloads, and for each output shown the fields that it has.
 #[test]
 fn the_examples_of_windows_give_what_the_page_shows() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/windows.md")).expect("the page");
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guide/windows-and-aggregates.md"))
+        .expect("the page");
     let (blocks, mut shown) = (blocks(&page), 0);
     for example in blocks.chunks(3) {
         let [(toml, config), (json, payloads), (result, wanted)] = example else { panic!("{example:?}") };

@@ -1,5 +1,5 @@
 //! Whole nodes on simulated hosts and a modelled Kafka, from a seed: storms of faults, then everything is checked. See
-//! `docs/SIMULATION.md`.
+//! `docs/internals/simulation.md`.
 #![allow(unreachable_pub, reason = "a test")]
 
 mod accidents;

@@ -1,6 +1,6 @@
 //! The sections of the configuration: the only source of keys, types, defaults and their meaning.
 //!
-//! Their doc comments are the text of `docs/settings.md` and of the chart's schema.
+//! Their doc comments are the text of `docs/reference/settings.md` and of the chart's schema.
 
 mod cluster;
 mod data;

@@ -35,7 +35,7 @@ section! {
         pub query_windows_max: u32 = 10_000,
         /// The accepted values of the `Host` header. Default: any.
         pub allowed_hosts: Vec<String> = Vec::new(),
-        /// Whether the status page is served at `/`. `docs/status-page.md` describes the page.
+        /// Whether the status page is served at `/`. `docs/operate/status-page.md` describes the page.
         pub page: bool = true,
     }
 }
@@ -76,7 +76,7 @@ pub struct Certificate {
 }
 
 section! {
-    /// `[auth]`: HTTP authentication and roles. `docs/security.md` has an example.
+    /// `[auth]`: HTTP authentication and roles. `docs/operate/security.md` has an example.
     pub struct AuthSection {
         /// Access to the status: `open` allows everyone, and `token` requires a token.
         pub read: Access = Access::Open,
@@ -153,7 +153,7 @@ section! {
 section! {
     /// `[drill]`: deliberate fault injection. Must be the same on all nodes.
     pub struct DrillSection {
-        /// Whether `hotspare drill` may kill, freeze and isolate this node. `docs/drills.md` describes drills.
+        /// Whether `hotspare drill` may kill, freeze and isolate this node. `docs/operate/failover-drills.md` describes drills.
         pub enabled: bool = false,
         /// `true` blocks drills on this node even if `drill.enabled` is set. Use this during a change freeze.
         pub protected: bool = false,

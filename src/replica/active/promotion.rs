@@ -227,7 +227,7 @@ impl Tenure {
             return Err(TenureEnd::Failed(format!(
                 "the changelog says that the input was read up to offset {next}, and it ends at {end}: the topic has lost records, or \
                  somebody else wrote the progress record. Repair: hotspare restart-input --from end --all goes on with what \
-                 comes next; who may write to the changelog is in docs/KAFKA.md"
+                 comes next; who may write to the changelog is in docs/operate/kafka.md"
             )));
         }
         if next > end {

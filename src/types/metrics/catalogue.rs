@@ -160,7 +160,7 @@ catalogue! {
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Candidates for readings, and null records: the left side of the conservation law.";
     READINGS = "readings_total", Counter, Progress, ["partition": ANY, "outcome": OUTCOMES], "What became of them, one outcome each: the right side.";
-    READINGS_REJECTED = "readings_rejected_total", Counter, Progress, ["partition": ANY, "reason": ANY], "Rejections by the reasons of docs/SEMANTICS.md.";
+    READINGS_REJECTED = "readings_rejected_total", Counter, Progress, ["partition": ANY, "reason": ANY], "Rejections by the reasons of docs/reference/semantics.md.";
     READINGS_UNACCOUNTED = "readings_unaccounted", GaugeSum, Progress, ["partition": ANY], "Left side minus right side; must be 0.";
     INPUT_LAG_RECORDS = "input_lag_records", GaugeSum, Node, ["partition": ANY], "Input records that the active has not read.";
     INPUT_LAG_SECONDS = "input_lag_seconds", Gauge, Node, ["partition": ANY], "Age of the newest committed input record while others wait; 0 when none waits.";

@@ -196,6 +196,6 @@ mod tests {
 
     #[test]
     fn the_page_of_metrics_is_up_to_date() {
-        assert_up_to_date("docs/METRICS.md", &markdown());
+        assert_up_to_date("docs/reference/metrics.md", &markdown());
     }
 }

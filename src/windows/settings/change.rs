@@ -56,7 +56,7 @@ pub(super) struct ZoneEra {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReconfigureError {
     /// These settings can only change with an empty state.
-    #[error("the state cannot go on with {}. Repair: a second cluster beside this one (docs/new-results.md)", describe_differences(.0))]
+    #[error("the state cannot go on with {}. Repair: a second cluster beside this one (docs/guide/changing-settings.md)", describe_differences(.0))]
     Settings(Vec<Difference>),
     /// This program cannot compile the settings with the rules of the partition.
     #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]

@@ -11,7 +11,7 @@ use hotspare_model::world::{Faults, World};
 use stateright::{Checker, HasDiscoveries, Model as _};
 
 /// The documentation page whose numbers must match the search results.
-const PAGE: &str = include_str!("../../../docs/MODEL.md");
+const PAGE: &str = include_str!("../../../docs/internals/promotion-model.md");
 
 /// A fault budget and the coverage properties that it must reach.
 struct Scenario {
@@ -94,7 +94,10 @@ fn search(model: Protocol) -> impl Checker<Protocol> {
 
 fn assert_documented(line: &str) {
     println!("{line}");
-    assert!(extra_budget() > 0 || PAGE.contains(line), "docs/MODEL.md does not have this line: {line}");
+    assert!(
+        extra_budget() > 0 || PAGE.contains(line),
+        "docs/internals/promotion-model.md does not have this line: {line}"
+    );
 }
 
 fn holds(index: usize) {

@@ -27,7 +27,7 @@ pub struct ReferenceRun {
     pub max_ms: f64,
 }
 
-/// `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`; the figures are in `docs/measurements.md`.
+/// `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`; the figures are in `docs/reference/measurements.md`.
 pub const BUILT_IN_FROM: ReferenceRun =
     ReferenceRun { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", max_ms: 92.0 };
 

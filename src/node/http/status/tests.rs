@@ -159,11 +159,12 @@ fn every_runbook_that_a_problem_names_is_there() {
         s.topics = Some("topic x has y".into());
         split(s);
     });
-    let runbooks = include_str!("../../../../deploy/RUNBOOKS.md").to_lowercase();
+    let runbooks = include_str!("../../../../docs/operate/runbooks.md").to_lowercase();
     let named: Vec<_> = status.findings.iter().filter_map(|finding| finding.runbook_url.as_deref()).collect();
     assert!(named.len() > 7, "{:?}", status.findings);
     for url in named {
-        let section = url.strip_prefix("https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#").unwrap();
+        let section =
+            url.strip_prefix("https://github.com/hotspare/hotspare/blob/main/docs/operate/runbooks.md#").unwrap();
         assert!(runbooks.contains(&format!("\n## {section}\n")), "{url}");
     }
     assert_eq!(

@@ -109,8 +109,8 @@ pub(super) fn judge(document: &mut StatusDoc, snapshot: &Snapshot) {
     document.findings = found;
 }
 
-/// Where the sections of `deploy/RUNBOOKS.md` can be read.
-const RUNBOOKS: &str = "https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md";
+/// Where the sections of `docs/operate/runbooks.md` can be read.
+const RUNBOOKS: &str = "https://github.com/hotspare/hotspare/blob/main/docs/operate/runbooks.md";
 
 /// A problem, with the section of the runbooks about it; empty: there is none.
 fn finding(health: HealthState, runbook: &str, text: String) -> Finding {

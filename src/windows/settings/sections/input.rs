@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::InputStart;
 
-/// `[input]`: the input topic and how its records become readings. Must be the same on all nodes. `docs/FORMATS.md` has
+/// `[input]`: the input topic and how its records become readings. Must be the same on all nodes. `docs/guide/mapping-your-data.md` has
 /// examples.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
