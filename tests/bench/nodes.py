@@ -1,4 +1,4 @@
-"""Nodes as processes on one Kafka, a load, and what can be asked of them; for tests/bench/operations, brokers and soak, and tests/kafka-versions."""
+"""Nodes as processes on one Kafka, a load, and what can be asked of them; for tests/bench/operations, brokers and soak, and tests/kafka-versions/run."""
 
 import json
 import os

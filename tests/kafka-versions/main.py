@@ -1,4 +1,4 @@
-"""The matrix of tests/kafka-versions, its options and its table."""
+"""The matrix of tests/kafka-versions/run, its options and its table."""
 
 import argparse
 import shutil

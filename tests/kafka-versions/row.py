@@ -1,4 +1,4 @@
-"""One row of tests/kafka-versions: what is done to hotspare on brokers of one kind, and what came of it."""
+"""One row of tests/kafka-versions/run: what is done to hotspare on brokers of one kind, and what came of it."""
 
 import base64
 import random

@@ -4,7 +4,7 @@
 //   PAGES     addresses of the nodes hotspare-0, hotspare-1, …
 //   TOKEN     of an operator
 //   DEVICE    a device with open windows
-//   PICTURES  a folder for the pictures of docs/status-page.md; without it none are taken
+//   PICTURES  a folder for the pictures of docs/operate/status-page.md; without it none are taken
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";

@@ -1,4 +1,4 @@
-"""Settings that take the place of others while a partition goes on (SEMANTICS.md, section 10)."""
+"""Settings that take the place of others while a partition goes on (docs/reference/semantics.md, section 10)."""
 
 from dataclasses import replace
 

@@ -308,7 +308,7 @@ class Whole(unittest.TestCase):
                 self.assertEqual(windows.differences(path.read_text(encoding="utf-8")), [])
 
     def test_defaults_are_those_of_the_page(self):
-        path = Path(__file__).parent.parent.parent / "docs" / "SEMANTICS.md"
+        path = Path(__file__).parent.parent.parent / "docs" / "docs/reference/semantics.md"
         if not path.exists():
             self.skipTest(f"{path} is not there")
         page = path.read_text(encoding="utf-8")

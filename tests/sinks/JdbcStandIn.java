@@ -19,7 +19,7 @@ import org.apache.kafka.connect.sink.SinkConnector;
 import org.apache.kafka.connect.sink.SinkRecord;
 import org.apache.kafka.connect.sink.SinkTask;
 
-/** Stands in for the JDBC sink connectors, which are in no package: takes their settings of docs/sinks.md, and upserts as they do. */
+/** Stands in for the JDBC sink connectors, which are in no package: takes their settings of docs/guide/database-sinks.md, and upserts as they do. */
 public class JdbcStandIn extends SinkConnector {
     private Map<String, String> settings;
 

@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/sinks.md side by side while nodes and sinks die, and compares each database with the output topic."""
+"""Runs the recipes of docs/guide/database-sinks.md side by side while nodes and sinks die, and compares each database with the output topic."""
 
 import argparse
 import json

@@ -1,4 +1,4 @@
-"""The blocks of code of docs/sinks.md, and the programs that they are for."""
+"""The blocks of code of docs/guide/database-sinks.md, and the programs that they are for."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from nodes import WITH_US, free_ports
 from pauses import run, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = (ROOT / "docs/sinks.md").read_text()
+PAGE = (ROOT / "docs/guide/database-sinks.md").read_text()
 
 
 class Key(NamedTuple):

@@ -1,5 +1,5 @@
 # Alerts and recording rules of hotspare. All nodes must be scraped at least once a minute. The alert for a single
-# target that does not answer wants the job to be called "hotspare". Metrics: docs/METRICS.md. Runbooks: deploy/RUNBOOKS.md.
+# target that does not answer wants the job to be called "hotspare". Metrics: docs/reference/metrics.md. Runbooks: docs/operate/runbooks.md.
 # Tested by: promtool test rules deploy/prometheus/hotspare.test.yml
 groups:
   - name: hotspare-records
@@ -61,7 +61,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Partition {{ $labels.partition }} of {{ $labels.cluster }} has no working active.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparenoactive
+          runbook_url: http://localhost:7401/runbooks#hotsparenoactive
       - alert: HotspareClusterGone
         expr: |
           max by (cluster) (last_over_time(hotspare_raft_has_leader[1d]))
@@ -70,7 +70,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node of {{ $labels.cluster }} answers.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareclustergone
+          runbook_url: http://localhost:7401/runbooks#hotspareclustergone
       - alert: HotspareNodeDown
         expr: |
           max by (cluster) (hotspare_nodes{state="dead"}) > 0
@@ -79,7 +79,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A node does not answer{{ with $labels.cluster }} in {{ . }}{{ end }}{{ with $labels.instance }}: {{ . }}{{ end }}.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparenodedown
+          runbook_url: http://localhost:7401/runbooks#hotsparenodedown
       - alert: HotspareNoPromotableStandby
         expr: |
           max by (cluster, partition) (hotspare_promotable_standbys) < 1
@@ -88,7 +88,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No standby of partition {{ $labels.partition }} of {{ $labels.cluster }} could take over now.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparenopromotablestandby
+          runbook_url: http://localhost:7401/runbooks#hotsparenopromotablestandby
       - alert: HotspareRedundancyReduced
         expr: |
           max by (cluster) (hotspare_failure_tolerance) < 1
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: One more failure would cost {{ $labels.cluster }} the quorum or a partition.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareredundancyreduced
+          runbook_url: http://localhost:7401/runbooks#hotspareredundancyreduced
       - alert: HotspareUnplannedFailover
         expr: |
           max by (cluster, reason) (increase(hotspare_failovers_total{kind="failover",reason!="operator"}[10m])) > 0
@@ -104,7 +104,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: An active of {{ $labels.cluster }} failed and was replaced ({{ $labels.reason }}).
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareunplannedfailover
+          runbook_url: http://localhost:7401/runbooks#hotspareunplannedfailover
       - alert: HotspareFalseFailover
         expr: |
           max by (cluster, reason) (increase(hotspare_false_failovers_total[1h])) > 0
@@ -112,7 +112,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A failover was needless: the deposed process was alive.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparefalsefailover
+          runbook_url: http://localhost:7401/runbooks#hotsparefalsefailover
       - alert: HotspareFailoverSlow
         expr: |
           (
@@ -125,7 +125,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A failover took longer than its objective.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparefailoverslow
+          runbook_url: http://localhost:7401/runbooks#hotsparefailoverslow
       # Nodes that all stop at once find no successors.
       - alert: HotspareFailoverFailed
         expr: |
@@ -134,14 +134,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A promotion ended without a commit.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparefailoverfailed
+          runbook_url: http://localhost:7401/runbooks#hotsparefailoverfailed
       - alert: HotspareFailoverFlapping
         expr: |
           max by (cluster) (increase(hotspare_failovers_withheld_total{reason="antiflap"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Actives die again and again; a failover was held back.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparefailoverflapping
+          runbook_url: http://localhost:7401/runbooks#hotsparefailoverflapping
       - alert: HotsparePredictedFailoverSlow
         expr: |
           max by (cluster) (hotspare_failover_predicted_seconds{scenario="killed"})
@@ -152,28 +152,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: If an active died now, the objective would be missed.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparepredictedfailoverslow
+          runbook_url: http://localhost:7401/runbooks#hotsparepredictedfailoverslow
       - alert: HotspareStateDivergence
         expr: |
           max by (cluster, partition) (increase(hotspare_digest_checks_total{result="different"}[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: The state of a replica of partition {{ $labels.partition }} of {{ $labels.cluster }} differs from the active's.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparestatedivergence
+          runbook_url: http://localhost:7401/runbooks#hotsparestatedivergence
       - alert: HotspareInvariantViolated
         expr: |
           sum by (cluster, invariant) (increase(hotspare_invariant_violations_total[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: Something happened that must not.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareinvariantviolated
+          runbook_url: http://localhost:7401/runbooks#hotspareinvariantviolated
       - alert: HotspareReadingsUnaccounted
         expr: |
           max by (cluster, partition) (abs(hotspare_readings_unaccounted)) > 0
         labels: {severity: critical}
         annotations:
           summary: 'Readings have no outcome: the conservation law is broken.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparereadingsunaccounted
+          runbook_url: http://localhost:7401/runbooks#hotsparereadingsunaccounted
       - alert: HotspareTwoActiveClaims
         expr: |
           sum by (cluster, partition) (hotspare_active_claims) > 1
@@ -181,7 +181,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Two processes take themselves for the active of partition {{ $labels.partition }} of {{ $labels.cluster }}.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparetwoactiveclaims
+          runbook_url: http://localhost:7401/runbooks#hotsparetwoactiveclaims
       - alert: HotspareStandbyLag
         expr: |
           max by (cluster, slot, partition) (hotspare_standby_lag_seconds) > 1
@@ -189,7 +189,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The standby of partition {{ $labels.partition }} on {{ $labels.slot }} is more than a second behind.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparestandbylag
+          runbook_url: http://localhost:7401/runbooks#hotsparestandbylag
       - alert: HotspareInputLag
         expr: |
           max by (cluster, partition) (hotspare_input_lag_seconds) > 30
@@ -197,7 +197,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The active of partition {{ $labels.partition }} of {{ $labels.cluster }} does not keep up with the input.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareinputlag
+          runbook_url: http://localhost:7401/runbooks#hotspareinputlag
       - alert: HotspareReadingsRefused
         expr: |
           sum by (cluster) (cluster_partition_outcome:hotspare_readings:rate1m{outcome=~"late|rejected"})
@@ -206,7 +206,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: More than one in a hundred readings is late or rejected.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparereadingsrefused
+          runbook_url: http://localhost:7401/runbooks#hotsparereadingsrefused
       - alert: HotspareKafkaUnreachable
         expr: |
           timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds > 10
@@ -214,7 +214,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No broker answers {{ $labels.slot }} of {{ $labels.cluster }}.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparekafkaunreachable
+          runbook_url: http://localhost:7401/runbooks#hotsparekafkaunreachable
       - alert: HotspareTopicSettingWrong
         expr: |
           max by (cluster, topic, setting) (hotspare_topic_setting_wrong{setting!~"cleanup.policy|topic_id|partitions"}) > 0
@@ -222,7 +222,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Topic {{ $labels.topic }} is not as exactness needs it ({{ $labels.setting }}).
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparetopicsettingwrong
+          runbook_url: http://localhost:7401/runbooks#hotsparetopicsettingwrong
       - alert: HotspareTopicSettingWrong
         expr: |
           max by (cluster, topic, setting) (hotspare_topic_setting_wrong{setting=~"cleanup.policy|topic_id|partitions"}) > 0
@@ -230,7 +230,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Topic {{ $labels.topic }} puts the state at risk ({{ $labels.setting }}).
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparetopicsettingwrong
+          runbook_url: http://localhost:7401/runbooks#hotsparetopicsettingwrong
       - alert: HotspareNoQuorum
         expr: |
           max by (cluster) (hotspare_raft_has_leader) < 1
@@ -238,7 +238,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node of {{ $labels.cluster }} knows a Raft leader with a quorum.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparenoquorum
+          runbook_url: http://localhost:7401/runbooks#hotsparenoquorum
       - alert: HotspareRaftLeaderChanges
         expr: |
           max by (cluster) (increase(hotspare_raft_leader_changes_total[15m])) >= 4
@@ -246,7 +246,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The Raft leader changes again and again.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareraftleaderchanges
+          runbook_url: http://localhost:7401/runbooks#hotspareraftleaderchanges
       - alert: HotspareRaftFsyncSlow
         expr: |
           histogram_quantile(0.99, sum by (cluster, slot, le) (rate(hotspare_raft_fsync_seconds_bucket[5m]))) > 0.01
@@ -254,7 +254,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The disk of the Raft log of {{ $labels.slot }} is slow.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareraftfsyncslow
+          runbook_url: http://localhost:7401/runbooks#hotspareraftfsyncslow
       - alert: HotspareCheckpointOld
         expr: |
           min by (cluster, partition) (
@@ -264,7 +264,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No replica of partition {{ $labels.partition }} of {{ $labels.cluster }} has written a checkpoint for half an hour.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparecheckpointold
+          runbook_url: http://localhost:7401/runbooks#hotsparecheckpointold
       - alert: HotspareStateMemory
         expr: |
           sum by (cluster, slot) (hotspare_state_bytes) > 0.9 * sum by (cluster, slot) (hotspare_state_bytes_limit > 0)
@@ -272,7 +272,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The states of {{ $labels.slot }} take more than nine tenths of what they may.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparestatememory
+          runbook_url: http://localhost:7401/runbooks#hotsparestatememory
       # A node that was removed knocks until it is stopped.
       - alert: HotspareIdentityRejected
         expr: |
@@ -282,21 +282,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A process with a foreign or retired identity knocks.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareidentityrejected
+          runbook_url: http://localhost:7401/runbooks#hotspareidentityrejected
       - alert: HotspareOutputsLost
         expr: |
           max by (cluster, detail) (hotspare_outputs_lost_timestamp_seconds)
         labels: {severity: critical}
         annotations:
           summary: 'Kafka lost outputs of {{ $labels.cluster }}, {{ $labels.detail }}'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareoutputslost
+          runbook_url: http://localhost:7401/runbooks#hotspareoutputslost
       - alert: HotspareKafkaIncident
         expr: |
           time() - max by (cluster, kind) (hotspare_incident_last_timestamp_seconds{kind!="outputs_lost"}) < 3600
         labels: {severity: info}
         annotations:
           summary: '{{ $labels.cluster }} continued after an incident in Kafka: {{ $labels.kind }}. See hotspare history.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparekafkaincident
+          runbook_url: http://localhost:7401/runbooks#hotsparekafkaincident
       - alert: HotspareRaftStopped
         expr: |
           max by (cluster, slot) (hotspare_raft_stopped) > 0
@@ -304,7 +304,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.slot }} of {{ $labels.cluster }} cannot write its Raft log and does not vote.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareraftstopped
+          runbook_url: http://localhost:7401/runbooks#hotspareraftstopped
       - alert: HotspareConfigMismatch
         expr: |
           max by (cluster) (hotspare_config_mismatch) > 0
@@ -312,7 +312,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Nodes differ in settings that must be the same on all.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotspareconfigmismatch
+          runbook_url: http://localhost:7401/runbooks#hotspareconfigmismatch
       - alert: HotsparePausedTooLong
         expr: |
           max by (cluster) (hotspare_paused) > 0
@@ -320,14 +320,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Automatic failovers are paused for an hour.
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparepausedtoolong
+          runbook_url: http://localhost:7401/runbooks#hotsparepausedtoolong
       - alert: HotspareDrillOverdue
         expr: |
           cluster:hotspare_drill_age_seconds:min / 86400 > 35
         labels: {severity: info}
         annotations:
           summary: 'The last drill of {{ $labels.cluster }} was {{ $value | printf "%.0f" }} days ago.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparedrilloverdue
+          runbook_url: http://localhost:7401/runbooks#hotsparedrilloverdue
       # The counter is not there before the first failure, so increase() would not see it.
       - alert: HotspareDrillFailed
         expr: |
@@ -338,4 +338,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A drill of {{ $labels.cluster }} failed: {{ $labels.scenario }}.'
-          runbook_url: https://github.com/hotspare/hotspare/blob/main/deploy/RUNBOOKS.md#hotsparedrillfailed
+          runbook_url: http://localhost:7401/runbooks#hotsparedrillfailed
