@@ -308,10 +308,7 @@ class Whole(unittest.TestCase):
                 self.assertEqual(windows.differences(path.read_text(encoding="utf-8")), [])
 
     def test_defaults_are_those_of_the_page(self):
-        path = Path(__file__).parent.parent.parent / "docs" / "docs/reference/semantics.md"
-        if not path.exists():
-            self.skipTest(f"{path} is not there")
-        page = path.read_text(encoding="utf-8")
+        page = (Path(__file__).parents[2] / "docs/reference/semantics.md").read_text(encoding="utf-8")
         block = page.split("```toml\n")[1].split("```")[0]
         self.assertEqual(configuration.read(block), configuration.read('[input]\ntopic = "iot"\n'))
 
@@ -322,7 +319,7 @@ class Whole(unittest.TestCase):
 
 
 def readings(*pairs):
-    return [Reading(number, time_ms, float(value), []) for number, (time_ms, value) in enumerate(pairs)]
+    return [Reading(number, time_ms, float(value), [], since=-math.inf) for number, (time_ms, value) in enumerate(pairs)]
 
 
 def entry(offset, time_ms, value):
