@@ -11,12 +11,13 @@ import json
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
+
+from nodes import Cluster
 
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -38,12 +39,6 @@ def peak_rss_mib(pid):
         return int(re.search(r"VmHWM:\s+(\d+)", status.read()).group(1)) / 1024
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
 def kafka_properties(args):
     if not args.client_properties:
         return f'"bootstrap.servers" = "{args.bootstrap}"'
@@ -51,36 +46,16 @@ def kafka_properties(args):
         return "\n".join(f'"{name}" = "{value}"' for name, _, value in (line.rstrip().partition("=") for line in file))
 
 
-def configuration(args, name, folder, ports):
+def overrides(args):
     return f"""
-[cluster]
-name = "{name}"
-expected_slots = ["hotspare-0"]
-voters = 1
-seeds = ["127.0.0.1:{ports[0]}"]
 [node]
-slot = "hotspare-0"
-data_dir = "{folder}/data"
 shutdown_timeout = "2s"
-shutdown_linger = "0s"
-[peers]
-listen = "127.0.0.1:{ports[0]}"
-advertise = "127.0.0.1:{ports[0]}"
-[http]
-listen = "127.0.0.1:{ports[1]}"
 [kafka.properties]
 {kafka_properties(args)}
 [kafka.producer]
 "compression.type" = "{args.compression}"
-[topics]
-replication_factor = 1
-min_insync_replicas = 1
-[replication]
-standbys = 0
 [active]
 commit_interval = "{args.commit_interval_ms}ms"
-[input]
-topic = "{args.input}"
 [input.device]
 pointer = "/device_id"
 [input.time]
@@ -90,7 +65,6 @@ unit = "ms"
 name = "value"
 pointer = "/value"
 [window]
-size = "1m"
 grace = "1m"
 [output]
 emit = "{args.emit}"
@@ -107,9 +81,9 @@ def metric(http, name):
     return sum(float(value) for value in re.findall(rf"^hotspare_{name}(?:\{{[^}}]*\}})? (\S+)$", text, re.M))
 
 
-def counted(port):
+def counted(http):
     """Records that are committed."""
-    return metric(f"127.0.0.1:{port}", "input_records_total")
+    return metric(http, "input_records_total")
 
 
 def main():
@@ -126,41 +100,35 @@ def main():
     parser.add_argument("--timeout-s", type=float, default=300)
     parser.add_argument("--verify", action="store_true", help="compare everything with a clean run afterwards")
     args = parser.parse_args()
-    name = f"bench-{int(time.time())}"
     with tempfile.TemporaryDirectory(prefix="hotspare-bench-") as folder:
-        ports = [free_port(), free_port()]
-        config = f"{folder}/hotspare.toml"
-        with open(config, "w") as file:
-            file.write(configuration(args, name, folder, ports))
-        subprocess.run([args.program, "topics", "--config", config, "create"], check=True, stdout=subprocess.DEVNULL)
-        with open(f"{folder}/log", "w") as log:
-            node = subprocess.Popen([args.program, "node", "--config", config], stderr=log)
+        cluster = Cluster(args.program, folder, args.bootstrap, nodes=1, topic=args.input, overrides=overrides(args))
+        (node,) = cluster.nodes
+        subprocess.run([args.program, "topics", "--config", node.config, "create"], check=True, stdout=subprocess.DEVNULL)
+        node.start()
         try:
-            figures = measure(args, node, ports[1])
-            node.send_signal(signal.SIGTERM)
-            node.wait(30)
+            figures = measure(args, node.process, node.http)
+            node.end(signal.SIGTERM)
             if args.verify:
-                verdict = subprocess.run([args.program, "verify", "--config", config, "-o", "json"], stdout=subprocess.PIPE)
+                verdict = subprocess.run([args.program, "verify", "--config", node.config, "-o", "json"], stdout=subprocess.PIPE)
                 found = json.loads(verdict.stdout)
                 figures["verify"] = {key: found[key] for key in ("verdict", "lost", "duplicated", "wrong")}
         except Exception:
-            with open(f"{folder}/log") as log:
-                sys.stderr.write(log.read()[-4000:])
+            print(node.tail(), file=sys.stderr)
             raise
         finally:
-            node.kill()
+            cluster.stop()
     print(json.dumps(figures))
 
 
-def measure(args, node, port):
+def measure(args, node, http):
     started = previous = time.monotonic()
     begin = None
     while True:
         if node.poll() is not None:
             raise RuntimeError(f"the node ended with {node.returncode}")
         if time.monotonic() - started > args.timeout_s:
-            raise RuntimeError(f"{counted(port)} of {args.records} records within {args.timeout_s} s")
-        now, records = time.monotonic(), counted(port)
+            raise RuntimeError(f"{counted(http)} of {args.records} records within {args.timeout_s} s")
+        now, records = time.monotonic(), counted(http)
         if begin is None and records == 0:
             begin_cpu, begin_broker, begin_machine = cpu_seconds(node.pid), cpu_seconds(args.broker_pid), machine_cpu_seconds()
         elif begin is None:

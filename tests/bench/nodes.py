@@ -1,4 +1,4 @@
-"""Nodes as processes on one Kafka, a load, and what can be asked of them; for tests/bench/operations, brokers and soak, and tests/kafka-versions/run."""
+"""Starts and queries local clusters for all Python suites: benchmarks, Kafka versions and sinks."""
 
 import json
 import os
@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import time
+import tomllib
 import urllib.request
 from pathlib import Path
 
@@ -34,17 +35,34 @@ def free_ports(count):
     return ports
 
 
+def toml_value(value: object) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{json.dumps(key)} = {toml_value(item)}" for key, item in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(toml_value, value)) + "]"
+    return json.dumps(value)
+
+
+def merge_config(base: str, overrides: str) -> str:
+    """Merges two TOML texts. A key of a section in `overrides` replaces the same key in `base`."""
+    sections = tomllib.loads(base)
+    for name, section in tomllib.loads(overrides).items():
+        sections.setdefault(name, {}).update(section)
+    return "".join(f"{name}.{key} = {toml_value(value)}\n" for name, section in sections.items() for key, value in section.items())
+
+
 class Node:
     def __init__(self, program, folder, slot, http):
         self.program, self.folder, self.slot, self.http = program, folder, slot, http
         self.config, self.process = folder / "hotspare.toml", None
         self.settings = []  # beyond the file: section.key=value
+        self.wrapper = []  # a command that runs the node, for example under a memory limit
 
     def start(self):
         # The node ends with us, however we end.
         environment = {name: value for name, value in os.environ.items() if not (name.startswith("HOTSPARE_") and "__" in name)}
         environment["HOTSPARE_DIE_WITH_PARENT"] = "1"
-        command = [self.program, "node", "--config", str(self.config), *(f"--set={setting}" for setting in self.settings)]
+        command = [*self.wrapper, self.program, "node", "--config", str(self.config), *(f"--set={setting}" for setting in self.settings)]
         with (self.folder / "log").open("a") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment, start_new_session=True)
 
@@ -75,14 +93,16 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, program, work, bootstrap, partitions, nodes=3, standbys=None, commit_interval_ms=COMMIT_INTERVAL_MS, window="1m", copies=1):
-        """Without `standbys` each node has a copy of each partition. `copies` are those of a topic, among brokers."""
+    def __init__(self, program, work, bootstrap, partitions=None, nodes=3, standbys=None, commit_interval_ms=COMMIT_INTERVAL_MS, window="1m", copies=1,
+                 name=None, topic=None, voters=None, overrides=""):
+        """Without `standbys` each node has a copy of each partition. `copies` are those of a topic, among brokers.
+        Nodes beyond `voters` join the cluster later. `overrides` is TOML for all nodes."""
         self.commit_interval_ms, self.window = commit_interval_ms, window
-        self.copies = copies
+        self.copies, self.voters = copies, voters or nodes
         self.program, self.work, self.bootstrap, self.partitions = str(program), Path(work), bootstrap, partitions
         self.standbys = nodes - 1 if standbys is None else standbys
-        self.name = f"bench-{int(time.time())}"
-        self.input, self.output = f"{self.name}-readings", f"{self.name}-windows"
+        self.name = name or f"bench-{int(time.time())}"
+        self.input, self.output = topic or f"{self.name}-readings", f"{self.name}-windows"
         (self.work / "tokens").write_text(f"bench admin {TOKEN}\n")
         (self.work / "token").write_text(TOKEN)
         ports = free_ports(2 * nodes)
@@ -92,7 +112,7 @@ class Cluster:
             folder.mkdir()
             node = Node(self.program, folder, folder.name, f"127.0.0.1:{ports[2 * number + 1]}")
             peers = [f"127.0.0.1:{ports[2 * other]}" for other in range(nodes)]
-            node.config.write_text(self.configuration(node, peers, peers[number]))
+            node.config.write_text(merge_config(self.configuration(node, peers[: self.voters], peers[number]), overrides))
             self.nodes.append(node)
 
     def configuration(self, node, peers, own):
@@ -203,8 +223,8 @@ emit = "changes"
 
     def apply(self, window):
         """Has all partitions go on with this beside the size of their windows."""
-        file, size = self.work / "applied.toml", f'size = "{self.window}"\n'
-        file.write_text(self.nodes[0].config.read_text().replace(size, size + window))
+        file = self.work / "applied.toml"
+        file.write_text(merge_config(self.nodes[0].config.read_text(), f"[window]\n{window}"))
         self.act("config", "apply", "--config", str(file))
 
     def events(self, after=0):

@@ -17,6 +17,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import hotspare
+from nodes import Cluster
 from pauses import say, wait_for
 
 
@@ -30,55 +31,31 @@ def limit(mib):
     return ["sh", "-c", f'echo $$ > {group}/cgroup.procs; exec "$@"', "sh"]
 
 
-class Node:
-    """The first one makes the cluster, alone; another one joins it and stands by."""
+def metric(node, name):
+    if not node.is_running():
+        sys.exit(f"the node ended with {node.process.returncode}")
+    return hotspare.metric(node.http, name)
 
-    def __init__(self, options, first=None):
-        self.options, self.work = options, Path(options.work) / ("first" if first is None else "second")
-        self.work.mkdir()
-        self.ports = [hotspare.free_port(), hotspare.free_port()]
-        self.config = self.work / "hotspare.toml"
-        text = hotspare.configuration(options, options.input, self.work, self.ports)
-        text = text.replace("standbys = 0", "standbys = 1")
-        if first is not None:
-            text = text.replace('slot = "hotspare-0"', 'slot = "hotspare-1"')
-            text = text.replace(f'seeds = ["127.0.0.1:{self.ports[0]}"]', f'seeds = ["127.0.0.1:{first.ports[0]}"]')
-        text += '[checkpoint]\ninterval = "2s"\nbytes_per_s_max = 0\n'
-        self.config.write_text(text + f"[state]\non_disk = {str(options.state == 'disk').lower()}\n")
-        self.before = limit(options.memory_mib) if options.memory_mib else []
-        self.process = None
 
-    def metric(self, name):
-        if self.process.poll() is not None:
-            sys.exit(f"the node ended with {self.process.returncode}")
-        return hotspare.metric(f"127.0.0.1:{self.ports[1]}", name)
+def memory_mib(node):
+    status = Path(f"/proc/{node.process.pid}/status").read_text()
+    return {name: round(int(re.search(rf"{field}:\s+(\d+)", status)[1]) / 1024) for name, field in (("now", "VmRSS"), ("peak", "VmHWM"))}
 
-    def start(self):
-        with (self.work / "log").open("a") as log:
-            self.process = subprocess.Popen([*self.before, self.options.program, "node", "--config", self.config], stdout=log, stderr=log)
 
-    def end(self):
-        self.process.send_signal(signal.SIGTERM)
-        self.process.wait(120)
-
-    def memory_mib(self):
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return {name: round(int(re.search(rf"{field}:\s+(\d+)", status)[1]) / 1024) for name, field in (("now", "VmRSS"), ("peak", "VmHWM"))}
-
-    def restore(self, windows):
-        """Starts it; the time and CPU until it has all windows again."""
-        begin = time.monotonic()
-        self.start()
-        wait_for("all windows", 600, lambda: self.metric("state_entries") >= windows, 0.05)
-        seconds, cpu = time.monotonic() - begin, hotspare.cpu_seconds(self.process.pid)
-        # What was needed on the way is gone then.
-        time.sleep(3)
-        return {"seconds": round(seconds, 2), "cpu_s": round(cpu, 2), "windows_per_cpu_s": round(windows / cpu), "memory_mib": self.memory_mib()}
+def restore(node, windows):
+    """Starts it; the time and CPU until it has all windows again."""
+    begin = time.monotonic()
+    node.start()
+    wait_for("all windows", 600, lambda: metric(node, "state_entries") >= windows, 0.05)
+    seconds, cpu = time.monotonic() - begin, hotspare.cpu_seconds(node.process.pid)
+    # What was needed on the way is gone then.
+    time.sleep(3)
+    return {"seconds": round(seconds, 2), "cpu_s": round(cpu, 2), "windows_per_cpu_s": round(windows / cpu), "memory_mib": memory_mib(node)}
 
 
 def queries(node, devices, count=2000):
     """Asks for the windows of one device after the other; milliseconds until the answer."""
-    connection = http.client.HTTPConnection("127.0.0.1", node.ports[1], timeout=10)
+    connection = http.client.HTTPConnection(node.http, timeout=10)
     times = []
     for number in range(count):
         begin = time.monotonic()
@@ -107,7 +84,7 @@ def event_streams(node, count=100, seconds=20):
     with selectors.DefaultSelector() as streams:
         alone = share(streams)
         for _ in range(count):
-            stream = socket.create_connection(("127.0.0.1", node.ports[1]))
+            stream = socket.create_connection(tuple(node.http.split(":")))
             stream.sendall(b"GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n")
             streams.register(stream, selectors.EVENT_READ)
         read = share(streams)
@@ -143,8 +120,12 @@ def main():
     options = parser.parse_args()
     options.commit_interval_ms, options.input, options.emit = 100, f"state-{int(time.time())}", "final"
     options.compression, options.client_properties = "lz4", None
-    node = Node(options)
-    second = Node(options, node)
+    overrides = hotspare.overrides(options) + '[checkpoint]\ninterval = "2s"\nbytes_per_s_max = 0\n'
+    overrides += f"[state]\non_disk = {str(options.state == 'disk').lower()}\n"
+    cluster = Cluster(options.program, options.work, options.bootstrap, nodes=2, voters=1, topic=options.input, overrides=overrides)
+    node, second = cluster.nodes
+    if options.memory_mib:
+        node.wrapper = second.wrapper = limit(options.memory_mib)
     say(f"{options.devices} readings")
     admin = AdminClient({"bootstrap.servers": options.bootstrap})
     admin.create_topics([NewTopic(options.input, options.partitions, 1)])[options.input].result()
@@ -152,36 +133,35 @@ def main():
     subprocess.run([options.program, "topics", "--config", node.config, "create"], check=True, stdout=subprocess.DEVNULL)
     try:
         node.start()
-        wait_for("all readings", 600, lambda: node.metric("input_records_total") >= options.devices)
+        wait_for("all readings", 600, lambda: metric(node, "input_records_total") >= options.devices)
         windows = options.devices
-        figures = {"windows": windows, "state_bytes_per_window": round(node.metric("state_bytes") / windows, 1)}
+        figures = {"windows": windows, "state_bytes_per_window": round(metric(node, "state_bytes") / windows, 1)}
         # The last checkpoints are written.
-        written = lambda: node.metric("checkpoint_bytes")
+        written = lambda: metric(node, "checkpoint_bytes")
         time.sleep(6)
-        figures |= {"checkpoint_bytes_per_window": round(written() / windows, 1), "memory_mib": node.memory_mib()}
+        figures |= {"checkpoint_bytes_per_window": round(written() / windows, 1), "memory_mib": memory_mib(node)}
         say("queries and event streams")
         figures |= {"query_ms": queries(node, options.devices), "cores_of_100_event_streams": event_streams(node)}
-        node.end()
+        node.end(signal.SIGTERM, 120)
         say("from checkpoints")
-        figures["from_checkpoints"] = node.restore(windows)
-        node.end()
+        figures["from_checkpoints"] = restore(node, windows)
+        node.end(signal.SIGTERM, 120)
         say("from the changelog")
-        shutil.rmtree(node.work / "data" / "checkpoints")
-        figures["from_changelog"] = node.restore(windows)
+        shutil.rmtree(node.folder / "data" / "checkpoints")
+        figures["from_changelog"] = restore(node, windows)
         # Of its new checkpoints.
         time.sleep(6)
         say("from the other node")
-        figures["from_peer"] = second.restore(windows)
-        if "restored from a checkpoint" not in (second.work / "log").read_text():
+        figures["from_peer"] = restore(second, windows)
+        if "restored from a checkpoint" not in (second.folder / "log").read_text():
             sys.exit("the second node did not restore from a checkpoint")
-        second.end()
-        node.end()
+        second.end(signal.SIGTERM, 120)
+        node.end(signal.SIGTERM, 120)
     except Exception:
-        print((node.work / "log").read_text()[-4000:])
+        print(node.tail())
         raise
     finally:
-        for process in filter(None, (node.process, second.process)):
-            process.kill()
+        cluster.stop()
     print(json.dumps(figures))
 
 

@@ -11,7 +11,6 @@ import tempfile
 import time
 from pathlib import Path
 
-from nodes import Node, free_ports
 from pauses import run, say, wait_for
 from recipes import ROOT, ClickHouse, InfluxDb, PostgreSql, Recipe, Windows, window_of
 
@@ -27,37 +26,6 @@ ODD = [
 ]
 
 
-def configuration(folder: Path, recipe: Recipe, bootstrap: str) -> str:
-    """With the section [output] of the page; each commit shows the open windows, so that a window comes often."""
-    peers, http = free_ports(2)
-    return f"""
-[cluster]
-name = "{folder.name}"
-expected_slots = ["localhost"]
-voters = 1
-[node]
-slot = "localhost"
-data_dir = "{folder}/node"
-[peers]
-listen = "127.0.0.1:{peers}"
-[http]
-listen = "127.0.0.1:{http}"
-[replication]
-standbys = 0
-[topics]
-replication_factor = 1
-min_insync_replicas = 1
-[kafka.properties]
-"bootstrap.servers" = "{bootstrap}"
-[input]
-topic = "readings"
-[window]
-size = "5s"
-{recipe.blocks("toml")[0]}
-emit = "changes"
-"""
-
-
 def published(program: Path, config: Path) -> Windows:
     """The last output of each window."""
     return dict(window_of(json.loads(line)) for line in run(program, "outputs", "--config", config).stdout.splitlines())
@@ -71,17 +39,14 @@ def difference(wanted: Windows, found: Windows) -> str:
 
 def play(program: Path, work: Path, bootstrap: str) -> int:
     recipes = [kind(program, work, bootstrap, kind.heading.split()[0].lower()) for kind in (PostgreSql, InfluxDb, ClickHouse)]
-    nodes = []
+    nodes = [recipe.node for recipe in recipes]
     sent = subprocess.Popen(["true"])
     try:
         (work / "odd.jsonl").write_text("".join(json.dumps(reading | {"ts": int(time.time() * 1000)}) + "\n" for reading in ODD))
         send = [program, "generate", "--kafka", bootstrap, "--topic", "readings"]
         run(*send, "--replay", work / "odd.jsonl")
         for recipe in recipes:
-            node = Node(str(program), recipe.folder, "localhost", "")
-            node.config.write_text(configuration(recipe.folder, recipe, bootstrap))
-            node.start()
-            nodes.append(node)
+            recipe.node.start()
         for recipe in recipes:
             recipe.start()
             say(f"{recipe.heading}: reads")
@@ -95,7 +60,7 @@ def play(program: Path, work: Path, bootstrap: str) -> int:
             say(f"{recipe.heading}: killed the node and the sink, and started them again")
         said, _ = sent.communicate()
         count = len(ODD) + int(re.search(r"^good=(\d+)", said, re.MULTILINE)[1])
-        return sum(not is_equal(recipe, program, recipes[-1].folder / "hotspare.toml", count) for recipe in recipes)
+        return sum(not is_equal(recipe, program, nodes[-1].config, count) for recipe in recipes)
     finally:
         sent.kill()
         for node in nodes:

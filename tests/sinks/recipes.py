@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import chdb.session
-from nodes import WITH_US, free_ports
+from nodes import WITH_US, Cluster, free_ports
 from pauses import run, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -60,6 +60,8 @@ class Recipe:
         self.log = (self.folder / "log").open("ab")
         self.addresses = {"kafka:9092": bootstrap, "plant-windows": f"{cluster}-windows"}
         self.processes: dict[str, subprocess.Popen] = {}
+        output = self.blocks("toml")[0]
+        (self.node,) = Cluster(program, self.folder, bootstrap, nodes=1, window="5s", name=cluster, topic="readings", overrides=output).nodes
 
     def blocks(self, language: str) -> list[str]:
         section = PAGE.split(f"\n## {self.heading}\n")[1].split("\n## ")[0]
@@ -210,7 +212,7 @@ class ClickHouse(Recipe):
         """Each look reads the whole topic again."""
 
     def windows(self) -> Windows:
-        config = self.folder / "hotspare.toml"
+        config = self.node.config
         self.session.query("INSERT INTO windows_topic FORMAT JSONAsString\n" + run(self.program, "outputs", "--config", config).stdout)
         in_ms = ", ".join(f"toUnixTimestamp64Milli(window_{name}) AS window_{name}_ms" for name in ("start", "end"))
         # As bits, because this library writes 1.7e308 as 1.7e38.
