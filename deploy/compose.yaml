@@ -7,8 +7,8 @@
 name: hotspare
 
 x-node: &node
-  image: hotspare:0.1.0
-  build: {context: .., dockerfile: deploy/Dockerfile}
+  image: hotspare:0.2.0
+  build: {context: .., dockerfile: deploy/Dockerfile, args: [HOTSPARE_COMMIT]}
   command: [node, --config, /etc/hotspare/hotspare.toml]
   configs: [{source: hotspare, target: /etc/hotspare/hotspare.toml}]
   depends_on: {topics: {condition: service_completed_successfully}}
@@ -60,7 +60,7 @@ services:
     volumes: [hotspare-2:/var/lib/hotspare]
 
   generate:
-    image: hotspare:0.1.0
+    image: hotspare:0.2.0
     profiles: [load]
     command: [generate, --kafka, "kafka:9092", --topic, readings, --devices, "1000", --rate, "2000", --duration, 10m]
 

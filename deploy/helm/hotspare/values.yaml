@@ -5,6 +5,8 @@
 replicas: 3
 
 image:
+  # The registry that you pushed the image to, such as registry.example/team. Empty: repository is the full name.
+  registry: ""
   repository: hotspare
   # Empty: the chart's appVersion.
   tag: ""
@@ -108,6 +110,9 @@ podMonitor:
 # The rules are for all clusters that a Prometheus knows: enable them in one release.
 prometheusRule:
   enabled: false
+  # The page that alerts link to: /runbooks of a node as a browser reaches it, or your copy of docs/operate/runbooks.md.
+  # Empty: localhost:7401/runbooks, for `kubectl port-forward`.
+  runbookUrl: ""
   labels: {}
   annotations: {}
 

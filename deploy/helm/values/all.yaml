@@ -62,6 +62,7 @@ podMonitor:
   labels: {release: prometheus}
 prometheusRule:
   enabled: true
+  runbookUrl: https://plant.example/runbooks
   labels: {release: prometheus}
 dashboards:
   enabled: true

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   replicas: 3
   serviceName: hotspare-peers
@@ -32,7 +32,7 @@ spec:
         app.kubernetes.io/instance: hotspare
         app.kubernetes.io/name: hotspare
         app.kubernetes.io/part-of: hotspare
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.2.0
     spec:
       # SIGTERM hands over, lingers and exits; there is no preStop.
       terminationGracePeriodSeconds: 45
@@ -63,7 +63,7 @@ spec:
               app.kubernetes.io/name: hotspare
       containers:
         - name: hotspare
-          image: "hotspare:0.1.0"
+          image: "hotspare:0.2.0"
           imagePullPolicy: IfNotPresent
           args: ["node", "--config", "/etc/hotspare/config/hotspare.toml"]
           env:
@@ -145,7 +145,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -167,7 +167,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   selector:
     app.kubernetes.io/instance: hotspare
@@ -186,7 +186,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   maxUnavailable: 1
   selector:
@@ -203,7 +203,7 @@ metadata:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   podSelector:
     matchLabels:

@@ -85,7 +85,7 @@ annotations:
 {{- end }}
 
 {{- define "hotspare.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ with .Values.image.registry }}{{ trimSuffix "/" . }}/{{ end }}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
 {{- /* What all pods have in common: nodes, the test and drills. */}}

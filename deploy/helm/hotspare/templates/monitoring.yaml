@@ -5,7 +5,8 @@ kind: PrometheusRule
 metadata:
   {{- include "hotspare.metadata" (dict "root" . "labels" .Values.prometheusRule.labels "annotations" .Values.prometheusRule.annotations) | nindent 2 }}
 spec:
-  {{- .Files.Get "files/rules.yml" | nindent 2 }}
+  {{- $runbooks := .Values.prometheusRule.runbookUrl | default (printf "%s://localhost:7401/runbooks" (empty .Values.secrets.http | ternary "http" "https")) }}
+  {{- .Files.Get "files/rules.yml" | replace "http://localhost:7401/runbooks" $runbooks | nindent 2 }}
 {{- end }}
 {{- with .Values.dashboards }}
 {{- if .enabled }}
