@@ -1,11 +1,29 @@
-# On a tag: packages for both processors on the release page, and the image.
+# On a tag, if all tests pass: packages for both processors on the release page, and the image.
 name: release
 on:
   push:
     tags: ["v*"]
 
 jobs:
+  tests:
+    strategy:
+      matrix:
+        command: [.ci/run, tests/run release]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+      - name: The tag matches the version and the changelog
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml && grep -F "## ${GITHUB_REF_NAME#v} " CHANGELOG.md
+      # Network namespaces, test disks and package installs need root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ${{ matrix.command }}
+
   packages:
+    needs: tests
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
