@@ -199,8 +199,12 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 
 {{- /* "25s" in milliseconds. */}}
 {{- define "hotspare.ms" -}}
+{{- $total := 0 }}
+{{- range regexFindAll "[0-9]+[a-z]+" . -1 }}
 {{- $unit := regexFind "[a-z]+$" . }}
-{{- mul (trimSuffix $unit . | int64) (get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) $unit) }}
+{{- $total = add $total (mul (trimSuffix $unit . | atoi) (get (dict "ms" 1 "s" 1000 "m" 60000 "h" 3600000 "d" 86400000) $unit)) }}
+{{- end }}
+{{- $total }}
 {{- end }}
 
 {{- /* What no schema can say: refusals with the repair. */}}
