@@ -152,7 +152,7 @@ fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
                 tally.say(&format!("   it was {victim}; healed"));
             }
             Err(why) => {
-                tally.say(&format!("   LEFT OUT: {why}"));
+                skip(&format!("the nemesis fault {}", step.kind), &why);
                 tally.left_out.insert(step.kind, why);
                 continue;
             }
