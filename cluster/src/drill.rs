@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, WallTime};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The longest lease of a drill. A drill ends if its runner does not renew the lease.
 pub const DRILL_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// The result of a drill scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// All checks passed.
@@ -33,7 +34,7 @@ impl Verdict {
 }
 
 /// A fault that a node injects into itself during a drill. Every fault ends automatically.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Fault {
     /// Exits immediately, like SIGKILL.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime, invariants};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::incident::Incidents;
 use crate::totals::Totals;
 
 /// What kind of change an event records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
     /// The first active of a partition.
@@ -33,7 +34,7 @@ impl EventKind {
 }
 
 /// Why an active was replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
     /// The partition had no active before.
@@ -82,7 +83,7 @@ impl Reason {
 }
 
 /// How an event ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EventResult {
     /// The promotion is in progress.
@@ -112,7 +113,7 @@ impl EventResult {
 }
 
 /// A node's slot and id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeRef {
     pub slot: Slot,
     pub node_id: NodeId,
@@ -126,7 +127,7 @@ pub(crate) const STILL_COMMITS: &str = "still_commits";
 pub(crate) const KAFKA_SILENT: &str = "kafka_silent";
 
 /// An observation that supports a failover decision.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Evidence {
     /// The observing node.
     pub seen_by: Slot,
@@ -138,7 +139,7 @@ pub struct Evidence {
 }
 
 /// The duration of each phase of a failover or switchover, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Phases {
     /// Switchover only: from the order until the successor was ready and the old active had stopped reading.
     #[serde(default)]
@@ -163,7 +164,7 @@ pub struct Phases {
 }
 
 /// A node that was not promoted, and the reason.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RejectedCandidate {
     pub slot: Slot,
     pub node_id: NodeId,
@@ -172,7 +173,7 @@ pub struct RejectedCandidate {
 }
 
 /// Reasons for which a node is not promoted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum CandidateReason {
     /// The node is confirmed dead or has stopped.
@@ -237,7 +238,7 @@ impl CandidateReason {
 }
 
 /// A first assignment, failover or switchover of one partition.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryEvent {
     /// The sequence number, without gaps.
     pub seq: u64,

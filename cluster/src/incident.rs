@@ -1,6 +1,7 @@
 //! Incidents: Kafka lost or changed data that a replica relied on. Pure: no clock and no IO.
 
 use hotspare_types::{IncidentKind, IncidentReport, PartitionId, Slot, WallTime};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How long status and metrics show an incident, in hours.
@@ -12,7 +13,7 @@ const PER_KIND_MAX: usize = 100;
 const DETAIL_CHARS_MAX: usize = 2_000;
 
 /// One incident of the history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Incident {
     /// When the node reported the incident, by its own clock.
     pub at: WallTime,

@@ -2,6 +2,7 @@
 //! preflight checks, `can-stop`, status and metrics all use these pure functions.
 
 use hotspare_types::{Offset, PartitionId, ReplicaReport, Role};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::features::major_and_minor;
@@ -128,7 +129,7 @@ pub fn counts_for_quorum(view: &View, node: &NodeView) -> bool {
 }
 
 /// Whether a partition is being processed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionState {
     /// The active is running.

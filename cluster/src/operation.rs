@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use hotspare_types::{Epoch, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::drill::Verdict;
 use crate::history::{NodeRef, Phases};
 
 /// Selects the partitions of an operation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionSelector {
     /// The listed partitions.
@@ -22,7 +23,7 @@ pub enum PartitionSelector {
 }
 
 /// The kind of an operation, with its arguments.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum OperationKind {
     /// Moves actives to other nodes. Each old active keeps working until its successor is ready.
@@ -229,7 +230,7 @@ impl OperationError {
 }
 
 /// The result of checking an operation before it starts.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Preflight {
     pub allowed: bool,
     /// What the operation would do, or why it is refused.
@@ -239,7 +240,7 @@ pub struct Preflight {
 }
 
 /// How an operation would affect one partition.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionPreflight {
     pub partition: PartitionId,
     /// The current active.
@@ -253,7 +254,7 @@ pub struct PartitionPreflight {
 }
 
 /// A node's eligibility to take over a partition.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Candidate {
     pub slot: Slot,
     pub node_id: NodeId,
@@ -264,7 +265,7 @@ pub struct Candidate {
 }
 
 /// The progress of an operation.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationState {
     #[default]
@@ -276,7 +277,7 @@ pub enum OperationState {
 }
 
 /// The progress of an operation on one partition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepState {
     /// The step has not started.
@@ -291,7 +292,7 @@ pub enum StepState {
 }
 
 /// The part of an operation that affects one partition.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Step {
     pub partition: PartitionId,
     /// The previous active.
@@ -312,7 +313,7 @@ pub struct Step {
 }
 
 /// An accepted operator request and its progress.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Operation {
     pub id: OperationId,
     #[serde(flatten)]
@@ -355,7 +356,7 @@ impl Operation {
 }
 
 /// A temporary suspension of automatic changes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Pause {
     /// The requesting operator.
     pub by: String,
@@ -368,7 +369,7 @@ pub struct Pause {
 }
 
 /// The drain of a node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Drain {
     /// The requesting operator.
     pub by: String,

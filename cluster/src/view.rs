@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_types::metrics::Histogram;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Slot, WallTime};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::history::RejectedCandidate;
@@ -98,7 +99,7 @@ pub struct ControlPlaneMetrics {
 }
 
 /// A node's state according to the local failure detector.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Liveness {
     /// No message has arrived from the node since this process started.
@@ -115,7 +116,7 @@ pub enum Liveness {
 }
 
 /// A node of the cluster.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
     pub node_id: NodeId,
     pub slot: Slot,
@@ -195,7 +196,7 @@ pub struct PartitionView {
 }
 
 /// A change of active that is needed but currently blocked.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct WithheldView {
     pub partition: PartitionId,
     /// `no_candidate`, `antiflap`, `paused`, `observe_only`, `no_quorum`, or `same_offset` (successive actives died

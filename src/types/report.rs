@@ -1,5 +1,6 @@
 //! What a replica reports to the control plane.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Epoch, Offset, PartitionId};
@@ -56,7 +57,7 @@ pub struct ReplicaReport {
 }
 
 /// A transaction in the input that its producer has not ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OpenTransaction {
     /// The transaction's first offset. Later records cannot be read yet.
     pub offset: Offset,
@@ -65,7 +66,7 @@ pub struct OpenTransaction {
 }
 
 /// What a replica is doing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// Loading a checkpoint or reading the changelog for the first time.
@@ -100,7 +101,7 @@ pub struct PromotionPhases {
 }
 
 /// The point in a promotion at which a node exits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PromotionPoint {
     /// The node has received the promotion order.
@@ -114,7 +115,7 @@ pub enum PromotionPoint {
 }
 
 /// What happened in an incident.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IncidentKind {
     /// The changelog lacked committed state, and a replica wrote its whole state again.
