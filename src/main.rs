@@ -223,19 +223,19 @@ fn run(command: Command) -> anyhow::Result<u8> {
         Command::History(arguments) => Ok(hotspare_cli::history::run(&arguments, &mut out(), &mut err())?),
         Command::Verify(arguments) => {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(hotspare_cli::verify::run(&arguments, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::verify::run(&arguments, &mut out, &mut err))?.into())
         }
         Command::Demo(arguments) => {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(hotspare_cli::demo::run(&arguments, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::demo::run(&arguments, &mut out, &mut err))?.into())
         }
         Command::Drill { config, command } => with_config(&config, |config| {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(hotspare_cli::drill::run(&command, config, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::drill::run(&command, config, &mut out, &mut err))?.into())
         }),
         Command::Generate(arguments) => {
             let (mut out, mut err) = (out(), err());
-            Ok(runtime()?.block_on(hotspare_cli::generate::run(&arguments, &mut out, &mut err))?)
+            Ok(runtime()?.block_on(hotspare_cli::generate::run(&arguments, &mut out, &mut err))?.into())
         }
         Command::Outputs { config, command } => {
             with_config(&config, |config| Ok(hotspare_cli::outputs::run(command, &config, &mut out(), &mut err())?))

@@ -9,6 +9,8 @@ use hotspare_types::units::Timespan;
 use serde::de::DeserializeOwned;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
+use crate::Exit;
+
 /// Exit code: done, healthy.
 pub const EXIT_DONE: u8 = 0;
 /// Exit code: an error that is none of the others.
@@ -81,17 +83,21 @@ pub enum ClientError {
 
 impl ClientError {
     #[must_use]
-    pub fn exit_code(&self) -> u8 {
+    pub fn exit(&self) -> Exit {
         match self {
-            Self::Unreachable(_) => EXIT_UNREACHABLE,
-            Self::Token { .. } | Self::Authority { .. } | Self::Refused { status: 400 | 404, .. } => EXIT_USAGE,
-            Self::Refused { status: 401 | 403, .. } => EXIT_UNAUTHORISED,
-            Self::Refused { status: 409, .. } => EXIT_REFUSED,
+            Self::Unreachable(_) => Exit::Unreachable,
+            Self::Token { .. } | Self::Authority { .. } | Self::Refused { status: 400 | 404, .. } => Exit::Usage,
+            Self::Refused { status: 401 | 403, .. } => Exit::Unauthorized,
+            Self::Refused { status: 409, .. } => Exit::Refused,
             Self::Refused { status: 503, body, .. } if matches!(kind(body).as_str(), "no_leader" | "unknown") => {
-                EXIT_UNREACHABLE
+                Exit::Unreachable
             }
-            Self::Refused { .. } | Self::InvalidResponse { .. } => EXIT_ERROR,
+            Self::Refused { .. } | Self::InvalidResponse { .. } => Exit::Error,
         }
+    }
+
+    pub fn exit_code(&self) -> u8 {
+        self.exit().into()
     }
 
     /// Whether the request may have taken effect despite the error.

@@ -2,3 +2,8 @@
 
 pub mod client;
 pub mod document;
+mod exit;
+pub mod operations;
+mod request;
+
+pub use exit::Exit;

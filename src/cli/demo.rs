@@ -5,25 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use hotspare_api::Exit;
 use hotspare_types::units::Timespan;
 use hotspare_validation::demo;
 use hotspare_validation::demo::{DemoError, Options, RestartPlan, unique_name};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::kafka::KafkaArgs;
-
-/// Exit code: nothing lost, doubled or wrong.
-pub const EXIT_DONE: u8 = 0;
-/// Exit code: something does not work.
-pub const EXIT_ERROR: u8 = 1;
-/// Exit code: wrong usage, or no readings.
-pub const EXIT_USAGE: u8 = 2;
-/// Exit code: Kafka cannot be reached.
-pub const EXIT_UNREACHABLE: u8 = 5;
-/// Exit code: the verdict is fail.
-pub const EXIT_FAILED: u8 = 6;
-/// Exit code: interrupted, no verdict.
-pub const EXIT_UNKNOWN: u8 = 7;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct DemoArgs {
@@ -111,12 +99,12 @@ impl DemoArgs {
 }
 
 /// Prints progress to standard output, the result to `out` and errors to `err`.
-pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let options = match args.options() {
         Ok(options) => options,
         Err(error) => {
             writeln!(err, "{error}")?;
-            return Ok(EXIT_USAGE);
+            return Ok(Exit::Usage);
         }
     };
     let result = match demo::create_input(&options) {
@@ -137,17 +125,17 @@ pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> i
                 && let Err(error) = std::fs::write(path, serde_json::to_string_pretty(&report)?)
             {
                 writeln!(err, "cannot write {}: {error}", path.display())?;
-                return Ok(EXIT_ERROR);
+                return Ok(Exit::Error);
             }
-            Ok(if report.is_pass() { EXIT_DONE } else { EXIT_FAILED })
+            Ok(if report.is_pass() { Exit::Done } else { Exit::Failed })
         }
         Err(error) => {
             writeln!(err, "{error}")?;
             Ok(match error {
-                DemoError::Interrupted => EXIT_UNKNOWN,
-                DemoError::Unreachable { .. } => EXIT_UNREACHABLE,
-                DemoError::Data(_) => EXIT_USAGE,
-                _ => EXIT_ERROR,
+                DemoError::Interrupted => Exit::NoVerdict,
+                DemoError::Unreachable { .. } => Exit::Unreachable,
+                DemoError::Data(_) => Exit::Usage,
+                _ => Exit::Error,
             })
         }
     }

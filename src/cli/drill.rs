@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use hotspare_api::client::{ClientArgs, EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE, EXIT_USAGE, Format};
+use hotspare_api::Exit;
+use hotspare_api::client::{ClientArgs, Format};
 use hotspare_cluster::Verdict;
 use hotspare_config::Config;
 use hotspare_system::atomic_file;
@@ -17,8 +18,6 @@ use hotspare_validation::drill;
 use hotspare_validation::drill::{Baseline, DrillError, Options, Report, Scenario};
 use hotspare_validation::outage::OutputReader;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::verify::{EXIT_DIFFERENT, EXIT_UNKNOWN};
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum DrillCommand {
@@ -68,19 +67,19 @@ pub struct RunArgs {
 }
 
 /// Prints results to `out`, and progress and errors to `err`.
-pub async fn run(command: &DrillCommand, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub async fn run(command: &DrillCommand, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     match command {
         DrillCommand::Watch => watch(&config, out, err),
         DrillCommand::Run(args) => drill(args, config, out, err).await,
     }
 }
 
-fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let reader = match OutputReader::start(config) {
         Ok(reader) => reader,
         Err(error) => {
             writeln!(err, "cannot read the output: {error}")?;
-            return Ok(EXIT_UNREACHABLE);
+            return Ok(Exit::Unreachable);
         }
     };
     for line in io::stdin().lock().lines() {
@@ -96,14 +95,14 @@ fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Resul
         writeln!(out, "{}", serde_json::to_string(&shown)?)?;
         out.flush()?;
     }
-    Ok(EXIT_DONE)
+    Ok(Exit::Done)
 }
 
-async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let baseline = match args.baseline.as_ref().map(fs::read).transpose()?.map(|text| serde_json::from_slice(&text)) {
         Some(Err(error)) => {
             writeln!(err, "--baseline is no report of a drill: {error}")?;
-            return Ok(EXIT_USAGE);
+            return Ok(Exit::Usage);
         }
         found => found.and_then(Result::ok),
     };
@@ -137,15 +136,15 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
         }
     };
     match done.unwrap_or_else(|error| Err(DrillError::Inconclusive(error.to_string()))) {
-        Ok(None) => writeln!(out, "allowed: the cluster is fit for this drill").map(|()| EXIT_DONE),
+        Ok(None) => writeln!(out, "allowed: the cluster is fit for this drill").map(|()| Exit::Done),
         Ok(Some(report)) => write_report(args, &report, baseline.as_ref(), out, err),
         Err(error) => {
             writeln!(err, "{error}")?;
             Ok(match &error {
-                DrillError::Refused(_) => EXIT_REFUSED,
-                DrillError::Client(error) => error.exit_code(),
-                DrillError::Output(_) => EXIT_UNREACHABLE,
-                _ => EXIT_ERROR,
+                DrillError::Refused(_) => Exit::Refused,
+                DrillError::Client(error) => error.exit(),
+                DrillError::Output(_) => Exit::Unreachable,
+                _ => Exit::Error,
             })
         }
     }
@@ -157,7 +156,7 @@ fn write_report(
     baseline: Option<&Baseline>,
     out: &mut dyn Write,
     err: &mut dyn Write,
-) -> io::Result<u8> {
+) -> io::Result<Exit> {
     let json = serde_json::to_string_pretty(report)?;
     match args.client.format {
         Format::Json => writeln!(out, "{json}")?,
@@ -173,8 +172,8 @@ fn write_report(
         writeln!(err, "report: {}", folder.join("report.html").display())?;
     }
     Ok(match report.verdict {
-        Verdict::Pass => EXIT_DONE,
-        Verdict::Fail => EXIT_DIFFERENT,
-        Verdict::Unknown => EXIT_UNKNOWN,
+        Verdict::Pass => Exit::Done,
+        Verdict::Fail => Exit::Failed,
+        Verdict::Unknown => Exit::NoVerdict,
     })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hotspare_api::Exit;
 use hotspare_config::Config;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::units::Timespan;
@@ -16,15 +17,6 @@ use hotspare_validation::generate::replay::{Mapping, Pace, Readings, Replay};
 use hotspare_validation::generate::shape::Shape;
 
 use crate::kafka::KafkaArgs;
-
-/// Exit code: all records are acknowledged.
-pub const EXIT_DONE: u8 = 0;
-/// Exit code: some are not, or another error.
-pub const EXIT_ERROR: u8 = 1;
-/// Exit code: wrong usage, configuration or file.
-pub const EXIT_USAGE: u8 = 2;
-/// Exit code: Kafka cannot be reached.
-pub const EXIT_UNREACHABLE: u8 = 5;
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("to").required(true).multiple(true).args(["kafka", "kafka_properties", "config"]))]
@@ -103,12 +95,12 @@ struct Job {
 }
 
 /// Prints the summary to `out`, and progress and errors to `err`.
-pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let Job { mut source, options } = match job(args) {
         Ok(job) => job,
         Err(error) => {
             writeln!(err, "{error}")?;
-            return Ok(EXIT_USAGE);
+            return Ok(Exit::Usage);
         }
     };
     let (stop, counts) = (Arc::clone(&options.stop), Arc::clone(&options.counts));
@@ -128,19 +120,19 @@ pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) 
     match done {
         Ok(Ok(fed)) => {
             show(&fed, out)?;
-            Ok(if fed.failed == 0 { EXIT_DONE } else { EXIT_ERROR })
+            Ok(if fed.failed == 0 { Exit::Done } else { Exit::Error })
         }
         Ok(Err(error)) => {
             writeln!(err, "{error}")?;
             Ok(match error {
-                FeedError::Unreachable { .. } => EXIT_UNREACHABLE,
-                FeedError::NoTopic { .. } | FeedError::Client(_) => EXIT_USAGE,
-                FeedError::Ledger { .. } | FeedError::Producer(_) => EXIT_ERROR,
+                FeedError::Unreachable { .. } => Exit::Unreachable,
+                FeedError::NoTopic { .. } | FeedError::Client(_) => Exit::Usage,
+                FeedError::Ledger { .. } | FeedError::Producer(_) => Exit::Error,
             })
         }
         Err(error) => {
             writeln!(err, "{error}")?;
-            Ok(EXIT_ERROR)
+            Ok(Exit::Error)
         }
     }
 }

@@ -6,23 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hotspare_api::Exit;
 use hotspare_config::DEFAULT_PATH;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::units::Timespan;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_validation::verify;
 use hotspare_validation::verify::{ComparedTopics, Options, VerifyError, show};
-
-/// Exit code: nothing is lost, doubled or wrong.
-pub const EXIT_DONE: u8 = 0;
-/// Exit code: wrong usage or configuration.
-pub const EXIT_USAGE: u8 = 2;
-/// Exit code: Kafka cannot be reached.
-pub const EXIT_UNREACHABLE: u8 = 5;
-/// Exit code: there is a difference.
-pub const EXIT_DIFFERENT: u8 = 6;
-/// Exit code: no verdict can be given, or not for all that is in the input.
-pub const EXIT_UNKNOWN: u8 = 7;
 
 /// How long to wait for the cluster to consume the input that existed when verification started.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -121,12 +111,12 @@ impl VerifyArgs {
 }
 
 /// Prints the result to `out` and errors to `err`.
-pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let config = match hotspare_config::load(Some(&args.config), std::env::vars(), &args.sets) {
         Ok(config) => config,
         Err(errors) => {
             writeln!(err, "{errors}")?;
-            return Ok(EXIT_USAGE);
+            return Ok(Exit::Usage);
         }
     };
     let options = args.options();
@@ -146,9 +136,9 @@ pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) ->
                 Format::Table => show(&report, out)?,
             }
             Ok(match (report.is_clean(), report.unread) {
-                (false, _) => EXIT_DIFFERENT,
-                (true, 0) => EXIT_DONE,
-                (true, _) => EXIT_UNKNOWN,
+                (false, _) => Exit::Failed,
+                (true, 0) => Exit::Done,
+                (true, _) => Exit::NoVerdict,
             })
         }
         Err(error) => {
@@ -158,20 +148,20 @@ pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) ->
     }
 }
 
-fn exit_code(error: &VerifyError) -> u8 {
+fn exit_code(error: &VerifyError) -> Exit {
     match error {
-        VerifyError::Log { .. } | VerifyError::Stalled { .. } => EXIT_UNREACHABLE,
+        VerifyError::Log { .. } | VerifyError::Stalled { .. } => Exit::Unreachable,
         VerifyError::NoTopic(_)
         | VerifyError::NoPartition { .. }
         | VerifyError::OtherSemantics { .. }
-        | VerifyError::State { .. } => EXIT_USAGE,
+        | VerifyError::State { .. } => Exit::Usage,
         VerifyError::Deleted { .. }
         | VerifyError::StartedEmpty { .. }
         | VerifyError::Reseeding { .. }
         | VerifyError::NoStart { .. }
         | VerifyError::Replaced { .. }
         | VerifyError::Changelog { .. }
-        | VerifyError::Interrupted => EXIT_UNKNOWN,
+        | VerifyError::Interrupted => Exit::NoVerdict,
     }
 }
 

@@ -6,10 +6,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use hotspare_api::client::ClientArgs;
-use hotspare_node::http::ActBody;
+use hotspare_api::operations::{Accepted, Request as _, StartDrill};
 use hotspare_types::OperationId;
 use hotspare_types::units::Timespan;
-use serde::Deserialize;
 
 use super::nodes::ClusterClient;
 use super::{DrillError, Options};
@@ -18,11 +17,6 @@ use super::{DrillError, Options};
 const LASTS: Duration = Duration::from_secs(60);
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-
-#[derive(Deserialize)]
-pub(super) struct Begun {
-    pub(super) operation: OperationId,
-}
 
 /// The cluster's word that no other drill begins; it ends a while after this was dropped.
 pub(super) struct Hold {
@@ -34,14 +28,13 @@ pub(super) struct Hold {
 
 impl Hold {
     pub(super) fn take(args: &ClientArgs, options: &Options) -> Result<Self, DrillError> {
-        let body = ActBody {
+        let body = StartDrill {
             scenarios: options.scenarios.iter().map(|scenario| scenario.name().to_owned()).collect(),
-            lasts: Some(Timespan::from_ms(u64::try_from(LASTS.as_millis()).unwrap_or(u64::MAX))),
-            reason: options.reason.clone(),
-            ..ActBody::default()
-        };
+            duration: Timespan::from_ms(u64::try_from(LASTS.as_millis()).unwrap_or(u64::MAX)),
+        }
+        .body(&options.reason, false);
         let (id, mut nodes) = (uuid::Uuid::new_v4().to_string(), ClusterClient::for_operations(args));
-        let begun: Begun = nodes.post("/v1/drill", &body, &id)?;
+        let begun: Accepted = nodes.post(StartDrill::PATH, &body, &id)?;
         let (stop, is_lost) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let (stopped, lost) = (Arc::clone(&stop), Arc::clone(&is_lost));
         let keep = move || {
@@ -49,7 +42,7 @@ impl Hold {
             while !stopped.load(Ordering::Relaxed) {
                 if asked.elapsed() >= AGAIN_AFTER {
                     asked = Instant::now();
-                    if nodes.post::<Begun>("/v1/drill", &body, &id).is_ok() {
+                    if nodes.post::<Accepted>(StartDrill::PATH, &body, &id).is_ok() {
                         heard = asked;
                     }
                     lost.store(heard.elapsed() >= LASTS, Ordering::Relaxed);

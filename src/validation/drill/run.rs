@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::client::ClientArgs;
 use hotspare_api::document::StatusDoc;
+use hotspare_api::operations::{Accepted, FinishDrill, Request as _, Undrain};
 use hotspare_cluster::{Fault, Liveness, Verdict};
 use hotspare_config::Config;
-use hotspare_node::http::ActBody;
 use hotspare_types::{PartitionId, Slot};
 
-use super::hold::{Begun, Hold};
+use super::hold::Hold;
 use super::nodes::ClusterClient;
 use super::probe::Probe;
 use super::report::{Condition, Report, ScenarioReport, ms};
@@ -277,8 +277,8 @@ impl Run<'_> {
     /// Ends what does not end by itself, or not soon.
     fn heal(&mut self) {
         if let Some(slot) = self.drained.take() {
-            let body = ActBody { slot: Some(slot), ..ActBody::default() };
-            let _ = self.acts.post::<Begun>("/v1/undrain", &body, &uuid::Uuid::new_v4().to_string());
+            let body = Undrain { slot }.body("", false);
+            let _ = self.acts.post::<Accepted>(Undrain::PATH, &body, &uuid::Uuid::new_v4().to_string());
         }
         for slot in self.status.1.nodes.iter().map(|node| node.slot.clone()).collect::<Vec<_>>() {
             let _ = self.inject(&slot, Fault::Heal);
@@ -292,9 +292,9 @@ impl Run<'_> {
             (scenario.name().to_owned(), found.map_or(Verdict::Unknown, |found| found.verdict))
         });
         let detail = format!("{}: {}", report.verdict.name(), report.detail).chars().take(1000).collect();
-        let (drill, verdicts) = (Some(self.hold.drill), verdicts.collect());
-        let body = ActBody { drill, verdicts, detail, ..ActBody::default() };
-        if let Err(error) = self.acts.post::<Begun>("/v1/drill/finish", &body, &uuid::Uuid::new_v4().to_string()) {
+        let (drill, verdicts) = (self.hold.drill, verdicts.collect());
+        let body = FinishDrill { drill, verdicts, detail }.body("", false);
+        if let Err(error) = self.acts.post::<Accepted>(FinishDrill::PATH, &body, &uuid::Uuid::new_v4().to_string()) {
             (self.say)(format!("the cluster does not know the result: {error}"));
         }
     }

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::client::ClientError;
 use hotspare_api::document::StatusDoc;
+use hotspare_api::operations::{Accepted, Drain, Inject, Injected, Request, Selection, Switchover, Undrain};
 use hotspare_cluster::{Fault, HistoryEvent, Liveness, Operation};
-use hotspare_node::http::{ActBody, InjectBody, Injected};
 use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Epoch, OperationId, PartitionId, PromotionPoint, Slot, WallTime};
 use serde::Deserialize;
 
-use super::{Begun, DrillError, LOOK_EVERY, Run, STEADY, Scenario, ms};
+use super::{DrillError, LOOK_EVERY, Run, STEADY, Scenario, ms};
 use crate::drill::{Measure, Sample, preflight};
 
 /// After a planned change its silence is over.
@@ -133,9 +133,9 @@ impl Run<'_> {
 
     /// Has a node do something to itself, and gives the moment at which it does.
     pub(super) fn inject(&mut self, slot: &Slot, fault: Fault) -> Result<Instant, DrillError> {
-        let body = InjectBody { drill: self.hold.drill, slot: slot.clone(), fault };
+        let body = Inject { drill: self.hold.drill, slot: slot.clone(), fault };
         let begin = Instant::now();
-        let Injected { in_ms } = self.acts.post("/v1/drill/inject", &body, &uuid::Uuid::new_v4().to_string())?;
+        let Injected { in_ms } = self.acts.post(Inject::PATH, &body, &uuid::Uuid::new_v4().to_string())?;
         Ok(begin + Duration::from_millis(in_ms))
     }
 
@@ -248,11 +248,11 @@ impl Run<'_> {
         self.wait(within, late, |run| Ok((run.look() && process(&run.status.1) != before).then_some(())))
     }
 
-    fn act(&mut self, name: &str, body: &ActBody) -> Result<(), DrillError> {
-        let body = ActBody { reason: format!("drill {}: {}", self.hold.drill, self.options.reason), ..body.clone() };
-        let begun: Begun = self.acts.post(&format!("/v1/{name}"), &body, &uuid::Uuid::new_v4().to_string())?;
+    fn operate<R: Request>(&mut self, request: &R) -> Result<(), DrillError> {
+        let body = request.body(&format!("drill {}: {}", self.hold.drill, self.options.reason), false);
+        let begun: Accepted = self.acts.post(R::PATH, &body, &uuid::Uuid::new_v4().to_string())?;
         let id: OperationId = begun.operation;
-        let late = |_: &mut Self| DrillError::Failed(format!("{name} ({id}) does not end"));
+        let late = |_: &mut Self| DrillError::Failed(format!("operation {id} ({}) did not finish", R::PATH));
         self.wait(Duration::from_secs(60), late, |run| {
             let operation: Result<Operation, ClientError> = run.nodes.get(&format!("/v1/operations/{id}?wait=500ms"));
             Ok(operation.ok().filter(|operation| !operation.is_running()).map(|_| ()))
@@ -260,14 +260,14 @@ impl Run<'_> {
     }
 
     fn switchover(&mut self, partition: PartitionId, to: Option<Slot>) -> Result<(), DrillError> {
-        self.act("switchover", &ActBody { partitions: vec![partition], to, ..ActBody::default() })
+        let selection = Selection { partitions: vec![partition], ..Selection::default() };
+        self.operate(&Switchover { selection, to, allow_cold: false })
     }
 
     fn drain(&mut self, slot: &Slot) -> Result<(), DrillError> {
         self.drained = Some(slot.clone());
-        let body = ActBody { slot: Some(slot.clone()), ..ActBody::default() };
-        self.act("drain", &body)?;
-        self.act("undrain", &body)?;
+        self.operate(&Drain { slot: slot.clone(), evacuate: false })?;
+        self.operate(&Undrain { slot: slot.clone() })?;
         self.drained = None;
         Ok(())
     }
