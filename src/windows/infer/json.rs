@@ -1,180 +1,216 @@
-//! Infers the structure of JSON records: concatenated documents, embedded JSON and arrays of bodies.
+//! Writes the proposal for JSON records.
 
-use serde_json::{StreamDeserializer, Value};
+use super::apart::{self, ComparedBody};
+use super::device::{self, Device};
+use super::json::{Body, Decoding, Part, View};
+use super::quality;
+use super::tables::{TomlWriter, quoted};
+use super::time::{self, Time};
+use super::values::{self, Value, Values};
+use crate::settings::Format;
 
-use super::field::{Fields, escaped};
-use super::sample::{Sample, SampleRecord};
-use crate::formats::from_base64;
+/// The maximum number of excluded fields listed per reason.
+const EXCLUSIONS_LISTED_MAX: usize = 12;
 
-/// The maximum depth of the search for arrays and embedded JSON.
-const DEPTH_MAX: usize = 5;
-/// The maximum number of pointers tried for `records` and for `decode`.
-const PLACES_MAX: usize = 6;
-
-/// A document and the position of its record in the sample.
-#[derive(Clone, Debug)]
-pub(super) struct Document {
-    pub(super) record: usize,
-    pub(super) value: Value,
-}
-
-/// A pointer and the number of documents in which it matched.
-#[derive(Clone, Debug)]
-pub(super) struct PointerCount {
-    pub(super) pointer: String,
-    pub(super) documents: usize,
-}
-
-/// The documents of one record. `None` if the record is not JSON.
-pub(super) fn documents_of(value: &[u8]) -> Option<Vec<Value>> {
-    let value = value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value);
-    let documents: StreamDeserializer<'_, _, Value> = serde_json::Deserializer::from_slice(value).into_iter();
-    let documents: Vec<_> = documents.collect::<Result<_, _>>().ok()?;
-    let is_json = documents.len() == 1 || (documents.len() > 1 && documents.iter().all(Value::is_object));
-    is_json.then_some(documents)
-}
-
-/// The sample documents under one choice of `input.decode`.
-#[derive(Debug)]
-pub(super) struct Decoding {
-    pub(super) documents: Vec<Document>,
-    pub(super) decode: Option<PointerCount>,
-    pub(super) is_base64: bool,
-}
-
-impl Decoding {
-    /// The unchanged documents, then one variant for each field that holds embedded JSON in at least a third of them.
-    pub(super) fn all(documents: Vec<Document>) -> Vec<Self> {
-        let places = find(&documents, |value| decoded(value).is_some());
-        let mut all = vec![Self { documents, decode: None, is_base64: false }];
-        for found in places {
-            let mut documents = all[0].documents.clone();
-            let mut base64 = 0;
-            for text in documents.iter_mut().filter_map(|document| document.value.pointer_mut(&found.pointer)) {
-                if let Some((value, is_base64)) = decoded(text) {
-                    *text = value;
-                    base64 += usize::from(is_base64);
-                }
-            }
-            all.push(Self { documents, is_base64: base64 * 2 > found.documents, decode: Some(found) });
-        }
-        all
-    }
-
-    /// The pointers to arrays of objects.
-    pub(super) fn arrays(&self) -> Vec<PointerCount> {
-        find(&self.documents, |value| value.as_array().is_some_and(|it| it.iter().any(Value::is_object)))
-    }
-}
-
-fn decoded(value: &Value) -> Option<(Value, bool)> {
-    let text = value.as_str()?;
-    let json = |text: &str| {
-        let value: Value = serde_json::from_str(text).ok()?;
-        (value.is_object() || value.is_array()).then_some(value)
-    };
-    if let Some(value) = json(text) {
-        return Some((value, false));
-    }
-    json(&from_base64(text)?).map(|value| (value, true))
-}
-
-/// The pointers whose value matches in at least a third of the documents. The threshold allows for damaged records.
-fn find(documents: &[Document], is_such: impl Fn(&Value) -> bool) -> Vec<PointerCount> {
-    let mut places = Vec::new();
-    for document in documents {
-        add_places(&document.value, String::new(), &is_such, &mut places);
-    }
-    places.retain(|found| found.documents * 3 >= documents.len());
-    places.truncate(PLACES_MAX);
-    places
-}
-
-fn add_places(value: &Value, pointer: String, is_such: &impl Fn(&Value) -> bool, places: &mut Vec<PointerCount>) {
-    if is_such(value) {
-        match places.iter_mut().find(|known| known.pointer == pointer) {
-            Some(known) => known.documents += 1,
-            None => places.push(PointerCount { pointer: pointer.clone(), documents: 1 }),
-        }
-    }
-    let depth = pointer.matches('/').count();
-    for (name, member) in value.as_object().filter(|_| depth < DEPTH_MAX).into_iter().flatten() {
-        add_places(member, format!("{pointer}/{}", escaped(name)), is_such, places);
-    }
-}
-
-/// A body with its document and record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Body<'v> {
-    pub(super) value: &'v Value,
-    pub(super) document: &'v Value,
-    pub(super) record: &'v SampleRecord,
+pub(super) struct RecordCounts {
+    pub(super) records: usize,
+    /// Records that are valid JSON.
+    pub(super) json: usize,
+    /// Records that hold several documents.
+    pub(super) many: usize,
 }
 
-/// The sample bodies under one choice of `input.records`.
-#[derive(Debug)]
-pub(super) struct View<'v> {
-    pub(super) sample: &'v Sample,
-    /// The array that the bodies are in.
-    pub(super) records: Option<PointerCount>,
-    /// Objects found at `records` in place of an array.
-    pub(super) single_objects: Vec<&'v Value>,
-    pub(super) bodies: Vec<Body<'v>>,
-    pub(super) body: Fields,
-    /// The field statistics of the whole documents. `None` if each document is one body.
-    pub(super) document: Option<Fields>,
+/// Proposed TOML, with the facts used to rank it.
+pub(super) struct Proposal {
+    pub(super) text: String,
+    /// Whether any field looks like a measurement.
+    pub(super) has_values: bool,
+    /// Whether each body has a device, a time or a metric of its own.
+    pub(super) has_own_identity: bool,
+    pub(super) is_record_time: bool,
 }
 
-impl<'v> View<'v> {
-    pub(super) fn of(sample: &'v Sample, documents: &'v [Document], records: Option<PointerCount>) -> Self {
-        let (mut bodies, mut single_objects) = (Vec::new(), Vec::new());
-        for Document { record, value: document } in documents {
-            let record = &sample.records[*record];
-            let at = records.as_ref().map_or(Some(document), |found| document.pointer(&found.pointer));
-            let is_array = records.is_some();
-            let mut add = |value: &'v Value| bodies.push(Body { value, document, record });
-            match at {
-                Some(Value::Array(elements)) if is_array => elements.iter().for_each(&mut add),
-                Some(value) if !is_array => add(value),
-                Some(value @ Value::Object(_)) => {
-                    single_objects.push(value);
-                    add(value);
-                }
-                _ => {}
-            }
-        }
-        let body = Fields::of(bodies.iter().map(|body| body.value));
-        let document = records.as_ref().map(|_| Fields::of(documents.iter().map(|document| &document.value)));
-        Self { sample, records, single_objects, bodies, body, document }
+pub(super) fn json(topic: &str, records: RecordCounts, decoded: &Decoding, view: &View<'_>) -> Proposal {
+    let (device, time) = (device::of_json(view), time::of_json(view));
+    let values = values::of(view, &device, &time);
+    let device = disambiguate_device(view, device, &time, &values);
+    let RecordCounts { records, json, many } = records;
+    let mut tables = TomlWriter::new(topic, Format::Json, &format!("{json} of {records} values are JSON"));
+    let documents = decoded.documents.len();
+    if many > 0 {
+        tables.set("documents", "\"many\"", &format!("{many} of {records} values hold several documents"));
     }
-
-    /// Prefixes a body pointer with the pointer of its array, whose names add context.
-    pub(super) fn document_pointer(&self, pointer: &str) -> String {
-        self.records.as_ref().map_or("", |found| found.pointer.as_str()).to_owned() + pointer
-    }
-}
-
-/// The root that a pointer is relative to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
-    Body,
-    Document,
-}
-
-impl Part {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Part::Body => "body",
-            Part::Document => "document",
+    if let Some(found) = &decoded.decode {
+        let what = if decoded.is_base64 { "a text that holds JSON in base64" } else { "a text that holds JSON" };
+        tables.set(
+            "decode",
+            &quoted(&found.pointer),
+            &format!("{what} in {} of {documents} documents", found.documents),
+        );
+        if decoded.is_base64 {
+            tables.set("decode_base64", "true", "");
         }
+    }
+    if let Some(found) = &view.records {
+        let comment = format!("an array of objects in {} of {documents} documents", found.documents);
+        tables.set("records", &quoted(&found.pointer), &comment);
+        let single = view.single_objects.iter().filter(|object| values.are_in(object)).count();
+        if single > 0 {
+            tables.set("records_object", "true", &format!("a single object in {single} documents"));
+        }
+    }
+    tables.device(&device);
+    tables.time(&time, Format::Json);
+    write_absent_times(&mut tables, view, &time, &values);
+    write_values(&mut tables, view, &values);
+    write_quality(&mut tables, view);
+    write_exclusions(&mut tables, &values);
+    Proposal {
+        text: tables.0,
+        has_values: !values.values.is_empty(),
+        has_own_identity: values.name_pointer.is_some()
+            || (device.is_found && device.from == "body")
+            || time.from == "body",
+        is_record_time: time.from == "record",
     }
 }
 
-impl<'v> Body<'v> {
-    pub(super) fn at(&self, from: Part, pointer: &str) -> Option<&'v Value> {
-        match from {
-            Part::Body => self.value.pointer(pointer),
-            Part::Document => self.document.pointer(pointer),
+/// Extends the device name if readings of different series would otherwise be merged.
+fn disambiguate_device(view: &View<'_>, device: Device, time: &Time, values: &Values<'_>) -> Device {
+    let device = if values.are_nameless() { device.without_shared_segment() } else { device };
+    let (part, fields) = match (device.from.as_str(), &view.document) {
+        ("document", Some(fields)) => (Part::Document, fields),
+        ("body", _) => (Part::Body, &view.body),
+        _ => return device,
+    };
+    if let (Part::Document, true, [pointer]) = (part, values.are_nameless(), device.pointers.as_slice())
+        && let Some(name) = values::name_beside(fields, pointer)
+    {
+        let comment = format!("{}; {name:?} says what was measured, and stands outside of the array", device.comment);
+        return device.with_pointer(name, comment);
+    }
+    // The metric name already separates the series.
+    if values.name_pointer.is_some() {
+        return device;
+    }
+    let time_part = if time.from == "document" { Part::Document } else { Part::Body };
+    let same = |body: &Body<'_>| match &time.pointer {
+        Some(pointer) => body.at(time_part, pointer).map_or(String::new(), ToString::to_string),
+        None => body.record.timestamp_ms.to_string(),
+    };
+    let bodies = view.bodies.iter().map(|body| ComparedBody {
+        place: if part == Part::Document { body.document } else { body.value },
+        body: body.value,
+        group: same(body),
+    });
+    let pointers: Vec<_> = values.values.iter().map(|value| value.pointer).collect();
+    match apart::find(&bodies.collect::<Vec<_>>(), fields, &device, &pointers) {
+        Some(apart) => apart.add_to(device),
+        None => device,
+    }
+}
+
+fn write_absent_times(tables: &mut TomlWriter, view: &View<'_>, time: &Time, values: &Values<'_>) {
+    let Some(pointer) = &time.pointer else { return };
+    let part = if time.from == "document" { Part::Document } else { Part::Body };
+    let is_absent = |body: &&Body<'_>| body.at(part, pointer).is_none_or(serde_json::Value::is_null);
+    let absent = view.bodies.iter().filter(is_absent).filter(|body| values.are_in(body.value)).count();
+    if absent > 0 {
+        tables.set("on_absent", "\"record_time\"", &format!("{absent} readings have no time of their own"));
+    }
+}
+
+fn write_values(tables: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
+    if let Some(object) = &values.members_of {
+        tables.table("[[input.value]]");
+        tables.set("pointer", &quoted(object), "the object with the measurements");
+        tables.set("members", "true", "every number in it, because not all bodies have the same ones");
+        let names: Vec<_> = values.values.iter().map(|value| value.metric.as_str()).collect();
+        tables.note(&format!("In the sample: {}", names.join(", ")));
+    } else {
+        for value in &values.values {
+            write_value(tables, view, value, values);
         }
+    }
+    let is_flag_only = values.values.is_empty() && !values.booleans.is_empty();
+    for Value { metric, pointer, field } in &values.booleans {
+        let comment = format!("true or false in {} of {} bodies", field.booleans, view.body.bodies);
+        if is_flag_only {
+            tables.table("[[input.value]]");
+            tables.set("name", &quoted(metric), &format!("UNSURE: there is no number; {comment}"));
+            tables.set("pointer", &quoted(pointer), "");
+            tables.set("booleans", "true", "true and false count as 1 and 0");
+        } else {
+            tables.note("");
+            tables.note(&format!("{comment}; to count them as 1 and 0:"));
+            tables.note("[[input.value]]");
+            tables.note(&format!("name = {}", quoted(metric)));
+            tables.note(&format!("pointer = {}", quoted(pointer)));
+            tables.note("booleans = true");
+        }
+    }
+    if values.values.is_empty() && !is_flag_only {
+        tables.table("[[input.value]]");
+        tables.set("name", "\"value\"", "UNSURE: no number in the sample looks like a measurement");
+        tables.set("pointer", "\"/value\"", "write where the value stands");
+    }
+}
+
+fn write_value(tables: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, values: &Values<'_>) {
+    let Value { metric, pointer, field } = value;
+    let sentinels = field.sentinels();
+    tables.table("[[input.value]]");
+    match values.name_pointer {
+        None => tables.set("name", &quoted(metric), "the metric in the outputs"),
+        Some((name_pointer, names)) => {
+            tables.set("name", &quoted(metric), "the metric of readings without a name");
+            let examples: Vec<_> = names.texts.keys().take(3).map(|name| format!("{name:?}")).collect();
+            let comment = format!("{} metrics, such as {}", names.texts.len(), examples.join(", "));
+            tables.set("name_pointer", &quoted(name_pointer), &comment);
+        }
+    }
+    let range =
+        field.range(&sentinels).map_or(String::new(), |(least, greatest)| format!(", from {least} to {greatest}"));
+    let in_texts = match field.numbers_in_texts {
+        0 => String::new(),
+        count => format!(" ({count} of them in texts)"),
+    };
+    let (numbers, bodies) = (field.numbers.len(), view.body.bodies);
+    tables.set("pointer", &quoted(pointer), &format!("a number in {numbers} of {bodies} bodies{in_texts}{range}"));
+    // Skip sentinel detection if several metrics share the field: an outlier for one may be normal for another.
+    if values.name_pointer.is_none() {
+        tables.missing(field);
+    }
+}
+
+fn write_quality(tables: &mut TomlWriter, view: &View<'_>) {
+    let Some(quality) = quality::of(view) else { return };
+    let good = toml::Value::from(quality.good).to_string();
+    if quality.bad > 0 {
+        tables.table("[[input.keep]]");
+        let comment = format!("UNSURE: {} of {} bodies have something else there", quality.bad, view.body.bodies);
+        tables.set("pointer", &quoted(&quality.pointer), &comment);
+        tables.set("equals", &good, "other readings are left out");
+    } else {
+        tables.note("");
+        tables.note("All readings of the sample are good. To leave out others:");
+        tables.note("[[input.keep]]");
+        tables.note(&format!("pointer = {}", quoted(&quality.pointer)));
+        tables.note(&format!("equals = {good}"));
+    }
+}
+
+fn write_exclusions(tables: &mut TomlWriter, values: &Values<'_>) {
+    if !values.excluded.is_empty() {
+        tables.note("");
+        tables.note("Numbers that are left out:");
+    }
+    for (why, pointers) in &values.excluded {
+        let mut listed = pointers.iter().take(EXCLUSIONS_LISTED_MAX).copied().collect::<Vec<_>>().join(" ");
+        if pointers.len() > EXCLUSIONS_LISTED_MAX {
+            listed += &format!(" and {} more", pointers.len() - EXCLUSIONS_LISTED_MAX);
+        }
+        tables.note(&format!("  {}: {listed}", why.description()));
     }
 }
