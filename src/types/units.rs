@@ -16,6 +16,15 @@ pub struct Timespan {
 }
 
 impl Timespan {
+    /// Rewrites a compound duration in one unit: `1h30m` becomes `90m`. Returns any other text unchanged.
+    #[must_use]
+    pub fn single_unit(text: &str) -> String {
+        match text.parse::<Timespan>() {
+            Ok(duration) if !split_term(text).2.is_empty() => duration.to_string(),
+            _ => text.to_owned(),
+        }
+    }
+
     #[must_use]
     pub const fn from_ms(ms: u64) -> Timespan {
         Timespan { ms }
@@ -93,7 +102,7 @@ pub enum UnitError {
     #[error("\"{text}\" has the unit \"{unit}\"; it must be a whole number and one of {known}")]
     UnknownUnit { text: String, unit: String, known: String },
     /// The text does not start with a digit.
-    #[error("\"{text}\" is no {what}; write a whole number and one of {known}")]
+    #[error("\"{text}\" is not a {what}; write a whole number and one of {known}")]
     NoNumber {
         text: String,
         /// "duration" or "size".
@@ -105,22 +114,37 @@ pub enum UnitError {
     TooLarge { text: String },
 }
 
-fn parse(text: &str, units: &[(&str, u64)], what: &'static str) -> Result<u64, UnitError> {
-    let known = || units.iter().rev().map(|(unit, _)| *unit).collect::<Vec<_>>().join(" ");
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    if number.is_empty() {
-        return Err(UnitError::NoNumber { text: text.to_owned(), what, known: known() });
+/// Splits off the leading digits and the unit after them. Returns both and the rest.
+fn split_term(text: &str) -> (&str, &str, &str) {
+    let (number, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let (unit, rest) = rest.split_at(rest.bytes().take_while(|byte| !byte.is_ascii_digit()).count());
+    (number, unit, rest)
+}
+
+fn parse(text: &str, units: &[(&str, u64)], what: &'static str, allows_compound: bool) -> Result<u64, UnitError> {
+    let names = || units.iter().rev().map(|(name, _)| *name);
+    let known = || names().collect::<Vec<_>>().join(" ");
+    let (mut total, mut remaining) = (0, text);
+    loop {
+        let (number, unit, rest) = split_term(remaining);
+        if number.is_empty() {
+            return Err(UnitError::NoNumber { text: text.to_owned(), what, known: known() });
+        }
+        if unit.is_empty() {
+            let examples: Vec<_> = names().take(3).map(|unit| format!("\"{text}{unit}\"")).collect();
+            return Err(UnitError::NoUnit { text: text.to_owned(), examples: examples.join(" or ") });
+        }
+        let found = units.iter().find(|(name, _)| *name == unit && (allows_compound || rest.is_empty()));
+        let Some((_, factor)) = found else {
+            return Err(UnitError::UnknownUnit { text: text.to_owned(), unit: [unit, rest].concat(), known: known() });
+        };
+        let sum = number.parse::<u64>().ok().and_then(|number| number.checked_mul(*factor)?.checked_add(total));
+        total = sum.ok_or_else(|| UnitError::TooLarge { text: text.to_owned() })?;
+        if rest.is_empty() {
+            return Ok(total);
+        }
+        remaining = rest;
     }
-    if unit.is_empty() {
-        let examples = units.iter().rev().take(3).map(|(unit, _)| format!("\"{number}{unit}\"")).collect::<Vec<_>>();
-        return Err(UnitError::NoUnit { text: text.to_owned(), examples: examples.join(" or ") });
-    }
-    let Some((_, factor)) = units.iter().find(|(known, _)| *known == unit) else {
-        return Err(UnitError::UnknownUnit { text: text.to_owned(), unit: unit.to_owned(), known: known() });
-    };
-    let value = number.parse::<u64>().ok().and_then(|number| number.checked_mul(*factor));
-    value.ok_or_else(|| UnitError::TooLarge { text: text.to_owned() })
 }
 
 /// Formats the value in the largest unit that divides it evenly.
@@ -135,7 +159,7 @@ impl FromStr for Timespan {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Timespan, UnitError> {
-        parse(text, &TIME_UNITS, "duration").map(Timespan::from_ms)
+        parse(text, &TIME_UNITS, "duration", true).map(Timespan::from_ms)
     }
 }
 
@@ -152,7 +176,7 @@ impl FromStr for ByteSize {
         if text == "0" {
             return Ok(ByteSize::default());
         }
-        parse(text, &SIZE_UNITS, "size").map(ByteSize::from_bytes)
+        parse(text, &SIZE_UNITS, "size", false).map(ByteSize::from_bytes)
     }
 }
 
@@ -222,7 +246,7 @@ impl JsonSchema for Timespan {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$" })
+        json_schema!({ "type": "string", "pattern": "^([0-9]+(ms|s|m|h|d))+$" })
     }
 }
 
@@ -254,6 +278,17 @@ mod tests {
     }
 
     #[test]
+    fn the_terms_of_a_compound_duration_are_added() {
+        for (text, ms) in [("1h30m", 5_400_000), ("1d1h1m1s1ms", 90_061_001), ("5ms1m", 60_005), ("007s", 7000)] {
+            assert_eq!(text.parse(), Ok(Timespan::from_ms(ms)), "{text}");
+        }
+        for text in ["1h30", "1h 30m", "1h-30m", "1hm", "+5m", "5 m", "5M", "٣s", "1s٣s", "213503982334d1d"] {
+            assert!(text.parse::<Timespan>().is_err(), "{text}");
+        }
+        assert!("1MiB1B".parse::<ByteSize>().is_err());
+    }
+
+    #[test]
     fn errors_show_the_correct_syntax() {
         let time = |text: &str| text.parse::<Timespan>().unwrap_err().to_string();
         let size = |text: &str| text.parse::<ByteSize>().unwrap_err().to_string();
@@ -261,9 +296,9 @@ mod tests {
         assert_eq!(time("0"), "0 has no unit; write \"0ms\" or \"0s\" or \"0m\"");
         assert_eq!(time("5min"), "\"5min\" has the unit \"min\"; it must be a whole number and one of ms s m h d");
         assert_eq!(time("1.5s"), "\"1.5s\" has the unit \".5s\"; it must be a whole number and one of ms s m h d");
-        assert_eq!(time("soon"), "\"soon\" is no duration; write a whole number and one of ms s m h d");
-        assert_eq!(time(""), "\"\" is no duration; write a whole number and one of ms s m h d");
-        assert_eq!(time("-1s"), "\"-1s\" is no duration; write a whole number and one of ms s m h d");
+        assert_eq!(time("soon"), "\"soon\" is not a duration; write a whole number and one of ms s m h d");
+        assert_eq!(time(""), "\"\" is not a duration; write a whole number and one of ms s m h d");
+        assert_eq!(time("-1s"), "\"-1s\" is not a duration; write a whole number and one of ms s m h d");
         assert_eq!(time("213503982335d"), "\"213503982335d\" is too large");
         assert_eq!(size("64"), "64 has no unit; write \"64B\" or \"64KiB\" or \"64MiB\"");
         assert_eq!(

@@ -1,11 +1,13 @@
 """TOML tables whose keys are all asked for, or the configuration is refused."""
 
+import re
 from math import isfinite
 from zoneinfo import ZoneInfo
 
 from json_text import pointer_tokens
 
 DURATION_UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+DURATION_TERM = "([0-9]+)(ms|s|m|h|d)"
 
 
 class BadConfig(Exception):
@@ -43,10 +45,10 @@ class Table:
         text = self.take(key, default)
         if text is None or (may_be_off and text == "off"):
             return None
-        for unit, factor in DURATION_UNITS_MS.items():
-            number = str(text).removesuffix(unit)
-            if number != text and number.isascii() and number.isdigit() and (may_be_zero or int(number) > 0):
-                return int(number) * factor
+        if re.fullmatch(f"(?:{DURATION_TERM})+", str(text)):
+            total_ms = sum(int(number) * DURATION_UNITS_MS[unit] for number, unit in re.findall(DURATION_TERM, text))
+            if may_be_zero or total_ms > 0:
+                return total_ms
         return self.refuse(f"{key}: {text!r} is not a duration, or none above 0")
 
     def number(self, key, default=None):
