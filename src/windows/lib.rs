@@ -2,10 +2,15 @@
 //! Kafka, no clock and no async runtime.
 
 pub mod changelog;
+mod checks;
+mod fingerprint;
 pub mod formats;
 pub mod infer;
 pub mod payload_file;
 pub mod record_file;
+mod scan;
 pub mod settings;
 pub mod store;
+pub mod text;
 pub mod window;
+mod zones;

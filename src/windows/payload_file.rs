@@ -64,7 +64,7 @@ pub fn read<E>(
         }
         line.clear();
     }
-    Ok(Ok("payloads, one a line"))
+    Ok(Ok("payloads, one per line"))
 }
 
 /// The first line that is not blank, or the beginning of a very long one.

@@ -60,7 +60,7 @@ impl<'a> Line<'a> {
         if line.trim_ascii().is_empty() {
             return Ok(Self::Blank);
         }
-        let line: RawLine<'_> = serde_json::from_slice(line).map_err(|error| format!("no record: {error}"))?;
+        let line: RawLine<'_> = serde_json::from_slice(line).map_err(|error| format!("invalid record: {error}"))?;
         let partition = PartitionId(line.partition);
         if let Some(log_time_ms) = line.log_time {
             return Ok(Self::LogTime(partition, log_time_ms));
@@ -68,7 +68,7 @@ impl<'a> Line<'a> {
         if let Some(settings) = line.settings {
             return Ok(Self::Settings(partition, settings));
         }
-        let missing = |name: &str| format!("no record: missing field `{name}`");
+        let missing = |name: &str| format!("invalid record: missing field `{name}`");
         let record = FileRecord {
             offset: Offset(line.offset.ok_or_else(|| missing("offset"))?),
             timestamp_ms: line.timestamp.ok_or_else(|| missing("timestamp"))?,

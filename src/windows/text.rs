@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::formats::plain_end;
+use crate::scan::plain_end;
 
 /// Writes a finite double in ECMAScript notation, with the fewest digits that round-trip.
 pub(crate) fn write_double(text: &mut Vec<u8>, value: f64) {

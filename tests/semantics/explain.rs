@@ -108,7 +108,7 @@ fn a_line_tells_what_was_looked_at_and_why() {
     let start = |offset: u32, body: u32| format!("p3 o{offset} body {body}: {device}; {metric}");
     let wanted = [
         format!("{}; {time}; value 21.5 from \"21.50\"; counted: in [1577898000000, 1577898600000)", start(0, 0)),
-        format!("{}; {time}; rejected not_numeric: \"n/a\" is text and no number", start(0, 1)),
+        format!("{}; {time}; rejected not_numeric: \"n/a\" is not a numeric string", start(0, 1)),
         format!("{}; {time}; missing: -2e2 is -200, which is in missing", start(0, 2)),
         format!("{}; {time}; missing: \" NA\" is in missing_text", start(0, 3)),
         format!(
@@ -122,7 +122,7 @@ fn a_line_tells_what_was_looked_at_and_why() {
             start(0, 5)
         ),
         format!(
-            "{}; rejected no_zone: \"2020-01-01T17:00\" at /ts is without an offset, and input.time.zone is not set",
+            "{}; rejected no_zone: \"2020-01-01T17:00\" at /ts has no offset, and input.time.zone is not set",
             start(0, 6)
         ),
         format!(
@@ -133,9 +133,9 @@ fn a_line_tells_what_was_looked_at_and_why() {
              1577897400000): the watermark 1577898000300 has reached its end 1577897400000 + grace of 60000 ms",
             start(1, 0)
         ),
-        "p3 o2: rejected bad_json: the value is not JSON (RFC 8259) at its byte 7".to_owned(),
+        "p3 o2: rejected bad_json: the value is not JSON (RFC 8259): error at byte 7".to_owned(),
         "p3 o3 body 0: rejected no_device: segment 1 of 7 at /topic of the document is absent or empty".to_owned(),
-        "p3 o4: rejected no_records: the pointer input.records does not lead to an array".to_owned(),
+        "p3 o4: rejected no_records: input.records does not point to an array".to_owned(),
     ];
     for (found, wanted) in text.lines().zip(&wanted) {
         assert_eq!(found, wanted);
@@ -154,13 +154,13 @@ fn a_value_that_gives_no_reading_is_recognised() {
     for (config, value, wanted) in [
         (config, utf16(u16::to_le_bytes), "the value is UTF-16"),
         (config, utf16(u16::to_be_bytes), "the value is UTF-16"),
-        (config, b"{\"a\":\"\xe9\"}".to_vec(), "the value is not UTF-8 from there on"),
+        (config, b"{\"a\":\"\xe9\"}".to_vec(), "the value is not valid UTF-8"),
         (config, b"{\"a\":1}\n{\"a\":2}".to_vec(), "a second JSON document begins there: set documents = \"many\""),
         (config, b"eyJhIjoxfQ==".to_vec(), "the value is base64"),
-        (config, b"\"{\\\"device_id\\\":\\\"a\\\"}\"".to_vec(), "a text that holds JSON: set decode = \"\""),
-        (decode, b"{\"p\":\"eyJhIjoxfQ==\"}".to_vec(), "the text is base64: set decode_base64 = true"),
+        (config, b"\"{\\\"device_id\\\":\\\"a\\\"}\"".to_vec(), "a string that holds JSON: set decode = \"\""),
+        (decode, b"{\"p\":\"eyJhIjoxfQ==\"}".to_vec(), "the string is base64: set decode_base64 = true"),
         (influx, b"disk,path=C:\\,device_id=a used=5".to_vec(), "the backslash at byte 12 escapes what follows it"),
-        (config, time("\"2024-01-01T00:00:00 Europe/Berlin\""), "has something after the time that is not read"),
+        (config, time("\"2024-01-01T00:00:00 Europe/Berlin\""), "has unexpected text after the time"),
         (config, time("1704067"), "in 1970, before input.limits.min_time"),
         (config, time("\"2004-05-17T10:00:00Z\""), "input.limits.max_past of 315360000000 ms"),
     ] {

@@ -7,7 +7,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use hotspare_config::Config;
-use hotspare_windows::settings::{InputRules, Semantics};
+use hotspare_windows::formats::InputRules;
+use hotspare_windows::settings::Semantics;
 
 use super::DrillError;
 use crate::generate::feed::{FeedOptions, feed};
@@ -36,7 +37,7 @@ impl Devices {
         let shape = Shape::of(&config.input).map_err(|error| DrillError::Probe(error.to_string()))?;
         let count = partitions.saturating_mul(DEVICES_PER_PARTITION);
         // Event time advances quickly, so start as far in the past as the input limits allow.
-        let InputRules { past_max_ms, time_min_ms, .. } = config.semantics().input();
+        let InputRules { past_max_ms, time_min_ms, .. } = &config.semantics().input().rules;
         let since_ms = past_max_ms
             .map_or(i64::MIN, |past_ms| jiff::Timestamp::now().as_millisecond().saturating_sub(past_ms / 10 * 9));
         let first_ms = since_ms.max(time_min_ms.saturating_add(DAY_MS));

@@ -2,26 +2,16 @@
 
 use std::borrow::Cow;
 
-use super::evidence::{BodyEvidence, Evidence, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation};
+use super::evidence::{
+    BodyEvidence, Candidate, Evidence, Metric, Reading, SourceDescription, Sources, ValueEvidence, ValueLocation,
+};
 use super::identity::BodyIdentity;
-use super::json::Content;
-use super::value::ValueError;
-use super::{Candidate, InputRecord, Outcome, Reading, Reason, explain, source, value};
-use crate::settings::{InputRules, Naming, NumberRules, Pointer, Source, TimeSource, ValueRules};
-
-/// The part of a record that holds one device, one time and their values: a JSON object, a SenML record or a line.
-pub(super) trait Body<'d> {
-    /// Resolves the pointer relative to the body.
-    fn get(&self, pointer: &Pointer) -> Option<Content<'d>>;
-
-    /// Resolves the pointer relative to the whole document.
-    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>>;
-
-    /// The members of the object at the pointer. If a name repeats, the last member wins.
-    fn members(&self, _pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
-        Vec::new()
-    }
-}
+use super::outcome::{Outcome, Reason};
+use super::pointer::Pointer;
+use super::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
+use super::source::{self, Body};
+use super::value::{self, Content, ValueError};
+use super::{InputRecord, explain};
 
 pub(super) struct BodyContext<'a, 'd, B> {
     pub(super) rules: &'a InputRules,
@@ -44,11 +34,11 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
 
     fn device(&self) -> SourceDescription {
         let device = &self.rules.device;
-        device.more.iter().fold(self.at(&device.source), |so_far, source| {
+        device.more.iter().fold(self.at(&device.source), |joined, source| {
             let next = self.at(source);
             SourceDescription {
-                what: format!("{} and {}", so_far.what, next.what),
-                place: format!("{} and {}", so_far.place, next.place),
+                what: format!("{} and {}", joined.what, next.what),
+                location: format!("{} and {}", joined.location, next.location),
             }
         })
     }
@@ -65,8 +55,8 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
         }
     }
 
-    fn written_time(&self) -> Result<i64, Reason> {
-        source::written_time(self.rules, self.record, &self.body)
+    fn raw_time(&self) -> Result<i64, Reason> {
+        source::raw_time(self.rules, self.record, &self.body)
     }
 }
 
@@ -80,14 +70,14 @@ pub(super) struct BodyFields<'a, 'd> {
     /// Encoded as in [`Reading::labels`].
     pub(super) labels: Vec<u8>,
     /// The index of the filter that excludes the body.
-    pub(super) left_out_by: Option<usize>,
+    pub(super) excluded_by: Option<usize>,
     pub(super) sources: &'a dyn Sources,
 }
 
 /// A value before it is converted to a number.
 pub(super) struct RawValue<'a> {
     pub(super) metric: Metric<'a>,
-    pub(super) place: ValueLocation<'a>,
+    pub(super) location: ValueLocation<'a>,
     pub(super) content: &'a Content<'a>,
     pub(super) numbers: &'a NumberRules,
     /// The SenML base value, which is added to the number.
@@ -103,18 +93,18 @@ impl<'a, 'd> BodyFields<'a, 'd> {
             time_ms: source::time(rules, record, body),
             identity: BodyIdentity::of(rules.dedup.as_ref(), record, index, body),
             labels: source::labels(rules, record, body),
-            left_out_by: source::left_out_by(rules, record, body),
+            excluded_by: source::excluded_by(rules, record, body),
             sources: of,
         }
     }
 
     /// Emits one candidate. The first failed check decides its outcome.
-    pub(super) fn emit(&self, written: &RawValue<'_>, each: &mut impl FnMut(Candidate<'_>)) {
-        let RawValue { metric, place, content, .. } = *written;
-        let mut no_number = None;
-        let reading = self.reading(written, &mut no_number);
-        let value = Some(ValueEvidence { metric, place, content, no_number });
-        each(Candidate {
+    pub(super) fn emit(&self, written: &RawValue<'_>, visit: &mut impl FnMut(Candidate<'_>)) {
+        let RawValue { metric, location, content, .. } = *written;
+        let mut error = None;
+        let reading = self.reading(written, &mut error);
+        let value = Some(ValueEvidence { metric, location, content, error });
+        visit(Candidate {
             body: Some(self.index),
             metric: metric.name().ok(),
             reading,
@@ -122,18 +112,14 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         });
     }
 
-    fn reading<'r>(
-        &'r self,
-        written: &RawValue<'r>,
-        no_number: &mut Option<ValueError>,
-    ) -> Result<Reading<'r>, Outcome> {
-        if self.left_out_by.is_some() {
+    fn reading<'r>(&'r self, written: &RawValue<'r>, error: &mut Option<ValueError>) -> Result<Reading<'r>, Outcome> {
+        if self.excluded_by.is_some() {
             return Err(Outcome::Missing);
         }
         let device = self.device.as_deref().map_err(|reason| *reason)?;
         let (metric, time_ms) = (written.metric.name()?, self.time_ms?);
         let value = value::value(written.content, written.numbers, written.base).map_err(|rule| {
-            *no_number = Some(rule);
+            *error = Some(rule);
             rule.outcome()
         })?;
         Ok(Reading {
@@ -149,37 +135,37 @@ impl<'a, 'd> BodyFields<'a, 'd> {
 
     fn evidence<'r>(&'r self, value: Option<ValueEvidence<'r>>) -> BodyEvidence<'r> {
         let device = self.device.as_deref().map_err(|reason| *reason);
-        let left_out_by = self.left_out_by;
-        BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, left_out_by }
+        let excluded_by = self.excluded_by;
+        BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, excluded_by }
     }
 
     /// Emits the single candidate of a body that has no values.
-    pub(super) fn emit_without_value(&self, each: &mut impl FnMut(Candidate<'_>)) {
+    pub(super) fn emit_without_value(&self, visit: &mut impl FnMut(Candidate<'_>)) {
         let reason = self.device.as_ref().err().or(self.time_ms.as_ref().err()).unwrap_or(&Reason::NoValue);
-        let outcome = if self.left_out_by.is_some() { Outcome::Missing } else { Outcome::Rejected(*reason) };
+        let outcome = if self.excluded_by.is_some() { Outcome::Missing } else { Outcome::Rejected(*reason) };
         let (reading, evidence) = (Err(outcome), Evidence::Body(self.evidence(None)));
-        each(Candidate { body: Some(self.index), metric: None, reading, evidence });
+        visit(Candidate { body: Some(self.index), metric: None, reading, evidence });
     }
 
     /// Emits a candidate for each configured value in the body, or one rejection if the body has none.
     pub(super) fn emit_values(
         &self,
-        values: &[ValueRules<Pointer>],
+        values: &[ValueRules],
         body: &impl Body<'d>,
-        each: &mut impl FnMut(Candidate<'_>),
+        visit: &mut impl FnMut(Candidate<'_>),
     ) {
         let mut has_value = false;
-        for_each_value(values, body, |rule, name, content| {
+        for_each_value(values, body, |rule, pointer, name, content| {
             has_value = true;
             let metric = match name {
                 Some(name) => Metric::of_data(self.sources.rules(), name),
                 None => Metric::Named(&rule.name),
             };
-            let (place, numbers) = (ValueLocation::Pointer(rule.place.text()), &rule.numbers);
-            self.emit(&RawValue { metric, place, content, numbers, base: 0.0 }, each);
+            let (location, numbers) = (ValueLocation::Pointer(pointer.text()), &rule.numbers);
+            self.emit(&RawValue { metric, location, content, numbers, base: 0.0 }, visit);
         });
         if !has_value {
-            self.emit_without_value(each);
+            self.emit_without_value(visit);
         }
     }
 }
@@ -187,36 +173,41 @@ impl<'a, 'd> BodyFields<'a, 'd> {
 /// Visits each configured value in the body. Passes the metric name if the name comes from the data.
 #[inline]
 fn for_each_value<'d>(
-    values: &[ValueRules<Pointer>],
+    values: &[ValueRules],
     body: &impl Body<'d>,
-    mut each: impl FnMut(&ValueRules<Pointer>, Option<&str>, &Content<'_>),
+    mut visit: impl FnMut(&ValueRules, &Pointer, Option<&str>, &Content<'_>),
 ) {
     for rule in values {
-        match &rule.naming {
-            Naming::Fixed => body.get(&rule.place).iter().for_each(|content| each(rule, None, content)),
-            Naming::At(pointer) => {
-                let Some(content) = body.get(&rule.place) else { continue };
-                match body.get(pointer) {
-                    Some(Content::Text(name)) if !name.is_empty() => each(rule, Some(&name), &content),
-                    Some(Content::Number(name)) => each(rule, Some(name), &content),
-                    _ => each(rule, None, &content),
+        match &rule.selector {
+            Selector::Field(pointer) => {
+                if let Some(content) = &body.get(pointer) {
+                    visit(rule, pointer, None, content);
                 }
             }
-            Naming::Members => {
-                let members = body.members(&rule.place);
+            Selector::Metric(_) => {}
+            Selector::NamedField { value: pointer, name } => {
+                let Some(content) = body.get(pointer) else { continue };
+                match body.get(name) {
+                    Some(Content::Text(name)) if !name.is_empty() => visit(rule, pointer, Some(&name), &content),
+                    Some(Content::Number(name)) => visit(rule, pointer, Some(name), &content),
+                    _ => visit(rule, pointer, None, &content),
+                }
+            }
+            Selector::Members(pointer) => {
+                let members = body.members(pointer);
                 let is_value = |(name, content): &&(Cow<'_, str>, Content<'_>)| {
                     !name.is_empty() && value::is_numeric(content, &rule.numbers)
                 };
                 let values = members.iter().filter(is_value);
-                values.for_each(|(name, content)| each(rule, Some(name), content));
+                values.for_each(|(name, content)| visit(rule, pointer, Some(name), content));
             }
         }
     }
 }
 
 /// The number of candidates that [`BodyFields::emit_values`] emits for the body.
-pub(super) fn count_values<'d>(values: &[ValueRules<Pointer>], body: &impl Body<'d>) -> usize {
+pub(super) fn count_values<'d>(values: &[ValueRules], body: &impl Body<'d>) -> usize {
     let mut count = 0;
-    for_each_value(values, body, |_, _, _| count += 1);
+    for_each_value(values, body, |_, _, _, _| count += 1);
     count.max(1)
 }

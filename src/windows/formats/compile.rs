@@ -1,33 +1,31 @@
-//! Validates `[input]` and compiles it to rules.
+//! Validates and compiles the `[input]` settings that all formats share.
 
-use super::Errors;
-use crate::formats::instant;
-use crate::settings::{
-    DecodeRules, DedupBy, DedupRules, DedupSection, DeviceRules, Documents, Encoding, FilterRules, FilterSection,
-    Format, FormatRules, InputRules, InputSection, LimitsSection, Naming, NumberRules, Pointer, RecordsRules,
-    SenmlSection, Source, Split, TimeFallback, TimeRules, TimeSource, TimeUnit, ValueRules, ValueSection,
+use super::format::Layout;
+use super::pointer::Pointer;
+use super::rules::{
+    DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, NumberRules, Selector, Source, TimeRules, TimeSource,
+    ValueRules,
 };
+use super::section::{Format, InputSection};
+use super::tables::{DedupSection, Encoding, FilterSection, LimitsSection, TimeFallback, ValueSection};
+use super::timestamp;
+use crate::checks::Errors;
 
-const JSON: &str = "format = \"json\"";
-const SENML: &str = "format = \"senml\"";
 const WITH_POINTERS: &str = "from = \"body\" and \"document\"";
-const WITHOUT_SENML: &str = "the formats json and influx";
-/// Where an influx line has its timestamp; lines may be without.
-const INFLUX_TIMESTAMP: &str = "/timestamp";
 
 pub(super) fn compile(input: &InputSection, errors: &mut Errors) -> Option<InputRules> {
     if input.topic.is_empty() {
         errors.add("input.topic", "is required: the name of the input topic");
     }
     let dedup = compile_dedup(&input.dedup, errors);
-    let format = compile_format(input, errors);
+    let values = compile_values(input, errors);
     let device = compile_device(input, errors);
     let time = compile_time(input, errors);
     let filters = compile_filters(input, errors);
     let labels = compile_labels(input, errors);
     let Limits { future_max_ms, past_max_ms, time_min_ms } = compile_limits(&input.limits, errors)?;
     Some(InputRules {
-        format: format?,
+        values: values?,
         device: device?,
         time: time?,
         other_values: number_rules(input, &ValueSection::default()),
@@ -42,54 +40,15 @@ pub(super) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
     })
 }
 
-fn compile_format(input: &InputSection, errors: &mut Errors) -> Option<FormatRules> {
-    errors.out_of_place("input.senml", input.senml.is_some() && input.format != Format::Senml, SENML);
-    if input.format != Format::Json {
-        errors.out_of_place("input.records", input.records.is_some(), JSON);
-        errors.out_of_place("input.decode", input.decode.is_some(), JSON);
-        errors.out_of_place("input.documents", input.documents == Documents::Many, JSON);
-    }
-    errors.out_of_place("input.decode_base64", input.decode_base64 && input.decode.is_none(), "a text at decode");
-    errors.out_of_place("input.records_object", input.records_object && input.records.is_none(), "an array at records");
-    match input.format {
-        Format::Json => {
-            let records = errors.optional_pointer("input.records", input.records.as_deref());
-            let decode = errors.optional_pointer("input.decode", input.decode.as_deref());
-            let values = compile_values(input, &input.values(), errors, pointer_of);
-            let (is_base64, takes_object) = (input.decode_base64, input.records_object);
-            Some(FormatRules::Json {
-                is_many: input.documents == Documents::Many,
-                decode: decode?.map(|pointer| DecodeRules { pointer, is_base64 }),
-                records: records?.map(|pointer| RecordsRules { pointer, takes_object }),
-                values: values?,
-            })
-        }
-        Format::Senml => {
-            let split = compile_split(input.senml.as_ref(), errors);
-            let values = compile_values(input, &input.value, errors, metric_of);
-            Some(FormatRules::Senml { split: split?, values: values? })
-        }
-        Format::Influx => {
-            Some(FormatRules::Influx { values: compile_values(input, &input.value, errors, pointer_of)? })
-        }
-    }
-}
-
-fn compile_split(section: Option<&SenmlSection>, errors: &mut Errors) -> Option<Split> {
-    match section.map_or("base", |section| section.split.as_str()) {
-        "base" => Some(Split::Base),
-        "" => {
-            errors
-                .add("input.senml.split", "is empty: write \"base\", or the text that stands before the metric's name");
-            None
-        }
-        text => Some(Split::Last(text.to_owned())),
+fn unsupported(key: &str, is_set: bool, format: Format, errors: &mut Errors) {
+    if is_set {
+        errors.add(key, format!("is not supported with format = \"{format}\"; remove it"));
     }
 }
 
 fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceRules> {
     let section = &input.device;
-    let default = if input.format == Format::Influx { "/tags/device_id" } else { "/device_id" };
+    let default = input.format.profile().device_pointer;
     let (first, rest) = section.pointers.split_first().map_or((None, &[][..]), |(first, rest)| (Some(first), rest));
     errors.out_of_place(
         "input.device.pointer",
@@ -115,7 +74,7 @@ fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<Filt
     let mut compile = |(name, index, section): (&str, usize, &FilterSection)| {
         let table = format!("input.{name}[{index}]");
         if section.equals.is_empty() {
-            errors.add(&format!("{table}.equals"), "is required: what may stand there, such as [\"good\"]");
+            errors.add(&format!("{table}.equals"), "is required: the values to match, such as [\"good\"]");
         }
         let source = filter_or_label_source(&table, &section.from, section.pointer.as_deref(), input.format, errors);
         Some(FilterRules { source: source?, equals: section.equals.clone(), keeps: name == "keep" })
@@ -142,44 +101,46 @@ fn filter_or_label_source(
     errors: &mut Errors,
 ) -> Option<Source> {
     if pointer.is_none() && (from == "body" || from == "document") {
-        errors.add(&format!("{table}.pointer"), "is required: where to look, such as \"/quality\"");
+        errors.add(&format!("{table}.pointer"), "is required: a pointer to the field, such as \"/quality\"");
         return None;
     }
-    if format == Format::Senml && from == "body" {
+    if format.profile().layout == Layout::BuiltIn && from == "body" {
         return errors.pointer(&format!("{table}.pointer"), pointer?).map(Source::Body);
     }
     SourceKeys { table, from, pointer, default: "" }.source(format, errors)
 }
 
 fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> {
-    let (section, is_influx) = (&input.time, input.format == Format::Influx);
-    let default = if is_influx { INFLUX_TIMESTAMP } else { "/ts" };
-    let place = SourceKeys { table: "input.time", from: &section.from, pointer: section.pointer.as_deref(), default };
-    let source = match (input.format, section.from.as_str()) {
+    let (section, profile) = (&input.time, input.format.profile());
+    let default = profile.time_pointer;
+    let location =
+        SourceKeys { table: "input.time", from: &section.from, pointer: section.pointer.as_deref(), default };
+    let source = match (profile.layout, section.from.as_str()) {
         (_, "record") => {
             errors.out_of_place("input.time.pointer", section.pointer.is_some(), WITH_POINTERS);
             Some(TimeSource::Record)
         }
-        (Format::Senml, from) if from != "body" => {
-            errors.add("input.time.from", format!("{from:?} is none of body, record, which senml may have"));
+        (Layout::BuiltIn, from) if from != "body" => {
+            errors.add("input.time.from", format!("{from:?} is invalid; {} supports body and record", input.format));
             None
         }
-        _ => place.source(input.format, errors).map(TimeSource::From),
+        _ => location.source(input.format, errors).map(TimeSource::From),
     };
-    if input.format == Format::Senml {
-        errors.out_of_place("input.time.unit", section.unit.is_some(), WITHOUT_SENML);
-        errors.out_of_place("input.time.zone", section.zone.is_some(), WITHOUT_SENML);
+    if profile.layout == Layout::BuiltIn {
+        unsupported("input.time.unit", section.unit.is_some(), input.format, errors);
+        unsupported("input.time.zone", section.zone.is_some(), input.format, errors);
     }
     let zone = match &section.zone {
         None => None,
         Some(name) => Some(errors.zone("input.time.zone", name)?),
     };
     let source = source?;
-    let is_line_time = matches!(&source, TimeSource::From(Source::Body(pointer)) if pointer.text() == INFLUX_TIMESTAMP);
+    let is_default = matches!(&source, TimeSource::From(Source::Body(pointer)) if pointer.text() == default);
     Some(TimeRules {
-        record_time_if_absent: (is_influx && is_line_time) || section.on_absent == TimeFallback::RecordTime,
+        record_time_if_absent: (profile.has_optional_time && is_default)
+            || section.on_absent == TimeFallback::RecordTime,
         source,
-        unit: section.unit.unwrap_or(if is_influx { TimeUnit::Ns } else { TimeUnit::Auto }),
+        unit: section.unit.unwrap_or(profile.time_unit),
         zone_name: zone.as_ref().and_then(|zone| zone.iana_name().map(str::to_owned)),
         zone,
         record_time_if_implausible: section.on_implausible == TimeFallback::RecordTime,
@@ -199,19 +160,19 @@ impl SourceKeys<'_> {
     fn source(&self, format: Format, errors: &mut Errors) -> Option<Source> {
         let pointer_key = format!("{}.pointer", self.table);
         let has_pointer = self.pointer.is_some();
-        let place = match (format, self.from) {
-            (Format::Senml, "body") => {
-                errors.out_of_place(&pointer_key, has_pointer, WITHOUT_SENML);
+        let location = match (format.profile().layout, self.from) {
+            (Layout::BuiltIn, "body") => {
+                unsupported(&pointer_key, has_pointer, format, errors);
                 return Some(Source::Pack);
             }
             (_, "body") => Source::Body as fn(Pointer) -> Source,
-            (Format::Json, "document") => Source::Document,
+            (Layout::Nested, "document") => Source::Document,
             _ => {
                 errors.out_of_place(&pointer_key, has_pointer, WITH_POINTERS);
                 return self.key_or_header(format, errors);
             }
         };
-        errors.pointer(&pointer_key, self.pointer.unwrap_or(self.default)).map(place)
+        errors.pointer(&pointer_key, self.pointer.unwrap_or(self.default)).map(location)
     }
 
     fn key_or_header(&self, format: Format, errors: &mut Errors) -> Option<Source> {
@@ -219,9 +180,10 @@ impl SourceKeys<'_> {
             Some(name) if !name.is_empty() => Some(Source::Header(name.to_owned())),
             None if self.from == "key" => Some(Source::Key),
             _ => {
-                let document = if format == Format::Json { " document," } else { "" };
+                let document = if format.profile().layout == Layout::Nested { " document," } else { "" };
                 let record = if self.table == "input.time" { ", record" } else { "" };
-                let message = format!("{:?} is none of body,{document} key, header:NAME{record}", self.from);
+                let message =
+                    format!("{:?} is invalid; use one of body,{document} key, header:NAME{record}", self.from);
                 errors.add(&format!("{}.from", self.table), message);
                 None
             }
@@ -229,12 +191,8 @@ impl SourceKeys<'_> {
     }
 }
 
-fn compile_values<Place>(
-    input: &InputSection,
-    sections: &[ValueSection],
-    errors: &mut Errors,
-    place_of: impl Fn(usize, &ValueSection, &mut Errors) -> Option<Place>,
-) -> Option<Vec<ValueRules<Place>>> {
+fn compile_values(input: &InputSection, errors: &mut Errors) -> Option<Vec<ValueRules>> {
+    let sections = input.values();
     let mut values = Vec::with_capacity(sections.len());
     for (index, section) in sections.iter().enumerate() {
         let name = section.name.as_str();
@@ -243,60 +201,52 @@ fn compile_values<Place>(
         } else if name.is_empty() {
             errors.add(&value_key(index, "name"), "is required: the name of the metric");
         } else if sections.iter().take(index).any(|other| other.name == name) {
-            errors.add(&value_key(index, "name"), format!("{name:?} is there twice; names must be unique"));
+            errors.add(&value_key(index, "name"), format!("{name:?} is used twice; names must be unique"));
         }
         for (key, number) in [("scale", section.scale), ("offset", section.offset)] {
             if number.is_some_and(|number| !number.is_finite()) {
                 errors.add(&value_key(index, key), "must be a finite number");
             }
         }
-        let naming = compile_naming(index, section, input.format, errors);
-        if let (Some(place), Some(naming)) = (place_of(index, section, errors), naming) {
-            values.push(ValueRules { name: name.to_owned(), naming, place, numbers: number_rules(input, section) });
+        if let Some(selector) = compile_selector(index, section, input.format, errors) {
+            values.push(ValueRules { name: name.to_owned(), selector, numbers: number_rules(input, section) });
         }
     }
     if values.len() == sections.len() { Some(values) } else { None }
 }
 
-fn compile_naming(index: usize, section: &ValueSection, format: Format, errors: &mut Errors) -> Option<Naming> {
-    let is_json = format == Format::Json;
-    errors.out_of_place(&value_key(index, "members"), section.members && !is_json, JSON);
-    let key = value_key(index, "name_pointer");
-    match &section.name_pointer {
-        None if section.members => Some(Naming::Members),
-        None => Some(Naming::Fixed),
-        Some(_) if section.members || !is_json => {
-            errors.out_of_place(&key, true, if is_json { "values without members" } else { JSON });
-            None
-        }
-        Some(pointer) => errors.pointer(&key, pointer).map(Naming::At),
+fn compile_selector(index: usize, section: &ValueSection, format: Format, errors: &mut Errors) -> Option<Selector> {
+    let (key, layout) = (|name| value_key(index, name), format.profile().layout);
+    let has_name_pointer = section.name_pointer.is_some();
+    if layout == Layout::Nested {
+        errors.out_of_place(&key("name_pointer"), has_name_pointer && section.members, "values without members");
+    } else {
+        unsupported(&key("members"), section.members, format, errors);
+        unsupported(&key("name_pointer"), has_name_pointer, format, errors);
     }
+    if layout == Layout::BuiltIn {
+        unsupported(&key("pointer"), section.pointer.is_some(), format, errors);
+        if section.metric.as_deref() == Some("") {
+            errors.add(&key("metric"), "is empty; write \"value\" to select values without a name");
+        }
+        return Some(Selector::Metric(section.metric.as_ref().unwrap_or(&section.name).clone()));
+    }
+    let name = errors.optional_pointer(&key("name_pointer"), section.name_pointer.as_deref());
+    unsupported(&key("metric"), section.metric.is_some(), format, errors);
+    if section.pointer.is_none() {
+        errors
+            .add(&key("pointer"), "is required: a pointer to the value, such as \"/value\"; influx: \"/fields/NAME\"");
+    }
+    let value = errors.pointer(&key("pointer"), section.pointer.as_deref()?)?;
+    Some(match name? {
+        Some(name) => Selector::NamedField { value, name },
+        None if section.members => Selector::Members(value),
+        None => Selector::Field(value),
+    })
 }
 
 fn value_key(index: usize, name: &str) -> String {
     format!("input.value[{index}].{name}")
-}
-
-fn pointer_of(index: usize, section: &ValueSection, errors: &mut Errors) -> Option<Pointer> {
-    errors.out_of_place(&value_key(index, "metric"), section.metric.is_some(), SENML);
-    let key = value_key(index, "pointer");
-    match &section.pointer {
-        Some(pointer) => errors.pointer(&key, pointer),
-        None => {
-            errors.add(&key, "is required: where the value stands, such as \"/value\"; influx: \"/fields/NAME\"");
-            None
-        }
-    }
-}
-
-fn metric_of(index: usize, section: &ValueSection, errors: &mut Errors) -> Option<String> {
-    errors.out_of_place(&value_key(index, "pointer"), section.pointer.is_some(), WITHOUT_SENML);
-    let metric = section.metric.as_ref().unwrap_or(&section.name);
-    if section.metric.as_deref() == Some("") {
-        errors.add(&value_key(index, "metric"), "is empty: a value without a name is of the metric \"value\"");
-        return None;
-    }
-    Some(metric.clone())
 }
 
 /// The number settings of a value. Unset ones are inherited from `[input]`.
@@ -324,7 +274,7 @@ fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<D
         ("header", name) if !name.is_empty() => DedupBy::Header(name.to_owned()),
         ("id", pointer) if !pointer.is_empty() => DedupBy::Id(errors.pointer("input.dedup.by", pointer)?),
         _ => {
-            let message = format!("{:?} is none of none, id:/POINTER, header:NAME, reading", section.by);
+            let message = format!("{:?} is invalid; use one of none, id:/POINTER, header:NAME, reading", section.by);
             errors.add("input.dedup.by", message);
             return None;
         }
@@ -355,9 +305,9 @@ fn compile_limits(limits: &LimitsSection, errors: &mut Errors) -> Option<Limits>
         "off" => Some(None),
         text => errors.length_ms("input.limits.max_past", text).map(Some),
     };
-    let time_min_ms = instant::from_iso(&limits.min_time, None);
+    let time_min_ms = timestamp::from_iso(&limits.min_time, None);
     if time_min_ms.is_err() {
-        let message = format!("{:?} is no time with an offset, such as \"2000-01-01T00:00:00Z\"", limits.min_time);
+        let message = format!("{:?} is not a time with an offset, such as \"2000-01-01T00:00:00Z\"", limits.min_time);
         errors.add("input.limits.min_time", message);
     }
     Some(Limits { future_max_ms: future_max_ms?, past_max_ms: past_max_ms?, time_min_ms: time_min_ms.ok()? })
@@ -366,7 +316,7 @@ fn compile_limits(limits: &LimitsSection, errors: &mut Errors) -> Option<Limits>
 #[cfg(test)]
 mod tests {
     use super::{DedupBy, DedupRules, Errors, Pointer, compile};
-    use crate::settings::{DedupSection, InputRules, InputSection};
+    use crate::formats::{DedupSection, InputRules, InputSection};
 
     fn input(by: &str, keep: &str) -> (Option<InputRules>, Vec<String>) {
         let dedup = DedupSection { by: by.to_owned(), keep: keep.to_owned() };

@@ -1,10 +1,60 @@
 //! Candidates for readings, and the borrowed evidence that explains their outcome.
 
-use super::json::{BadJson, Content};
-use super::senml::BadSenml;
-use super::value::ValueError;
-use super::{InputRecord, Outcome, Reason};
-use crate::settings::{InputRules, Source};
+use super::InputRecord;
+use super::identity::Identity;
+use super::outcome::{Outcome, Reason};
+use super::rules::{InputRules, Source};
+use super::value::{Content, ValueError};
+
+/// A candidate that passed all stateless checks.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Reading<'a> {
+    pub(crate) device: &'a str,
+    pub(crate) metric: &'a str,
+    /// Event time in Unix milliseconds, in the years 0001 to 9998.
+    pub(crate) time_ms: i64,
+    /// Finite, never -0.0.
+    pub(crate) value: f64,
+    /// The deduplication key. A reading without one is never a duplicate.
+    pub(crate) identity: Option<Identity>,
+    /// The label values, separated by 0xFF, which never occurs in UTF-8. A null label is empty.
+    pub(crate) labels: &'a [u8],
+    /// Only windows that start after this time count the reading.
+    pub(crate) since_ms: i64,
+}
+
+/// One value of a record: either a reading or the reason why it is none.
+#[derive(Clone, Copy)]
+pub(crate) struct Candidate<'a> {
+    /// The index of the body in the record. `None` if the outcome applies to the whole record.
+    pub(crate) body: Option<u32>,
+    pub(crate) metric: Option<&'a str>,
+    /// The reading, or the outcome of a failed check.
+    pub(crate) reading: Result<Reading<'a>, Outcome>,
+    pub(crate) evidence: Evidence<'a>,
+}
+
+impl Candidate<'_> {
+    /// The byte offset of the syntax error, if one caused the rejection.
+    pub(super) fn error_offset(&self) -> Option<usize> {
+        let Evidence::Fault(Fault::Malformed { at: Position::Byte(offset), .. }) = self.evidence else { return None };
+        Some(offset)
+    }
+
+    /// The only candidate of a record that cannot be read.
+    pub(crate) fn whole_record(fault: Fault) -> Self {
+        Candidate { body: None, metric: None, reading: Err(fault.outcome()), evidence: Evidence::Fault(fault) }
+    }
+}
+
+/// The location of a format error in a record value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Position {
+    Whole,
+    Byte(usize),
+    /// An index into the top-level array.
+    Element(usize),
+}
 
 /// Why a whole record, or one line of it, yields no reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,19 +63,14 @@ pub(crate) enum Fault {
     Null,
     /// hotspare panicked while it processed the record.
     Internal,
+    /// The value starts with the zero byte of the Schema Registry wire format.
     Framing,
-    Json(BadJson),
-    Senml(BadSenml),
-    /// Line protocol that is not UTF-8 from this byte on.
-    NotUtf8 {
-        at: usize,
+    /// The value violates its format.
+    Malformed {
+        reason: Reason,
+        message: &'static str,
+        at: Position,
     },
-    /// A line that does not go on as it must at this byte of the record.
-    Line {
-        at: usize,
-        expected: &'static str,
-    },
-    NoRecords,
     /// The record contains no candidate.
     Empty,
     TooMany {
@@ -39,10 +84,7 @@ impl Fault {
             Fault::Null => Outcome::NullRecord,
             Fault::Internal => Reason::InternalError.into(),
             Fault::Framing => Reason::SchemaRegistryFraming.into(),
-            Fault::Json(_) => Reason::BadJson.into(),
-            Fault::Senml(_) => Reason::BadSenml.into(),
-            Fault::NotUtf8 { .. } | Fault::Line { .. } => Reason::BadInflux.into(),
-            Fault::NoRecords => Reason::NoRecords.into(),
+            Fault::Malformed { reason, .. } => reason.into(),
             Fault::Empty => Reason::NoValue.into(),
             Fault::TooMany { .. } => Reason::TooManyReadings.into(),
         }
@@ -65,16 +107,16 @@ pub(crate) struct BodyEvidence<'a> {
     /// `None` if the body has no value.
     pub(super) value: Option<ValueEvidence<'a>>,
     /// The index of the filter that excludes the body.
-    pub(super) left_out_by: Option<usize>,
+    pub(super) excluded_by: Option<usize>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct ValueEvidence<'a> {
     pub(super) metric: Metric<'a>,
-    pub(super) place: ValueLocation<'a>,
+    pub(super) location: ValueLocation<'a>,
     pub(super) content: &'a Content<'a>,
     /// Why the value is not a number. `None` if it is one, or if an earlier check failed.
-    pub(super) no_number: Option<ValueError>,
+    pub(super) error: Option<ValueError>,
 }
 
 #[derive(Clone, Copy)]
@@ -107,7 +149,7 @@ pub(super) enum ValueLocation<'a> {
 /// The content and the location of a source, formatted for an explanation.
 pub(super) struct SourceDescription {
     pub(super) what: String,
-    pub(super) place: String,
+    pub(super) location: String,
 }
 
 /// Describes the sources of a body on demand, so that decoding never formats text.
@@ -124,5 +166,5 @@ pub(super) trait Sources {
     fn time(&self) -> SourceDescription;
 
     /// The event time before the limits are applied.
-    fn written_time(&self) -> Result<i64, Reason>;
+    fn raw_time(&self) -> Result<i64, Reason>;
 }

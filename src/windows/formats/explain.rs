@@ -1,16 +1,17 @@
 //! Explains the outcome of a candidate for `hotspare try --explain`.
 
+use super::InputRecord;
 use super::evidence::{
-    BodyEvidence, Evidence, Fault, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation,
+    BodyEvidence, Candidate, Evidence, Fault, Metric, Position, SourceDescription, Sources, ValueEvidence,
+    ValueLocation,
 };
-use super::instant::{self, TimeError};
-use super::json::Content;
-use super::senml::BadSenml;
+use super::outcome::{Outcome, Reason};
+use super::rules::{FilterRules, InputRules, Source};
 use super::source::SourceValue;
-use super::value::ValueError;
-use super::{Candidate, InputRecord, Outcome, Reason};
-use crate::settings::{FilterRules, FormatRules, InputRules, Literal, Source};
-use crate::window::text::{as_string, write_double, write_string};
+use super::tables::Literal;
+use super::timestamp::{self, TimeError};
+use super::value::{Content, ValueError};
+use crate::text::{as_string, write_double, write_string};
 
 const YEAR_MS: i64 = 31_536_000_000;
 /// Longer strings are truncated and shown with their length.
@@ -36,7 +37,7 @@ fn describe_content(content: &Content<'_>) -> String {
     }
 }
 
-fn pointer_place(pointer: &str) -> String {
+fn describe_pointer(pointer: &str) -> String {
     if pointer.is_empty() { "the pointer \"\"".to_owned() } else { pointer.to_owned() }
 }
 
@@ -46,19 +47,19 @@ pub(super) fn describe_source(source: &Source, found: &SourceValue<'_>) -> Sourc
         SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).map_or("bytes that are not UTF-8".to_owned(), quoted),
         SourceValue::Content(content) => describe_content(content),
     };
-    let place = match source {
-        Source::Body(pointer) => pointer_place(pointer.text()),
-        Source::Document(pointer) => format!("{} of the document", pointer_place(pointer.text())),
+    let location = match source {
+        Source::Body(pointer) => describe_pointer(pointer.text()),
+        Source::Document(pointer) => format!("{} of the document", describe_pointer(pointer.text())),
         Source::Pack => "bn and n".to_owned(),
         Source::Key => "the key".to_owned(),
         Source::Header(name) => format!("the header {}", quoted(name)),
     };
-    SourceDescription { what, place }
+    SourceDescription { what, location }
 }
 
 pub(super) fn describe_record_time(record: &InputRecord<'_>) -> SourceDescription {
     let what = if record.timestamp_ms < 0 { "nothing".to_owned() } else { record.timestamp_ms.to_string() };
-    SourceDescription { what, place: "the record's timestamp".to_owned() }
+    SourceDescription { what, location: "the record's timestamp".to_owned() }
 }
 
 impl Candidate<'_> {
@@ -84,76 +85,70 @@ impl Candidate<'_> {
         let outcome = self.reading.as_ref().err()?;
         Some(match &self.evidence {
             Evidence::Fault(fault) => describe_fault(*fault),
-            Evidence::Body(body) if body.left_out_by.is_some() => body.why_left_out(),
+            Evidence::Body(body) if body.excluded_by.is_some() => body.why_excluded(),
             Evidence::Body(body) => match outcome {
                 Outcome::Rejected(reason) => body.why_rejected(*reason),
-                _ => body.why_no_number(),
+                _ => body.why_invalid_value(),
             },
         })
     }
 }
 
 fn device_part(sources: &dyn Sources, device: &str) -> String {
-    let SourceDescription { what, place } = sources.device();
+    let SourceDescription { what, location } = sources.device();
     match sources.rules().device.segment {
-        Some(segment) => format!("device {} from segment {segment} of {what} at {place}", quoted(device)),
-        None => format!("device {} from {place}", quoted(device)),
+        Some(segment) => format!("device {} from segment {segment} of {what} at {location}", quoted(device)),
+        None => format!("device {} from {location}", quoted(device)),
     }
 }
 
 fn metric_part(value: &ValueEvidence<'_>) -> Option<String> {
     let Metric::Named(name) = value.metric else { return None };
-    Some(format!("metric {} from {}", quoted(name), value_place(value.place)))
+    Some(format!("metric {} from {}", quoted(name), describe_location(value.location)))
 }
 
-fn value_place(place: ValueLocation<'_>) -> String {
-    match place {
-        ValueLocation::Pointer(pointer) => pointer_place(pointer),
+fn describe_location(location: ValueLocation<'_>) -> String {
+    match location {
+        ValueLocation::Pointer(pointer) => describe_pointer(pointer),
         ValueLocation::Field(name) => format!("field {}", quoted(name)),
     }
 }
 
 fn time_part(sources: &dyn Sources, time_ms: i64) -> String {
-    let SourceDescription { what, place } = sources.time();
-    match sources.written_time() {
-        Ok(written_ms) if written_ms != time_ms => {
-            format!("time {time_ms}, the record's timestamp, for the implausible {written_ms} from {what} at {place}")
+    let SourceDescription { what, location } = sources.time();
+    match sources.raw_time() {
+        Ok(raw_ms) if raw_ms != time_ms => {
+            format!("time {time_ms}, the record's timestamp, for the implausible {raw_ms} from {what} at {location}")
         }
-        _ => format!("time {time_ms} from {what} at {place}"),
+        _ => format!("time {time_ms} from {what} at {location}"),
     }
 }
 
 fn describe_fault(fault: Fault) -> String {
     match fault {
         Fault::Null => "the record's value is null".to_owned(),
-        Fault::Internal => "hotspare failed on it".to_owned(),
-        Fault::Framing => "the value begins with a zero byte, as the framing of schema registries does".to_owned(),
-        Fault::Json(bad) => format!("{} at its byte {}", not_json(bad.is_inner), bad.at),
-        Fault::Senml(BadSenml::Json(bad)) => format!("{} at its byte {}", not_json(false), bad.at),
-        Fault::Senml(BadSenml::NoArray) => "the value is no JSON array".to_owned(),
-        Fault::Senml(BadSenml::Entry(index, message)) => format!("record {index} of the pack {message}"),
-        Fault::NotUtf8 { at } => format!("the value is not UTF-8 at its byte {at}"),
-        Fault::Line { at, expected } => format!("at byte {at} of the value there must be {expected}"),
-        Fault::NoRecords => "the pointer input.records does not lead to an array".to_owned(),
-        Fault::Empty => "there is nothing in it that input names as a reading".to_owned(),
+        Fault::Internal => "hotspare panicked on this record".to_owned(),
+        Fault::Framing => "the value begins with a zero byte, like the Schema Registry wire format".to_owned(),
+        Fault::Malformed { message, at, .. } => match at {
+            Position::Whole => message.to_owned(),
+            Position::Byte(offset) => format!("{message} at byte {offset}"),
+            Position::Element(index) => format!("{message} at array index {index}"),
+        },
+        Fault::Empty => "the record has no value that [input] selects".to_owned(),
         Fault::TooMany { candidates } => {
-            format!("it has {candidates}, more than input.limits.max_readings_per_record")
+            format!("the record has {candidates} readings, more than input.limits.max_readings_per_record")
         }
     }
 }
 
-fn not_json(is_inner: bool) -> &'static str {
-    if is_inner { "the text at input.decode is not JSON (RFC 8259)" } else { "the value is not JSON (RFC 8259)" }
-}
-
 impl BodyEvidence<'_> {
-    fn why_left_out(&self) -> String {
-        let filter = self.left_out_by.and_then(|index| self.sources.rules().filters.get(index));
+    fn why_excluded(&self) -> String {
+        let filter = self.excluded_by.and_then(|index| self.sources.rules().filters.get(index));
         let Some(FilterRules { source, equals, keeps }) = filter else { return String::new() };
-        let SourceDescription { what, place } = self.sources.at(source);
-        let wanted: Vec<_> = equals.iter().map(describe_literal).collect();
+        let SourceDescription { what, location } = self.sources.at(source);
+        let expected: Vec<_> = equals.iter().map(describe_literal).collect();
         let (table, is) = if *keeps { ("keep", "is none of") } else { ("drop", "is one of") };
-        format!("left out by [[input.{table}]]: {what} at {place} {is} {}", wanted.join(", "))
+        format!("left out by [[input.{table}]]: {what} at {location} {is} {}", expected.join(", "))
     }
 
     fn why_rejected(&self, reason: Reason) -> String {
@@ -170,34 +165,34 @@ impl BodyEvidence<'_> {
             Reason::NoTime | Reason::NoZone | Reason::BadTime => why_no_time(sources, reason),
             Reason::BeforeMinTime | Reason::Future => why_implausible(sources, reason),
             Reason::NoValue => why_no_value(rules),
-            _ => self.why_no_number(),
+            _ => self.why_invalid_value(),
         }
     }
 
-    fn why_no_number(&self) -> String {
-        let Some(ValueEvidence { content, no_number: Some(rule), .. }) = &self.value else { return String::new() };
+    fn why_invalid_value(&self) -> String {
+        let Some(ValueEvidence { content, error: Some(rule), .. }) = &self.value else { return String::new() };
         let what = describe_content(content);
         match rule {
             ValueError::Null => "null means that nothing was measured".to_owned(),
-            ValueError::EmptyText => format!("{what} is empty text, which means that nothing was measured"),
+            ValueError::EmptyText => format!("{what} is an empty string, which means that nothing was measured"),
             ValueError::MissingText => format!("{what} is in missing_text"),
             ValueError::MissingNumber(number) => format!("{what} is {number}, which is in missing"),
             ValueError::LargestFloat => {
                 format!("{what} is the largest 32-bit float, which devices send when they have no value")
             }
-            ValueError::Boolean => format!("{what} is no number unless booleans = true"),
-            ValueError::Container => format!("{what} is no number"),
-            ValueError::Text => format!("{what} is text and no number"),
-            ValueError::NumberText => format!("{what} is text, and numeric_strings = false"),
-            ValueError::NonFiniteText => format!("{what} is no finite number"),
-            ValueError::Overflow => format!("{what} is beyond the doubles"),
-            ValueError::ScaledOverflow => format!("{what} with bv, scale and offset is beyond the doubles"),
+            ValueError::Boolean => format!("{what} is not a number unless booleans = true"),
+            ValueError::Container => format!("{what} is not a number"),
+            ValueError::Text => format!("{what} is not a numeric string"),
+            ValueError::NumberText => format!("{what} is a string, and numeric_strings = false"),
+            ValueError::NonFiniteText => format!("{what} is not a finite number"),
+            ValueError::Overflow => format!("{what} overflows a double"),
+            ValueError::ScaledOverflow => format!("{what} with bv, scale and offset overflows a double"),
         }
     }
 }
 
-fn describe_literal(plain: &Literal) -> String {
-    match plain {
+fn describe_literal(literal: &Literal) -> String {
+    match literal {
         Literal::Flag(flag) => flag.to_string(),
         Literal::Number(number) => number.to_string(),
         Literal::Text(text) => quoted(text),
@@ -205,53 +200,53 @@ fn describe_literal(plain: &Literal) -> String {
 }
 
 fn why_no_device(sources: &dyn Sources, reason: Reason) -> String {
-    let (rules, SourceDescription { what, place }) = (sources.rules(), sources.device());
+    let (rules, SourceDescription { what, location }) = (sources.rules(), sources.device());
     let segment = rules.device.segment.map_or(String::new(), |segment| format!("segment {segment} of "));
     match reason {
-        Reason::NoDevice if segment.is_empty() => format!("{what} at {place}"),
-        Reason::NoDevice => format!("{segment}{what} at {place} is absent or empty"),
-        Reason::BadDevice => format!("{what} at {place}: a device is text or a number"),
+        Reason::NoDevice if segment.is_empty() => format!("{what} at {location}"),
+        Reason::NoDevice => format!("{segment}{what} at {location} is absent or empty"),
+        Reason::BadDevice => format!("{what} at {location}: a device must be a string or a number"),
         _ => format!(
-            "{segment}{what} at {place} has more bytes than input.limits.max_device_id = {}",
+            "{segment}{what} at {location} has more bytes than input.limits.max_device_id = {}",
             rules.name_bytes_max
         ),
     }
 }
 
 fn why_no_time(sources: &dyn Sources, reason: Reason) -> String {
-    let SourceDescription { what, place } = sources.time();
+    let SourceDescription { what, location } = sources.time();
     let timestamp_ms = sources.record().timestamp_ms;
     match reason {
-        Reason::BadTime if sources.written_time().is_ok() => format!(
-            "{what} at {place} is implausible, and the record's timestamp {timestamp_ms} is no time of the years 0001 to 9998"
+        Reason::BadTime if sources.raw_time().is_ok() => format!(
+            "{what} at {location} is implausible, and the record's timestamp {timestamp_ms} is outside the years 0001 to 9998"
         ),
-        Reason::NoTime => format!("{what} at {place}"),
-        Reason::NoZone => format!("{what} at {place} is without an offset, and input.time.zone is not set"),
-        _ if has_more_than_time(&what) => format!("{what} at {place} has something after the time that is not read"),
-        _ => format!("{what} at {place} is no time of the years 0001 to 9998"),
+        Reason::NoTime => format!("{what} at {location}"),
+        Reason::NoZone => format!("{what} at {location} has no offset, and input.time.zone is not set"),
+        _ if has_more_than_time(&what) => format!("{what} at {location} has unexpected text after the time"),
+        _ => format!("{what} at {location} is not a time in the years 0001 to 9998"),
     }
 }
 
 /// Whether the quoted string is a timestamp followed by a space and more text, such as a zone name.
 fn has_more_than_time(quoted: &str) -> bool {
     let text = quoted.trim_matches('"');
-    text.rsplit_once(' ').is_some_and(|(time, _)| !matches!(instant::from_iso(time, None), Err(TimeError::BadTime)))
+    text.rsplit_once(' ').is_some_and(|(time, _)| !matches!(timestamp::from_iso(time, None), Err(TimeError::BadTime)))
 }
 
 fn why_implausible(sources: &dyn Sources, reason: Reason) -> String {
-    let (rules, SourceDescription { what, place }) = (sources.rules(), sources.time());
-    let time = match sources.written_time() {
-        Ok(time_ms) => format!("time {time_ms} from {what} at {place}"),
-        Err(_) => format!("{what} at {place}"),
+    let (rules, SourceDescription { what, location }) = (sources.rules(), sources.time());
+    let time = match sources.raw_time() {
+        Ok(time_ms) => format!("time {time_ms} from {what} at {location}"),
+        Err(_) => format!("{what} at {location}"),
     };
     let timestamp_ms = sources.record().timestamp_ms;
     let limit = if reason == Reason::Future {
         let future_max_ms = rules.future_max_ms.unwrap_or(0);
         format!("after the record's timestamp {timestamp_ms} + input.limits.max_future of {future_max_ms} ms")
-    } else if sources.written_time().is_ok_and(|time_ms| time_ms >= rules.time_min_ms) {
+    } else if sources.raw_time().is_ok_and(|time_ms| time_ms >= rules.time_min_ms) {
         let past_max_ms = rules.past_max_ms.unwrap_or(0);
         format!("before the record's timestamp {timestamp_ms} - input.limits.max_past of {past_max_ms} ms")
-    } else if sources.written_time().is_ok_and(|time_ms| (0..YEAR_MS).contains(&time_ms)) {
+    } else if sources.raw_time().is_ok_and(|time_ms| (0..YEAR_MS).contains(&time_ms)) {
         let min_ms = rules.time_min_ms;
         format!("in 1970, before input.limits.min_time, {min_ms}: is the unit right, and was the clock ever set?")
     } else {
@@ -265,11 +260,11 @@ fn why_implausible(sources: &dyn Sources, reason: Reason) -> String {
 }
 
 fn why_no_value(rules: &InputRules) -> String {
-    match &rules.format {
-        FormatRules::Json { values, .. } | FormatRules::Influx { values } if !values.is_empty() => {
-            let pointers: Vec<_> = values.iter().map(|rule| pointer_place(rule.place.text())).collect();
-            format!("nothing at {}", pointers.join(", "))
-        }
-        _ => "there is no numeric field".to_owned(),
+    let pointers = rules.values.iter().filter_map(|rule| rule.selector.pointer());
+    let pointers: Vec<_> = pointers.map(|pointer| describe_pointer(pointer.text())).collect();
+    if pointers.is_empty() {
+        "there is no numeric field".to_owned()
+    } else {
+        format!("nothing at {}", pointers.join(", "))
     }
 }

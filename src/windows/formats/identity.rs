@@ -3,9 +3,9 @@
 use sha2::{Digest, Sha256};
 
 use super::InputRecord;
-use super::body::Body;
-use super::json::Content;
-use crate::settings::{DedupBy, DedupRules};
+use super::rules::{DedupBy, DedupRules};
+use super::source::Body;
+use super::value::Content;
 
 /// Two readings of a series with the same identity are duplicates.
 ///
@@ -83,22 +83,23 @@ impl BodyIdentity {
 mod tests {
     use hotspare_types::Offset;
 
-    use super::Identity;
+    use super::{DedupBy, DedupRules, Identity};
+    use crate::formats::pointer::Pointer;
     use crate::formats::{InputRecord, Reader};
-    use crate::settings::{DedupBy, DedupRules, Pointer, Semantics};
+    use crate::settings::Semantics;
 
     const TIME: &str = "\"device_id\":\"a\",\"ts\":1704067200000";
 
     /// The identities of the readings of a record whose header `id` has the given value.
     fn identities(by: DedupBy, config: &str, value: &str, id: Option<&[u8]>) -> Vec<Option<Identity>> {
         let semantics = Semantics::from_toml(&format!("[input]\ntopic = \"t\"\n{config}")).expect("a configuration");
-        let mut rules = semantics.input().clone();
-        rules.dedup = Some(DedupRules { by, keep_ms: 1 });
+        let mut input = semantics.input().clone();
+        input.rules.dedup = Some(DedupRules { by, keep_ms: 1 });
         let headers = vec![("id".into(), Some(&b"an older one"[..])), ("id".into(), id)];
         let value = Some(value.as_bytes());
         let record = InputRecord { offset: Offset(0), timestamp_ms: 1_704_067_200_000, key: None, value, headers };
         let mut found = Vec::new();
-        Reader::default().read(&rules, &record, |candidate| {
+        Reader::default().read(&input, &record, |candidate| {
             found.push(candidate.reading.expect("a reading").identity);
         });
         found
@@ -115,12 +116,12 @@ mod tests {
     #[test]
     fn a_reading_is_its_time_and_value() {
         let found = identities(DedupBy::Reading, "", &format!("{{{TIME},\"value\":-0.0}}"), None);
-        let mut wanted = [0; 16];
-        wanted[..8].copy_from_slice(&1_704_067_200_000i64.to_be_bytes());
-        assert_eq!(found, [Some(Identity(wanted))]);
+        let mut expected = [0; 16];
+        expected[..8].copy_from_slice(&1_704_067_200_000i64.to_be_bytes());
+        assert_eq!(found, [Some(Identity(expected))]);
         let found = identities(DedupBy::Reading, "", &format!("{{{TIME},\"value\":\"1\"}}"), None);
-        wanted[8..].copy_from_slice(&1f64.to_bits().to_be_bytes());
-        assert_eq!(found, [Some(Identity(wanted))]);
+        expected[8..].copy_from_slice(&1f64.to_bits().to_be_bytes());
+        assert_eq!(found, [Some(Identity(expected))]);
     }
 
     #[test]

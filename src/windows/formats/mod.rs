@@ -1,36 +1,56 @@
-//! Record bytes to readings or rejections.
+//! The `[input]` settings, and the decoding of records into readings or rejections.
 //!
-//! Everything here is a function of the record and the configuration: no clock, no state of a series. The order of
-//! the checks is that of SEMANTICS 4, and the first that fails decides.
+//! Decoding is stateless. The checks run in the order of SEMANTICS 4, and the first failure decides the outcome.
+//!
+//! To add a format:
+//! 1. Write a module with a `Profile` and an implementation of `InputFormat`, like `json.rs`.
+//! 2. Add it to [`Format`] in `section.rs`, and its table to [`InputSection`] if it has settings.
+//! 3. Add it to `Decoder`, `with_decoder`, `Input::compile` and `Reader` in this file.
+//! 4. Add its rejection [`Reason`] in `outcome.rs`.
+
+mod body;
+mod compile;
+mod document;
+mod evidence;
+mod explain;
+mod fingerprint;
+mod format;
+mod identity;
+mod influx;
+mod json;
+pub(crate) mod number;
+mod outcome;
+mod pointer;
+mod rules;
+mod section;
+mod senml;
+mod source;
+mod start;
+mod tables;
+pub(crate) mod timestamp;
+mod value;
 
 use std::borrow::Cow;
 
+pub(crate) use document::from_base64;
+pub(crate) use evidence::{Candidate, Fault, Reading};
+use format::InputFormat;
 use hotspare_types::Offset;
-
-mod body;
-mod evidence;
-mod explain;
-mod hints;
-mod identity;
-mod influx;
-pub mod instant;
-mod json;
-mod json_records;
-pub mod number;
-mod outcome;
-mod senml;
-mod source;
-mod value;
-
-pub(crate) use evidence::{Evidence, Fault};
 pub(crate) use identity::Identity;
 pub(crate) use influx::to_json as influx_to_json;
-pub(crate) use json::{from_base64, plain_end};
-use json_records::JsonRules;
+pub use json::Documents;
 pub use outcome::{Outcome, Reason};
-use senml::SenmlRules;
+pub use rules::InputRules;
+pub use section::{Format, InputSection};
+pub use senml::SenmlSection;
+pub use start::InputStart;
+pub use tables::{
+    DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection, Literal, TimeFallback,
+    TimeSection, TimeUnit, ValueSection,
+};
 
-use crate::settings::{FormatRules, InputRules};
+use crate::checks::Errors;
+use crate::fingerprint::Canonical;
 
 /// One record of the input topic, borrowed from the Kafka client.
 #[derive(Clone, Debug)]
@@ -52,81 +72,93 @@ impl<'a> InputRecord<'a> {
     }
 }
 
-/// A candidate that passed all stateless checks.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Reading<'a> {
-    pub(crate) device: &'a str,
-    pub(crate) metric: &'a str,
-    /// Event time in Unix milliseconds, in the years 0001 to 9998.
-    pub(crate) time_ms: i64,
-    /// Finite, never -0.0.
-    pub(crate) value: f64,
-    /// The deduplication key. A reading without one is never a duplicate.
-    pub(crate) identity: Option<Identity>,
-    /// The label values, separated by 0xFF, which never occurs in UTF-8. A null label is empty.
-    pub(crate) labels: &'a [u8],
-    /// Only windows that start after this time count the reading.
-    pub(crate) since_ms: i64,
+/// An enum instead of a trait object, so that the callback for each reading can be inlined.
+#[derive(Clone, Debug)]
+enum Decoder {
+    Json(json::Json),
+    Senml(senml::Senml),
+    Influx(influx::Influx),
 }
 
-/// One value of a record: either a reading or the reason why it is none.
-#[derive(Clone, Copy)]
-pub(crate) struct Candidate<'a> {
-    /// The index of the body in the record. `None` if the outcome applies to the whole record.
-    pub(crate) body: Option<u32>,
-    pub(crate) metric: Option<&'a str>,
-    /// The reading, or the outcome of a failed check.
-    pub(crate) reading: Result<Reading<'a>, Outcome>,
-    pub(crate) evidence: Evidence<'a>,
+/// Evaluates an expression with the concrete decoder of an [`Input`].
+macro_rules! with_decoder {
+    ($input:expr, |$decoder:ident| $body:expr) => {
+        match &$input.decoder {
+            Decoder::Json($decoder) => $body,
+            Decoder::Senml($decoder) => $body,
+            Decoder::Influx($decoder) => $body,
+        }
+    };
 }
 
-impl Candidate<'_> {
-    /// The only candidate of a record that cannot be read.
-    pub(crate) fn whole_record(fault: Fault) -> Self {
-        Candidate { body: None, metric: None, reading: Err(fault.outcome()), evidence: Evidence::Fault(fault) }
+/// The compiled `[input]` table.
+#[derive(Clone, Debug)]
+pub struct Input {
+    pub rules: InputRules,
+    format: Format,
+    decoder: Decoder,
+}
+
+impl Input {
+    pub(crate) fn compile(section: &InputSection, errors: &mut Errors) -> Option<Self> {
+        let format = section.format;
+        let json = json::Json::compile(&section.json_keys(), format == Format::Json, errors);
+        let senml = senml::Senml::compile(section.senml.as_ref(), format == Format::Senml, errors);
+        let rules = compile::compile(section, errors)?;
+        let decoder = match format {
+            Format::Json => Decoder::Json(json?),
+            Format::Senml => Decoder::Senml(senml?),
+            Format::Influx => Decoder::Influx(influx::Influx),
+        };
+        Some(Self { rules, format, decoder })
+    }
+
+    pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
+        with_decoder!(self, |decoder| decoder.fingerprint(canonical));
+        canonical.input(&self.rules, self.format.profile());
+    }
+
+    pub(crate) fn takes_arrays(&self) -> bool {
+        with_decoder!(self, |decoder| decoder.takes_arrays())
+    }
+
+    /// The name of each configured value, and the time after which a window must start to count that value.
+    pub(crate) fn value_start_times(&mut self) -> Vec<(&str, &mut i64)> {
+        self.rules.values.iter_mut().map(|value| (value.name.as_str(), &mut value.numbers.since_ms)).collect()
     }
 }
 
-/// Reads records; keeps nothing but room that is used again.
+impl Candidate<'_> {
+    /// The likely cause of a rejection and its fix, for `hotspare try --explain`.
+    pub(crate) fn hint(&self, input: &Input, value: Option<&[u8]>) -> Option<String> {
+        match value? {
+            [0, b'{' | b'[', ..] => Some(json::UTF16_HINT.to_owned()),
+            value => with_decoder!(input, |decoder| decoder.hint(self, value)),
+        }
+    }
+}
+
+/// Decodes records. Holds only buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
-    json: json::Scratch,
+    json: document::Scratch,
     senml: senml::Scratch,
     influx: influx::Scratch,
 }
 
 impl Reader {
-    /// Gives each of the record's candidates, at least one, in order.
-    pub(crate) fn read(&mut self, rules: &InputRules, record: &InputRecord<'_>, mut each: impl FnMut(Candidate<'_>)) {
-        let Some(value) = record.value else {
-            return each(Candidate::whole_record(Fault::Null));
+    /// Emits the candidates of a record in order. Every record has at least one.
+    pub(crate) fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
+        let rules = &input.rules;
+        let result = match (record.value, &input.decoder) {
+            (None, _) => Err(Fault::Null),
+            (Some([0, ..]), _) => Err(Fault::Framing),
+            (Some(value), Decoder::Json(json)) => json.read(&mut self.json, rules, record, value, &mut visit),
+            (Some(value), Decoder::Senml(senml)) => senml.read(&mut self.senml, rules, record, value, &mut visit),
+            (Some(value), Decoder::Influx(influx)) => influx.read(&mut self.influx, rules, record, value, &mut visit),
         };
-        if let Err(fault) = self.read_value(rules, record, value, &mut each) {
-            each(Candidate::whole_record(fault));
-        }
-    }
-
-    /// An error means that the whole record is one rejection; no candidate was given then.
-    fn read_value(
-        &mut self,
-        rules: &InputRules,
-        record: &InputRecord<'_>,
-        value: &[u8],
-        each: &mut impl FnMut(Candidate<'_>),
-    ) -> Result<(), Fault> {
-        if value.first() == Some(&0) {
-            return Err(Fault::Framing);
-        }
-        match &rules.format {
-            FormatRules::Json { is_many, decode, records, values } => {
-                let (decode, records) = (decode.as_ref(), records.as_ref());
-                let json = JsonRules { is_many: *is_many, decode, records, values };
-                json_records::read(&mut self.json, (rules, json), record, value, each)
-            }
-            FormatRules::Senml { split, values } => {
-                senml::read(&mut self.senml, (rules, SenmlRules { split, values }), record, value, each)
-            }
-            FormatRules::Influx { values } => influx::read(&mut self.influx, (rules, values), record, value, each),
+        if let Err(fault) = result {
+            visit(Candidate::whole_record(fault));
         }
     }
 }

@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn scale_and_offset_are_decimal() {
         use super::scaled;
-        for (value, scale, offset, wanted) in [
+        for (value, scale, offset, expected) in [
             (3.0, 0.1, 0.0, 0.3),
             (215.0, 0.1, -40.0, -18.5),
             (1e-7, 1e3, 0.1, 0.1001),
@@ -194,7 +194,7 @@ mod tests {
             (5e-324, 0.4, 0.0, 0.0),
             (1e308, 1.0, 1e-300, 1e308),
         ] {
-            assert_eq!(scaled(value, scale, offset), Some(wanted), "{value} {scale} {offset}");
+            assert_eq!(scaled(value, scale, offset), Some(expected), "{value} {scale} {offset}");
         }
         assert_eq!(scaled(1e300, 1e10, 0.0), None);
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn doubles_are_the_nearest_ones_however_long_the_text_is() {
         let zeros = "0".repeat(1_000_000);
-        for (text, wanted) in [
+        for (text, expected) in [
             ("9007199254740993".to_owned(), 9_007_199_254_740_992.0),
             (format!("9007199254740993.{}1", "0".repeat(900)), 9_007_199_254_740_994.0),
             (format!("0.{zeros}15e1000001"), 1.5),
@@ -230,14 +230,14 @@ mod tests {
             ("2.4703282292062327208e-324".to_owned(), 0.0),
             ("2.4703282292062327209e-324".to_owned(), 5e-324),
         ] {
-            assert_eq!(to_double(&text), Some(wanted), "{}", &text[..text.len().min(40)]);
+            assert_eq!(to_double(&text), Some(expected), "{}", &text[..text.len().min(40)]);
         }
         assert_eq!(to_double("-0.0").map(f64::to_bits), Some(0));
     }
 
     #[test]
     fn shifted_numbers_are_floored() {
-        for (text, shift, wanted) in [
+        for (text, shift, expected) in [
             ("1577898000.3", 3, Some(1_577_898_000_300)),
             ("1.0009", 3, Some(1000)),
             ("-1.0009", 3, Some(-1001)),
@@ -249,7 +249,7 @@ mod tests {
             ("17e29", 0, None),
             ("17e28", 0, Some(170_000_000_000_000_000_000_000_000_000)),
         ] {
-            assert_eq!(floor_shifted(text, shift), wanted, "{text}");
+            assert_eq!(floor_shifted(text, shift), expected, "{text}");
         }
     }
 
@@ -257,8 +257,8 @@ mod tests {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn doubles_are_those_of_the_standard_library(text in "[+-]?[0-9]{1,9}(\\.[0-9]{0,9})?(e-?[0-9])?") {
-            let wanted = text.parse::<f64>().expect("number text") + 0.0;
-            prop_assert_eq!(to_double(&text).map(f64::to_bits), Some(wanted.to_bits()));
+            let expected = text.parse::<f64>().expect("number text") + 0.0;
+            prop_assert_eq!(to_double(&text).map(f64::to_bits), Some(expected.to_bits()));
         }
     }
 }

@@ -1,11 +1,14 @@
 //! The outcomes of candidates. Each candidate has exactly one.
 
-use std::fmt;
+use strum::VariantArray;
 
 /// Why a candidate, or a whole record, is rejected.
 ///
 /// Progress records store the discriminants. Never change or reuse one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display, strum::IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "snake_case")]
 #[repr(u8)]
 pub enum Reason {
     /// The value starts with a zero byte, like the Schema Registry wire format.
@@ -47,54 +50,14 @@ pub enum Reason {
 }
 
 impl Reason {
-    pub const COUNT: usize = 19;
+    pub const COUNT: usize = Self::VARIANTS.len();
 
     /// All reasons, ordered by code.
-    pub const ALL: [Reason; Reason::COUNT] = [
-        Reason::SchemaRegistryFraming,
-        Reason::BadJson,
-        Reason::BadSenml,
-        Reason::BadInflux,
-        Reason::NoRecords,
-        Reason::TooManyReadings,
-        Reason::NoDevice,
-        Reason::BadDevice,
-        Reason::DeviceTooLong,
-        Reason::MetricTooLong,
-        Reason::NoTime,
-        Reason::NoZone,
-        Reason::BadTime,
-        Reason::BeforeMinTime,
-        Reason::Future,
-        Reason::NoValue,
-        Reason::NotNumeric,
-        Reason::NotFinite,
-        Reason::InternalError,
-    ];
+    pub const ALL: [Reason; Reason::COUNT] = *Self::VARIANTS.first_chunk().unwrap();
 
     /// The name in counters, metrics and dead letters.
     pub fn name(self) -> &'static str {
-        match self {
-            Reason::SchemaRegistryFraming => "schema_registry_framing",
-            Reason::BadJson => "bad_json",
-            Reason::BadSenml => "bad_senml",
-            Reason::BadInflux => "bad_influx",
-            Reason::NoRecords => "no_records",
-            Reason::TooManyReadings => "too_many_readings",
-            Reason::NoDevice => "no_device",
-            Reason::BadDevice => "bad_device",
-            Reason::DeviceTooLong => "device_too_long",
-            Reason::MetricTooLong => "metric_too_long",
-            Reason::NoTime => "no_time",
-            Reason::NoZone => "no_zone",
-            Reason::BadTime => "bad_time",
-            Reason::BeforeMinTime => "before_min_time",
-            Reason::Future => "future",
-            Reason::NoValue => "no_value",
-            Reason::NotNumeric => "not_numeric",
-            Reason::NotFinite => "not_finite",
-            Reason::InternalError => "internal_error",
-        }
+        self.into()
     }
 
     /// The code that progress records store.
@@ -105,12 +68,6 @@ impl Reason {
     /// `None` if this version does not know the code.
     pub fn from_code(code: u8) -> Option<Self> {
         Self::ALL.get(usize::from(code)).copied()
-    }
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }
 

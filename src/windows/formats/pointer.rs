@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::checks::Errors;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pointer {
     text: String,
@@ -41,6 +43,24 @@ impl Token {
         let is_index = name == "0" || (!name.starts_with('0') && name.bytes().all(|byte| byte.is_ascii_digit()));
         let index = if is_index { name.parse().ok() } else { None };
         Self { name, index }
+    }
+}
+
+impl Errors {
+    pub(crate) fn pointer(&mut self, key: &str, text: &str) -> Option<Pointer> {
+        let pointer = Pointer::parse(text);
+        if pointer.is_none() {
+            self.add(key, format!("pointer {text:?} must be empty or begin with \"/\""));
+        }
+        pointer
+    }
+
+    /// `None` after an error, `Some(None)` if the setting is absent.
+    pub(crate) fn optional_pointer(&mut self, key: &str, text: Option<&str>) -> Option<Option<Pointer>> {
+        match text {
+            None => Some(None),
+            Some(text) => self.pointer(key, text).map(Some),
+        }
     }
 }
 

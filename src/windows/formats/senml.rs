@@ -2,13 +2,21 @@
 
 use std::borrow::Cow;
 
+use serde::{Deserialize, Serialize};
+
 use super::body::{BodyContext, BodyFields, RawValue};
-use super::evidence::{Fault, Metric, SourceDescription, Sources, ValueLocation};
+use super::document::{self, Document, NodeId};
+use super::evidence::{Candidate, Fault, Metric, Position, SourceDescription, Sources, ValueLocation};
+use super::format::{InputFormat, Layout, Profile};
 use super::identity::BodyIdentity;
-use super::json::{self, BadJson, Content, Document, NodeId};
-use super::json_records::JsonBody;
-use super::{Candidate, InputRecord, Reason, explain, instant, number, source};
-use crate::settings::{InputRules, NumberRules, Source, Split, TimeSource, ValueRules};
+use super::json::{self, JsonBody};
+use super::outcome::Reason;
+use super::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
+use super::tables::TimeUnit;
+use super::value::Content;
+use super::{InputRecord, explain, number, source, timestamp};
+use crate::checks::Errors;
+use crate::fingerprint::Canonical;
 
 /// If `bt + t` is below 2^28 seconds, it is relative to the Kafka timestamp.
 const RELATIVE_BELOW_NS: i128 = (1 << 28) * 1_000_000_000;
@@ -22,16 +30,113 @@ const UNNAMED: &str = "value";
 /// The entry buffer shrinks to this size between packs.
 const KEPT_ENTRIES_MAX: usize = 16_384;
 
+pub(super) const PROFILE: Profile = Profile {
+    device_pointer: "",
+    time_pointer: "",
+    time_unit: TimeUnit::Auto,
+    value_pointer: None,
+    has_optional_time: false,
+    layout: Layout::BuiltIn,
+};
+
+/// `[input.senml]`: how names are split into device and metric.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct SenmlSection {
+    /// `base` uses the base name as the device. Any other string is a separator: the full name is split at its last
+    /// occurrence.
+    pub split: String,
+}
+
+impl Default for SenmlSection {
+    fn default() -> Self {
+        Self { split: "base".to_owned() }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Senml {
+    split: Split,
+}
+
+/// How a SenML name is split into device and metric.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Split {
+    /// The base name is the device.
+    Base,
+    /// Split the full name at the last occurrence of this separator.
+    Last(String),
+}
+
+impl Senml {
+    /// If another format is selected, rejects `[input.senml]` and returns `None`.
+    pub(super) fn compile(section: Option<&SenmlSection>, is_selected: bool, errors: &mut Errors) -> Option<Self> {
+        match section.map_or("base", |section| section.split.as_str()) {
+            _ if !is_selected => errors.out_of_place("input.senml", section.is_some(), "format = \"senml\""),
+            "" => errors.add("input.senml.split", "is empty; write \"base\", or the separator before the metric name"),
+            "base" => return Some(Self { split: Split::Base }),
+            separator => return Some(Self { split: Split::Last(separator.to_owned()) }),
+        }
+        None
+    }
+}
+
+impl InputFormat for Senml {
+    type Scratch = Scratch;
+
+    fn read(
+        &self,
+        scratch: &mut Scratch,
+        rules: &InputRules,
+        record: &InputRecord<'_>,
+        value: &[u8],
+        visit: &mut impl FnMut(Candidate<'_>),
+    ) -> Result<(), Fault> {
+        let (document, entries) = scratch.parse(value)?;
+        let pack = Pack { rules, split: &self.split, record, document: &document };
+        if entries.len() > rules.readings_max {
+            let candidates = entries.iter().filter(|entry| pack.select(entry).is_some()).count();
+            if candidates > rules.readings_max {
+                return Err(Fault::TooMany { candidates });
+            }
+        }
+        let mut is_empty = true;
+        for (index, entry) in (0..).zip(entries) {
+            if let Some(selected) = pack.select(entry) {
+                is_empty = false;
+                pack.emit(index, entry, &selected, visit);
+            }
+        }
+        if is_empty { Err(Fault::Empty) } else { Ok(()) }
+    }
+
+    fn fingerprint(&self, canonical: &mut Canonical) {
+        canonical.text("input.format", "senml");
+        if let Split::Last(separator) = &self.split {
+            canonical.text("input.senml.split", separator);
+        }
+    }
+
+    fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String> {
+        json::syntax_hint(candidate, value).map(str::to_owned)
+    }
+
+    fn takes_arrays(&self) -> bool {
+        true
+    }
+}
+
 /// Buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
-    json: json::Scratch,
+    json: document::Scratch,
     entries: Vec<Entry>,
 }
 
 /// Which field holds the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Field {
+enum Field {
     Number,
     Boolean,
     Text,
@@ -49,12 +154,12 @@ impl Field {
 
 /// One record of a pack: the nodes of its own fields and of the base fields that apply to it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Entry {
-    pub(super) place: NodeId,
+struct Entry {
+    node_id: NodeId,
     base: Base,
     name: Option<NodeId>,
     time: Option<NodeId>,
-    pub(super) value: Option<(Field, NodeId)>,
+    value: Option<(Field, NodeId)>,
 }
 
 /// A base field applies to its own record and all later ones, until it is set again.
@@ -65,66 +170,28 @@ struct Base {
     value: Option<NodeId>,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct SenmlRules<'r> {
-    pub(super) split: &'r Split,
-    pub(super) values: &'r [ValueRules<String>],
-}
-
 /// A validated pack with its Kafka record and settings.
 #[derive(Clone, Copy)]
-pub(super) struct Pack<'a, 'd> {
-    pub(super) rules: &'a InputRules,
-    pub(super) senml: SenmlRules<'a>,
-    pub(super) record: &'a InputRecord<'d>,
-    pub(super) document: &'a Document<'d>,
-}
-
-pub(super) fn read(
-    scratch: &mut Scratch,
-    (rules, senml): (&InputRules, SenmlRules<'_>),
-    record: &InputRecord<'_>,
-    value: &[u8],
-    each: &mut impl FnMut(Candidate<'_>),
-) -> Result<(), Fault> {
-    let (document, entries) = scratch.parse(value).map_err(Fault::Senml)?;
-    let pack = Pack { rules, senml, record, document: &document };
-    if entries.len() > rules.readings_max {
-        let candidates = entries.iter().filter(|entry| pack.select(entry).is_some()).count();
-        if candidates > rules.readings_max {
-            return Err(Fault::TooMany { candidates });
-        }
-    }
-    let mut is_empty = true;
-    for (index, entry) in (0..).zip(entries) {
-        if let Some(selected) = pack.select(entry) {
-            is_empty = false;
-            pack.emit(index, entry, &selected, each);
-        }
-    }
-    if is_empty { Err(Fault::Empty) } else { Ok(()) }
-}
-
-/// Why a record's value is no pack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BadSenml {
-    Json(BadJson),
-    NoArray,
-    /// The record of the pack at this position.
-    Entry(usize, &'static str),
+struct Pack<'a, 'd> {
+    rules: &'a InputRules,
+    split: &'a Split,
+    record: &'a InputRecord<'d>,
+    document: &'a Document<'d>,
 }
 
 impl Scratch {
-    pub(super) fn parse<'d>(&'d mut self, value: &'d [u8]) -> Result<(Document<'d>, &'d [Entry]), BadSenml> {
+    fn parse<'d>(&'d mut self, value: &'d [u8]) -> Result<(Document<'d>, &'d [Entry]), Fault> {
+        let malformed = |message, at| Fault::Malformed { reason: Reason::BadSenml, message, at };
         self.entries.clear();
         self.entries.shrink_to(KEPT_ENTRIES_MAX);
-        let document = self.json.parse(value, None).map_err(BadSenml::Json)?;
+        let document = self.json.parse(value, None).map_err(|bad| malformed(json::INVALID, Position::Byte(bad.at)))?;
         if !document.is_array(NodeId::ROOT) {
-            return Err(BadSenml::NoArray);
+            return Err(malformed("the value is not a JSON array", Position::Whole));
         }
         let mut base = Base::default();
-        for (index, place) in document.elements(NodeId::ROOT).enumerate() {
-            let entry = Entry::read(&document, place, &mut base).map_err(|message| BadSenml::Entry(index, message))?;
+        for (index, node_id) in document.elements(NodeId::ROOT).enumerate() {
+            let entry = Entry::read(&document, node_id, &mut base)
+                .map_err(|message| malformed(message, Position::Element(index)))?;
             self.entries.push(entry);
         }
         Ok((document, &self.entries))
@@ -132,13 +199,13 @@ impl Scratch {
 }
 
 impl Entry {
-    fn read(document: &Document<'_>, place: NodeId, base: &mut Base) -> Result<Self, &'static str> {
-        if !document.is_object(place) {
-            return Err("is no object");
+    fn read(document: &Document<'_>, node_id: NodeId, base: &mut Base) -> Result<Self, &'static str> {
+        if !document.is_object(node_id) {
+            return Err("expected an object");
         }
         let [mut base_name, mut base_time, mut base_value, mut version] = [None; 4];
         let [mut name, mut time, mut number, mut boolean, mut text] = [None; 5];
-        for (member, value) in document.members(place) {
+        for (member, value) in document.members(node_id) {
             match &*member {
                 "bn" => base_name = Some(value),
                 "bt" => base_time = Some(value),
@@ -149,63 +216,66 @@ impl Entry {
                 "v" => number = Some(value),
                 "vb" => boolean = Some(value),
                 "vs" => text = Some(value),
-                other if other.ends_with('_') => return Err("has a field that must be understood: its name ends in _"),
+                other if other.ends_with('_') => return Err("unsupported must-understand field (name ends in _)"),
                 _ => {}
             }
         }
-        let is_text =
-            |place: Option<NodeId>| place.is_none_or(|place| matches!(document.content(place), Content::Text(_)));
-        let is_number =
-            |place: Option<NodeId>| place.is_none_or(|place| matches!(document.content(place), Content::Number(_)));
+        let is_text = |node_id: Option<NodeId>| {
+            node_id.is_none_or(|node_id| matches!(document.content(node_id), Content::Text(_)))
+        };
+        let is_number = |node_id: Option<NodeId>| {
+            node_id.is_none_or(|node_id| matches!(document.content(node_id), Content::Number(_)))
+        };
         if !is_text(base_name) || !is_text(name) {
-            return Err("has a bn or n that is no text");
+            return Err("bn or n is not a string");
         }
         if ![base_time, time, base_value, version].into_iter().all(is_number) {
-            return Err("has a bt, t, bv or bver that is no number");
+            return Err("bt, t, bv or bver is not a number");
         }
         if to_double(document, version).is_some_and(|version| version > VERSION_MAX) {
-            return Err("is of a version (bver) above 10");
+            return Err("unsupported version (bver above 10)");
         }
         *base = Base { name: base_name.or(base.name), time: base_time.or(base.time), value: base_value.or(base.value) };
         let value = number
-            .map(|place| (Field::Number, place))
-            .or(boolean.map(|place| (Field::Boolean, place)))
-            .or(text.map(|place| (Field::Text, place)));
-        Ok(Self { place, base: *base, name, time, value })
+            .map(|node_id| (Field::Number, node_id))
+            .or(boolean.map(|node_id| (Field::Boolean, node_id)))
+            .or(text.map(|node_id| (Field::Text, node_id)));
+        Ok(Self { node_id, base: *base, name, time, value })
     }
 }
 
 /// The device, metric and value of a SenML record that yields a candidate.
-pub(super) struct Selection<'a, 'd> {
+struct Selection<'a, 'd> {
     /// The device according to `bn` and `n`.
     device: Cow<'d, str>,
     metric: Cow<'a, str>,
-    pub(super) is_named: bool,
-    pub(super) numbers: &'a NumberRules,
+    is_named: bool,
+    numbers: &'a NumberRules,
     field: Field,
     value: NodeId,
 }
 
 impl<'a, 'd: 'a> Pack<'a, 'd> {
     /// `None` if the record has no value or the settings do not select it.
-    pub(super) fn select(&self, entry: &Entry) -> Option<Selection<'a, 'd>> {
+    fn select(&self, entry: &Entry) -> Option<Selection<'a, 'd>> {
         let (field, value) = entry.value?;
         let (device, metric) = self.names(entry);
         let metric = if metric.is_empty() { Cow::Borrowed(UNNAMED) } else { metric };
-        if self.senml.values.is_empty() {
+        if self.rules.values.is_empty() {
             let numbers = &self.rules.other_values;
             let is_read = field == Field::Number || (field == Field::Boolean && numbers.booleans);
             return is_read.then_some(Selection { device, metric, is_named: false, numbers, field, value });
         }
-        let rule = self.senml.values.iter().find(|rule| rule.place == metric)?;
+        let selects = |rule: &&ValueRules| matches!(&rule.selector, Selector::Metric(name) if *name == metric);
+        let rule = self.rules.values.iter().find(selects)?;
         let metric = Cow::Borrowed(rule.name.as_str());
         Some(Selection { device, metric, is_named: true, numbers: &rule.numbers, field, value })
     }
 
     /// Splits `bn` and `n` into device and metric. The metric may be empty.
-    pub(super) fn names(&self, entry: &Entry) -> (Cow<'d, str>, Cow<'d, str>) {
+    fn names(&self, entry: &Entry) -> (Cow<'d, str>, Cow<'d, str>) {
         let (base, name) = (self.text(entry.base.name), self.text(entry.name));
-        match self.senml.split {
+        match self.split {
             Split::Base if base.is_empty() => (name, Cow::Borrowed("")),
             Split::Base => {
                 let end = base.strip_suffix(SEPARATORS).map_or(base.len(), str::len);
@@ -225,28 +295,28 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
         }
     }
 
-    fn text(&self, place: Option<NodeId>) -> Cow<'d, str> {
-        match place.map(|place| self.document.content(place)) {
+    fn text(&self, node_id: Option<NodeId>) -> Cow<'d, str> {
+        match node_id.map(|node_id| self.document.content(node_id)) {
             Some(Content::Text(text)) => text,
             _ => Cow::Borrowed(""),
         }
     }
 
-    fn emit(&self, index: u32, entry: &Entry, selected: &Selection<'a, 'd>, each: &mut impl FnMut(Candidate<'_>)) {
+    fn emit(&self, index: u32, entry: &Entry, selected: &Selection<'a, 'd>, visit: &mut impl FnMut(Candidate<'_>)) {
         let name = &*selected.metric;
         let base = if selected.field == Field::Number { to_double(self.document, entry.base.value) } else { None };
         let written = RawValue {
             metric: if selected.is_named { Metric::Named(name) } else { Metric::of_data(self.rules, name) },
-            place: ValueLocation::Field(selected.field.name()),
+            location: ValueLocation::Field(selected.field.name()),
             content: &self.document.content(selected.value),
             numbers: selected.numbers,
             base: base.unwrap_or(0.0),
         };
         let of = EntryContext { pack: self, entry, selected };
-        of.shared(index).emit(&written, each);
+        of.shared(index).emit(&written, visit);
     }
 
-    fn written_time(&self, entry: &Entry) -> Result<i64, Reason> {
+    fn raw_time(&self, entry: &Entry) -> Result<i64, Reason> {
         match &self.rules.time.source {
             TimeSource::Record => source::record_time(self.record),
             TimeSource::From(_) => self.own_time(entry),
@@ -254,7 +324,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
     }
 
     fn own_time(&self, entry: &Entry) -> Result<i64, Reason> {
-        let nanoseconds = |place: Option<NodeId>| match place.map(|place| self.document.content(place)) {
+        let nanoseconds = |node_id: Option<NodeId>| match node_id.map(|node_id| self.document.content(node_id)) {
             Some(Content::Number(written)) => number::floor_shifted(written, 9).ok_or(Reason::BadTime),
             _ => Ok(0),
         };
@@ -266,7 +336,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
             time_ns += i128::from(self.record.timestamp_ms) * NS_PER_MS;
         }
         let time_ms = i64::try_from(time_ns.div_euclid(NS_PER_MS)).map_err(|_| Reason::BadTime)?;
-        instant::in_range(time_ms).map_err(|_| Reason::BadTime)
+        timestamp::in_range(time_ms).map_err(|_| Reason::BadTime)
     }
 }
 
@@ -279,7 +349,7 @@ struct EntryContext<'p, 'a, 'd> {
 
 impl<'d> EntryContext<'_, '_, 'd> {
     fn body(&self) -> JsonBody<'_, 'd> {
-        JsonBody { document: self.pack.document, place: self.entry.place }
+        JsonBody { document: self.pack.document, node_id: self.entry.node_id }
     }
 
     fn shared(&self, index: u32) -> BodyFields<'_, 'd> {
@@ -289,11 +359,11 @@ impl<'d> EntryContext<'_, '_, 'd> {
             _ => source::device(rules, record, &self.body()),
         };
         let time_ms =
-            self.pack.written_time(self.entry).and_then(|time_ms| source::apply_time_limits(rules, record, time_ms));
+            self.pack.raw_time(self.entry).and_then(|time_ms| source::apply_time_limits(rules, record, time_ms));
         let identity = BodyIdentity::of(rules.dedup.as_ref(), record, index, &self.body());
         let labels = source::labels(rules, record, &self.body());
-        let left_out_by = source::left_out_by(rules, record, &self.body());
-        BodyFields { index, device, time_ms, identity, labels, left_out_by, sources: self }
+        let excluded_by = source::excluded_by(rules, record, &self.body());
+        BodyFields { index, device, time_ms, identity, labels, excluded_by, sources: self }
     }
 }
 
@@ -326,21 +396,21 @@ impl Sources for EntryContext<'_, '_, '_> {
         if matches!(self.pack.rules.time.source, TimeSource::Record) {
             return explain::describe_record_time(self.pack.record);
         }
-        let written = |place: Option<NodeId>| match place.map(|place| self.pack.document.content(place)) {
+        let written = |node_id: Option<NodeId>| match node_id.map(|node_id| self.pack.document.content(node_id)) {
             Some(Content::Number(written)) => written,
             _ => "0",
         };
         let what = format!("{} + {}", written(self.entry.base.time), written(self.entry.time));
-        SourceDescription { what, place: "bt + t".to_owned() }
+        SourceDescription { what, location: "bt + t".to_owned() }
     }
 
-    fn written_time(&self) -> Result<i64, Reason> {
-        self.pack.written_time(self.entry)
+    fn raw_time(&self) -> Result<i64, Reason> {
+        self.pack.raw_time(self.entry)
     }
 }
 
-fn to_double(document: &Document<'_>, place: Option<NodeId>) -> Option<f64> {
-    match document.content(place?) {
+fn to_double(document: &Document<'_>, node_id: Option<NodeId>) -> Option<f64> {
+    match document.content(node_id?) {
         Content::Number(written) => number::to_double(written),
         _ => None,
     }
@@ -363,7 +433,7 @@ mod tests {
 
     #[test]
     fn names_are_cut_as_configured() {
-        for (config, pack, wanted) in [
+        for (config, pack, expected) in [
             (BASE, r#"[{"bn":"a:-","n":"t","v":1}]"#, "0 a: t 1704067200000 1"),
             (BASE, r#"[{"bn":"a","n":"","v":1}]"#, "0 a value 1704067200000 1"),
             (BASE, r#"[{"bn":"-","n":"t","v":1}]"#, "0 t no_device"),
@@ -373,7 +443,7 @@ mod tests {
             (LAST, r#"[{"bn":"a:","n":"t","v":1}]"#, "0 a:t value 1704067200000 1"),
             (LAST, r#"[{"bn":"\u0061::","n":"é","v":1}]"#, "0 a é 1704067200000 1"),
         ] {
-            assert_eq!(outcomes(config, pack.as_bytes()).join("; "), wanted, "{pack}");
+            assert_eq!(outcomes(config, pack.as_bytes()).join("; "), expected, "{pack}");
         }
     }
 
@@ -381,13 +451,13 @@ mod tests {
     fn base_fields_hold_from_their_record_on() {
         let pack = r#"[{"n":"a","v":1},{"bn":"d/","bt":1704067200.5,"bv":10,"n":"a","v":1},{"n":"b","t":-0.0004,"v":-2.5},
             {"bv":0,"n":"c","vs":"x"},{"bn":"","n":"e","v":3,"v":4,"vb":true}]"#;
-        let wanted = [
+        let expected = [
             "0 a value 1704067200000 1",
             "1 d a 1704067200500 11",
             "2 d b 1704067200499 7.5",
             "4 e value 1704067200500 4",
         ];
-        assert_eq!(outcomes(BASE, pack.as_bytes()), wanted);
+        assert_eq!(outcomes(BASE, pack.as_bytes()), expected);
     }
 
     #[test]

@@ -2,12 +2,28 @@
 
 use std::borrow::Cow;
 
-use super::body::Body;
-use super::instant::{self, TimeError};
-use super::json::{Content, NodeId, Scratch};
-use super::value::trim;
-use super::{InputRecord, Reason, number};
-use crate::settings::{Encoding, InputRules, Literal, Source, TimeSource};
+use super::document::{NodeId, Scratch};
+use super::outcome::Reason;
+use super::pointer::Pointer;
+use super::rules::{InputRules, Source, TimeSource};
+use super::tables::{Encoding, Literal};
+use super::timestamp::{self, TimeError};
+use super::value::{Content, trim};
+use super::{InputRecord, number};
+
+/// The part of a record that holds one device, one time and their values: a JSON object, a SenML record or a line.
+pub(super) trait Body<'d> {
+    /// Resolves the pointer relative to the body.
+    fn get(&self, pointer: &Pointer) -> Option<Content<'d>>;
+
+    /// Resolves the pointer relative to the whole document.
+    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>>;
+
+    /// The members of the object at the pointer. If a name repeats, the last member wins.
+    fn members(&self, _pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
+        Vec::new()
+    }
+}
 
 /// The data found at a [`Source`].
 pub(super) enum SourceValue<'d> {
@@ -24,7 +40,7 @@ pub(super) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Bo
         Source::Document(pointer) => of_content(body.get_in_document(pointer)),
         Source::Key => record.key.map_or(SourceValue::Nothing, SourceValue::Bytes),
         Source::Header(name) => record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
-        Source::Pack => SourceValue::Nothing, // senml.rs reads it itself
+        Source::Pack => SourceValue::Nothing, // the format reads these fields itself
     }
 }
 
@@ -40,9 +56,9 @@ impl SourceValue<'_> {
     }
 
     /// Whether the value equals the literal in type and content.
-    fn is(&self, plain: &Literal) -> bool {
+    fn is(&self, literal: &Literal) -> bool {
         #[allow(clippy::float_cmp, reason = "SEMANTICS 3.7 asks for the same double")]
-        match (self, plain) {
+        match (self, literal) {
             (SourceValue::Bytes(bytes), Literal::Text(text)) => *bytes == text.as_bytes(),
             (SourceValue::Content(Content::Text(found)), Literal::Text(text)) => found == text,
             (SourceValue::Content(Content::Number(written)), Literal::Number(number)) => {
@@ -55,18 +71,18 @@ impl SourceValue<'_> {
 }
 
 /// The index of the first filter that excludes the body. SEMANTICS 3.7.
-pub(super) fn left_out_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Option<usize> {
+pub(super) fn excluded_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Option<usize> {
     rules.filters.iter().position(|filter| {
         let found = find(&filter.source, record, body);
-        filter.equals.iter().any(|plain| found.is(plain)) != filter.keeps
+        filter.equals.iter().any(|literal| found.is(literal)) != filter.keeps
     })
 }
 
 /// The label values, separated by 0xFF. A null label is empty. SEMANTICS 3.7.
 pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Vec<u8> {
     let mut labels = Vec::new();
-    for (place, source) in rules.labels.iter().enumerate() {
-        if place > 0 {
+    for (index, source) in rules.labels.iter().enumerate() {
+        if index > 0 {
             labels.push(0xFF);
         }
         let found = find(source, record, body);
@@ -147,15 +163,11 @@ pub(super) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result
 
 /// The event time of a body, after the limits are applied.
 pub(super) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
-    apply_time_limits(rules, record, written_time(rules, record, body)?)
+    apply_time_limits(rules, record, raw_time(rules, record, body)?)
 }
 
 /// The event time of a body, before the limits are applied.
-pub(super) fn written_time<'d>(
-    rules: &InputRules,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<i64, Reason> {
+pub(super) fn raw_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
     let TimeSource::From(source) = &rules.time.source else { return record_time(record) };
     match time_at(rules, find(source, record, body)) {
         Err(Reason::NoTime) if rules.time.record_time_if_absent => record_time(record),
@@ -190,7 +202,7 @@ pub(super) fn record_time(record: &InputRecord<'_>) -> Result<i64, Reason> {
     if record.timestamp_ms < 0 {
         return Err(Reason::NoTime);
     }
-    instant::in_range(record.timestamp_ms).map_err(reason_of)
+    timestamp::in_range(record.timestamp_ms).map_err(reason_of)
 }
 
 fn text_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
@@ -201,11 +213,11 @@ fn text_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
     if number::is_number_text(text) {
         return number_time(rules, text);
     }
-    instant::from_iso(text, rules.time.zone.as_ref()).map_err(reason_of)
+    timestamp::from_iso(text, rules.time.zone.as_ref()).map_err(reason_of)
 }
 
 fn number_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
-    instant::from_number(text, rules.time.unit).map_err(reason_of)
+    timestamp::from_number(text, rules.time.unit).map_err(reason_of)
 }
 
 fn reason_of(error: TimeError) -> Reason {

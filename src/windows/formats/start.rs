@@ -36,7 +36,7 @@ impl FromStr for InputStart {
             "earliest" => Ok(Self::Earliest),
             "latest" => Ok(Self::Latest),
             _ => text.parse().map(Self::At).map_err(|_| {
-                format!("\"{text}\" is no start: write earliest, latest, or a time with its zone such as 2026-03-01T00:00:00Z")
+                format!("\"{text}\" is invalid: write earliest, latest, or a time with an offset such as 2026-03-01T00:00:00Z")
             }),
         }
     }

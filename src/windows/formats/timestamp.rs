@@ -4,7 +4,7 @@ use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 use super::number;
-use crate::settings::TimeUnit;
+use super::tables::TimeUnit;
 
 /// 0001-01-01T00:00:00Z.
 pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
@@ -77,12 +77,12 @@ pub(crate) fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeE
     let (written, has_suffix) = without_brackets(text);
     let mut scanner = Scanner { rest: written.as_bytes() };
     let local = scanner.local().ok_or(TimeError::BadTime)?;
-    let place = scanner.zone_suffix().ok_or(TimeError::BadTime)?;
-    if has_suffix && matches!(place, ZoneSuffix::Local) {
+    let location = scanner.zone_suffix().ok_or(TimeError::BadTime)?;
+    if has_suffix && matches!(location, ZoneSuffix::Local) {
         return Err(TimeError::BadTime);
     }
     let local_ms = local.to_ms().ok_or(TimeError::BadTime)?;
-    match (place, zone) {
+    match (location, zone) {
         (ZoneSuffix::Offset { minutes }, _) => in_range(local_ms - minutes * 60_000),
         (ZoneSuffix::Local, Some(zone)) => in_range(local_ms - local.offset_ms(zone).ok_or(TimeError::BadTime)?),
         (ZoneSuffix::Local, None) => Err(TimeError::NoZone),
@@ -246,7 +246,7 @@ impl Scanner<'_> {
 #[cfg(test)]
 mod tests {
     use super::{TIME_MAX_MS, TIME_MIN_MS, TimeError, from_iso, from_number};
-    use crate::settings::TimeUnit;
+    use crate::formats::TimeUnit;
 
     const BASE: i64 = 1_704_067_200_000;
 

@@ -1,8 +1,22 @@
 //! Converts a decoded value to a finite double. SEMANTICS 3.4.
 
-use super::json::Content;
-use super::{Outcome, Reason, number};
-use crate::settings::NumberRules;
+use std::borrow::Cow;
+
+use super::number;
+use super::outcome::{Outcome, Reason};
+use super::rules::NumberRules;
+
+/// A decoded value of any input format.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Content<'d> {
+    Null,
+    Bool(bool),
+    /// The original digits.
+    Number(&'d str),
+    Text(Cow<'d, str>),
+    /// An array or object.
+    Container,
+}
 
 /// Trims spaces, tabs, CR and LF.
 pub(super) fn trim(text: &str) -> &str {

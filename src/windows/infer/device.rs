@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::field::{Field, Fields, TEXTS_MAX, has_word, last_token, normalized, parent, position, text_of, tokens};
-use super::json::{Body, Part, View};
 use super::sample::{Sample, SampleRecord};
+use super::structure::{Body, Part, View};
 use super::{names, time};
 use crate::settings::Encoding;
 
@@ -81,7 +81,7 @@ impl Device {
     /// Uses the whole path instead of one segment if other segments name the metric.
     pub(super) fn without_shared_segment(self) -> Self {
         let Some(segment) = self.segment.filter(|segment| segment.is_shared) else { return self };
-        let comment = format!("{}; piece {} is the same for several of them", self.comment, segment.index);
+        let comment = format!("{}; several paths share segment {}", self.comment, segment.index);
         Self { segment: None, comment, ..self }
     }
 
@@ -107,15 +107,15 @@ pub(super) fn of_json(view: &View<'_>) -> Device {
     if let Some(found) = first(0..GATEWAYS_FROM) {
         return with_model(view, with_name(&all, found));
     }
-    let carrier = first(GATEWAYS_FROM..UNSURE_FROM).map(of_candidate);
+    let gateway = first(GATEWAYS_FROM..UNSURE_FROM).map(of_candidate);
     let topic = first(UNSURE_FROM..UNSURE_FROM + 1);
     let others = || of_header(view.sample).or_else(|| of_key(view.sample));
     // One gateway may pass on the readings of many devices.
     let varies = |device: &Device| device.distinct > 1;
-    match (carrier, others()) {
-        (Some(carrier), Some(other)) if !varies(&carrier) && varies(&other) => other,
-        (Some(carrier), _) if !varies(&carrier) && topic.is_some_and(|topic| topic.field.texts.len() > 1) => {
-            topic.map_or(carrier, of_candidate)
+    match (gateway, others()) {
+        (Some(gateway), Some(other)) if !varies(&gateway) && varies(&other) => other,
+        (Some(gateway), _) if !varies(&gateway) && topic.is_some_and(|topic| topic.field.texts.len() > 1) => {
+            topic.map_or(gateway, of_candidate)
         }
         (Some(found), _) | (None, Some(found)) => found,
         (None, None) => {
@@ -127,16 +127,16 @@ pub(super) fn of_json(view: &View<'_>) -> Device {
 
 /// The fallback: a string field whose values repeat, as device names do.
 fn of_any_text(fields: &Fields) -> Option<Device> {
-    let is_again = |(pointer, field): &(&str, &Field)| {
+    let repeats = |(pointer, field): &(&str, &Field)| {
         let is_other = has_word("unit quality status state type level message text", &normalized(&last_token(pointer)));
         let is_text = field.numbers.is_empty() && field.booleans == 0 && field.present == fields.bodies;
         let is_between = field.texts.len() > 1 && field.texts.len() * 2 <= fields.bodies;
         let is_here = !field.is_in_array && !names::is_foreign(pointer) && !time::is_other_time(pointer, field);
         !is_other && is_text && is_between && is_here
     };
-    let found = fields.in_order().into_iter().filter(is_again);
+    let found = fields.in_order().into_iter().filter(repeats);
     let (pointer, field) = found.max_by_key(|(_, field)| field.texts.len())?;
-    let comment = format!("UNSURE: no name of a device, but {}", describe_distinct(field));
+    let comment = format!("UNSURE: the field name does not suggest a device, but {}", describe_distinct(field));
     Some(Device { distinct: field.texts.len(), ..Device::at("body", Some(pointer), comment) })
 }
 
@@ -149,7 +149,7 @@ pub(super) fn of_tags(sample: &Sample, tags: &Fields) -> Device {
 }
 
 fn unknown() -> Device {
-    let comment = "UNSURE: nothing in the sample looks like a device; write where it stands".to_owned();
+    let comment = "UNSURE: nothing in the sample looks like a device; set its location".to_owned();
     Device { is_found: false, ..Device::at("key", None, comment) }
 }
 
@@ -167,8 +167,8 @@ fn candidate_at<'f>(
 ) -> Option<DeviceCandidate<'f>> {
     let last = last_token(pointer);
     let name = normalized(&last);
-    let around = normalized(&last_token(parent(pointer)));
-    let is_of_device = has_word(DEVICE_OBJECTS, &around);
+    let parent_name = normalized(&last_token(parent(pointer)));
+    let is_of_device = has_word(DEVICE_OBJECTS, &parent_name);
     let rank = match name.as_str() {
         "id" | "uid" | "uuid" | "eui" | "serial" | "identifier" if is_of_device => 0,
         "name" | "displayname" if is_of_device => 1,
@@ -179,11 +179,11 @@ fn candidate_at<'f>(
     };
     let texts: usize = field.texts.values().sum();
     let is_unique = field.texts.len() == texts && texts >= UNIQUE_MIN && rank >= OTHER_ID;
-    let is_there = texts > 0 && field.present * 2 > fields.bodies && field.booleans == 0 && !field.is_in_array;
+    let is_present = texts > 0 && field.present * 2 > fields.bodies && field.booleans == 0 && !field.is_in_array;
     // A device id may be an integer, but never a fraction.
     let is_measured = field.numbers.iter().any(|number| number.fract() != 0.0);
     let is_part = || rank >= UNSURE_FROM && is_of_part(fields, parent(pointer));
-    let is_name = is_there && !is_unique && !is_measured && !names::is_foreign(pointer) && !is_part();
+    let is_name = is_present && !is_unique && !is_measured && !names::is_foreign(pointer) && !is_part();
     is_name.then_some(DeviceCandidate { from, pointer, field, rank, fields })
 }
 
@@ -200,9 +200,9 @@ fn is_of_part(fields: &Fields, object: &str) -> bool {
 
 /// A lower rank means higher confidence.
 fn rank_of(name: &str) -> Option<usize> {
-    let carrier = || position(GATEWAYS, name).map(|rank| rank + GATEWAYS_FROM);
+    let gateway = || position(GATEWAYS, name).map(|rank| rank + GATEWAYS_FROM);
     let message = || position(MESSAGES, name).map(|rank| rank + UNSURE_FROM);
-    position(DEVICES, name).or_else(carrier).or_else(message)
+    position(DEVICES, name).or_else(gateway).or_else(message)
 }
 
 fn of_candidate(named: &DeviceCandidate<'_>) -> Device {
@@ -256,14 +256,14 @@ fn with_model(view: &View<'_>, device: Device) -> Device {
     };
     let (ids, models) = (texts(pointer), texts(&model));
     let pairs: BTreeSet<_> = ids.iter().zip(&models).filter(|(id, _)| id.is_some()).collect();
-    let different: BTreeSet<_> = ids.iter().flatten().collect();
-    let is_whole = ids.iter().zip(&models).all(|(id, model)| id.is_none() || model.is_some());
-    let is_short = normalized(&last_token(pointer)) == "id" && different.iter().all(|id| id.parse::<u32>().is_ok());
-    if !is_whole || pairs.is_empty() || (pairs.len() == different.len() && !is_short) {
+    let distinct: BTreeSet<_> = ids.iter().flatten().collect();
+    let is_in_all = ids.iter().zip(&models).all(|(id, model)| id.is_none() || model.is_some());
+    let is_short = normalized(&last_token(pointer)) == "id" && distinct.iter().all(|id| id.parse::<u32>().is_ok());
+    if !is_in_all || pairs.is_empty() || (pairs.len() == distinct.len() && !is_short) {
         return device;
     }
     let comment =
-        format!("{} ids, {} with their models: an id is unique only with its model", different.len(), pairs.len());
+        format!("{} ids, {} with their models: an id is unique only with its model", distinct.len(), pairs.len());
     Device { pointers: vec![model, pointer.clone()], comment, ..device }
 }
 
@@ -272,12 +272,12 @@ fn of_header(sample: &Sample) -> Option<Device> {
     let names = sample.records.iter().flat_map(|record| &record.headers);
     let name = names.map(|(name, _)| name).find(|name| named(name))?;
     let texts: Vec<_> = sample.records.iter().filter_map(|record| header(record, name)).collect();
-    let different = texts.iter().collect::<BTreeSet<_>>().len();
-    let comment = format!("in {} of {} records, {different} different", texts.len(), sample.records.len());
+    let distinct = texts.iter().collect::<BTreeSet<_>>().len();
+    let comment = format!("in {} of {} records, {distinct} different", texts.len(), sample.records.len());
     // In a sample file, the AMQP type byte appears as U+FFFD or as its Latin-1 character.
     let is_amqp = texts.iter().any(|text| text.starts_with(['\u{a1}', '\u{fffd}', '\u{b1}']));
     let encoding = if is_amqp { Encoding::Amqp } else { encoding(texts.iter().map(|text| text.as_bytes())) };
-    Some(Device { encoding, distinct: different, ..Device::at(&format!("header:{name}"), None, comment) })
+    Some(Device { encoding, distinct: distinct, ..Device::at(&format!("header:{name}"), None, comment) })
 }
 
 fn header<'r>(record: &'r SampleRecord, name: &str) -> Option<&'r str> {
@@ -289,15 +289,15 @@ fn of_key(sample: &Sample) -> Option<Device> {
     let keys = || sample.records.iter().filter_map(|record| record.key.as_deref().filter(|key| !key.is_empty()));
     let encoding = encoding(keys());
     let keys: Vec<_> = keys().filter_map(|key| decoded(encoding, key)).collect();
-    let different: BTreeSet<_> = keys.iter().collect();
-    let is_unique = different.len() == keys.len() && keys.len() >= UNIQUE_MIN;
+    let distinct: BTreeSet<_> = keys.iter().collect();
+    let is_unique = distinct.len() == keys.len() && keys.len() >= UNIQUE_MIN;
     if keys.len() * 2 <= sample.records.len() || keys.iter().any(|key| key.starts_with('{')) {
         return None;
     }
     let texts: Vec<_> = keys.iter().map(String::as_str).collect();
     let segment = segment(&texts);
     let unsure = if is_unique { "UNSURE: no two are the same; " } else { "" };
-    let (first, count) = (keys.first()?, different.len());
+    let (first, count) = (keys.first()?, distinct.len());
     let kinds = if count == 1 { format!("all {first:?}") } else { format!("{count} different, such as {first:?}") };
     let comment = format!("{unsure}{} of {} records have a key; {kinds}", keys.len(), sample.records.len());
     Some(Device { encoding, segment, distinct: count, ..Device::at("key", None, comment) })
@@ -327,9 +327,9 @@ fn decoded(encoding: Encoding, key: &[u8]) -> Option<String> {
 /// `BEFORE_DEVICE`, then to the last segment with a digit.
 fn segment(texts: &[&str]) -> Option<Segment> {
     let count = |text: &str| text.split('/').count();
-    let most = texts.iter().map(|text| count(text)).max().unwrap_or(1);
-    let is_usual = |pieces: &usize| texts.iter().filter(|text| count(text) >= *pieces).count() * 2 >= texts.len();
-    let pieces = (1..=most).rev().find(is_usual).unwrap_or(1);
+    let highest = texts.iter().map(|text| count(text)).max().unwrap_or(1);
+    let is_usual = |segments: &usize| texts.iter().filter(|text| count(text) >= *segments).count() * 2 >= texts.len();
+    let segments = (1..=highest).rev().find(is_usual).unwrap_or(1);
     let at = |index: usize| {
         let texts = texts.iter().filter_map(move |text| text.split('/').nth(index));
         texts.filter(|text| !text.is_empty()).collect::<BTreeSet<_>>()
@@ -340,7 +340,7 @@ fn segment(texts: &[&str]) -> Option<Segment> {
     let number =
         |index: usize| at(index).iter().any(|text| text.contains(|it: char| it.is_ascii_digit())).then_some(index);
     let rank = |index: &usize| (!is_word(&at(*index)), at(*index).len(), follows(*index), number(*index));
-    let index = (0..pieces).rev().max_by_key(rank).filter(|_| pieces > 1)?;
+    let index = (0..segments).rev().max_by_key(rank).filter(|_| segments > 1)?;
     let with: BTreeSet<_> = texts.iter().filter(|text| count(text) > index).collect();
     let alike: BTreeSet<_> = with.iter().map(|text| (count(text), text.split('/').nth(index))).collect();
     Some(Segment { index, is_shared: alike.len() < with.len() })

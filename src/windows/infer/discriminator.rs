@@ -25,7 +25,7 @@ pub(super) struct Discriminator {
 
 pub(super) struct ComparedBody<'v> {
     /// The body or its document, whichever contains the device.
-    pub(super) place: &'v Value,
+    pub(super) holder: &'v Value,
     pub(super) body: &'v Value,
     /// Only bodies of the same group can clash. The group includes the time.
     pub(super) group: String,
@@ -44,11 +44,11 @@ pub(super) fn find(
     // Counts the clashes if the field `more` were part of the device.
     let clashes = |more: Option<&str>| {
         let mut groups: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
-        for ComparedBody { place, body, group: same } in bodies {
+        for ComparedBody { holder, body, group: same } in bodies {
             for value in values {
                 if let Some(number) = text(body, value) {
-                    let more = more.and_then(|more| text(place, more));
-                    groups.entry((text(place, device), same, more, *value)).or_default().insert(number);
+                    let more = more.and_then(|more| text(holder, more));
+                    groups.entry((text(holder, device), same, more, *value)).or_default().insert(number);
                 }
             }
         }
@@ -64,25 +64,32 @@ pub(super) fn find(
         is_other && is_label && field.texts.len() > 1 && field.texts.len() * 2 <= fields.bodies
     };
     let of = |(pointer, field): (&str, &Field)| {
-        let is_whole = field.texts.values().sum::<usize>() == fields.bodies;
+        let is_in_all = field.texts.values().sum::<usize>() == fields.bodies;
         Discriminator {
             pointer: pointer.to_owned(),
             clashes: all,
             remaining: clashes(Some(pointer)),
-            is_in_all_bodies: is_whole,
+            is_in_all_bodies: is_in_all,
         }
     };
-    let found = fields.in_order().into_iter().filter(is_text).map(of).filter(|apart| apart.remaining * 4 <= all);
-    let texts = |apart: &Discriminator| fields.by_pointer.get(&apart.pointer).map_or(0, |field| field.texts.len());
-    found.min_by_key(|apart| (!apart.is_in_all_bodies, apart.remaining, texts(apart)))
+    let found = fields
+        .in_order()
+        .into_iter()
+        .filter(is_text)
+        .map(of)
+        .filter(|discriminator| discriminator.remaining * 4 <= all);
+    let texts = |discriminator: &Discriminator| {
+        fields.by_pointer.get(&discriminator.pointer).map_or(0, |field| field.texts.len())
+    };
+    found.min_by_key(|discriminator| (!discriminator.is_in_all_bodies, discriminator.remaining, texts(discriminator)))
 }
 
 impl Discriminator {
     /// Adds the field to the device if every reading has it. Otherwise only adds a comment.
     pub(super) fn add_to(&self, device: Device) -> Device {
-        let Discriminator { pointer, clashes, remaining: left, is_in_all_bodies: is_whole } = self;
+        let Discriminator { pointer, clashes, remaining: left, is_in_all_bodies: is_in_all } = self;
         let why = format!("{}; {clashes} readings differ from others of the same device and time", device.comment);
-        if !is_whole {
+        if !is_in_all {
             let comment = format!("{why}; UNSURE: {pointer:?} tells them apart, but not all readings have it");
             return Device { comment, ..device };
         }

@@ -58,18 +58,18 @@ impl Field {
     /// The minimum and maximum, ignoring the numbers in `without`.
     pub(super) fn range(&self, without: &[f64]) -> Option<(f64, f64)> {
         let rest = || self.numbers.iter().copied().filter(|number| !without.contains(number));
-        let (least, greatest) = (rest().reduce(f64::min)?, rest().reduce(f64::max)?);
-        Some((least, greatest))
+        let (min, max) = (rest().reduce(f64::min)?, rest().reduce(f64::max)?);
+        Some((min, max))
     }
 
     /// Numbers known to mean "nothing was measured" that are far from all others.
     pub(super) fn sentinels(&self) -> Vec<f64> {
         let is_few = self.numbers.len() < COMMON_NUMBERS_MIN;
         let known = SENTINELS.into_iter().take(SENTINELS.len() - if is_few { COMMON_SENTINELS } else { 0 });
-        let there: Vec<_> = known.filter(|sentinel| self.numbers.contains(sentinel)).collect();
-        let Some((least, greatest)) = self.range(&there) else { return Vec::new() };
-        let span = (greatest - least).max(1.0);
-        there.into_iter().filter(|sentinel| *sentinel < least - span || *sentinel > greatest + span).collect()
+        let present: Vec<_> = known.filter(|sentinel| self.numbers.contains(sentinel)).collect();
+        let Some((min, max)) = self.range(&present) else { return Vec::new() };
+        let span = (max - min).max(1.0);
+        present.into_iter().filter(|sentinel| *sentinel < min - span || *sentinel > max + span).collect()
     }
 }
 

@@ -2,17 +2,17 @@
 
 use serde_json::Value;
 
-use super::apart::{self, ComparedBody};
+use super::discriminator::{self, ComparedBody};
 use super::field::Fields;
 use super::sample::Sample;
-use super::tables::TomlWriter;
+use super::writer::TomlWriter;
 use super::{device, time};
 use crate::settings::Format;
 
-pub(super) fn influx(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) -> String {
+pub(super) fn propose(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) -> String {
     let fields = Fields::of(lines);
-    let comment = format!("{} lines of line protocol, {bad} that are none", fields.bodies);
-    let mut tables = TomlWriter::new(topic, Format::Influx, &comment);
+    let comment = format!("{} lines of line protocol, {bad} malformed", fields.bodies);
+    let mut writer = TomlWriter::new(topic, Format::Influx, &comment);
     let tags = only(&fields, |pointer| pointer.starts_with("/tags/"));
     let mut device = device::of_tags(sample, &tags);
     let numeric = |pointer: &&str| fields.by_pointer.get(*pointer).is_some_and(super::field::Field::is_numeric);
@@ -20,21 +20,21 @@ pub(super) fn influx(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) 
     let values: Vec<_> = values.into_iter().filter(numeric).collect();
     // The measurement is part of the metric name, so different measurements never clash.
     let same = |line: &Value| format!("{:?} {:?}", line.get("timestamp"), line.get("name"));
-    let bodies: Vec<_> = lines.iter().map(|line| ComparedBody { place: line, body: line, group: same(line) }).collect();
+    let bodies: Vec<_> =
+        lines.iter().map(|line| ComparedBody { holder: line, body: line, group: same(line) }).collect();
     if device.from == "body"
-        && let Some(apart) = apart::find(&bodies, &tags, &device, &values)
+        && let Some(discriminator) = discriminator::find(&bodies, &tags, &device, &values)
     {
-        device = apart.add_to(device);
+        device = discriminator.add_to(device);
     }
-    tables.device(&device);
-    tables.time(&time::of_lines(fields.by_pointer.get("/timestamp"), fields.bodies), Format::Influx);
-    tables.note("");
-    tables.note("Without [[input.value]] every numeric field is read, as MEASUREMENT.FIELD. There are:");
+    writer.device(&device);
+    writer.time(&time::of_lines(fields.by_pointer.get("/timestamp"), fields.bodies), Format::Influx);
+    writer.note("");
+    writer.note("Without [[input.value]] every numeric field is read, as MEASUREMENT.FIELD. There are:");
     for (pointer, field) in fields.in_order() {
         let Some(name) = pointer.strip_prefix("/fields/").filter(|_| field.is_numeric()) else { continue };
         let sentinels = field.sentinels();
-        let range =
-            field.range(&sentinels).map_or(String::new(), |(least, greatest)| format!(", {least} to {greatest}"));
+        let range = field.range(&sentinels).map_or(String::new(), |(min, max)| format!(", {min} to {max}"));
         let suspect = if sentinels.is_empty() {
             String::new()
         } else {
@@ -42,9 +42,9 @@ pub(super) fn influx(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) 
                 "; UNSURE: {sentinels:?} is far from the others: write it into `missing` if it means nothing was measured"
             )
         };
-        tables.note(&format!("  {name}: in {} lines{range}{suspect}", field.numbers.len()));
+        writer.note(&format!("  {name}: in {} lines{range}{suspect}", field.numbers.len()));
     }
-    tables.0
+    writer.0
 }
 
 fn only(lines: &Fields, is_kept: impl Fn(&str) -> bool) -> Fields {

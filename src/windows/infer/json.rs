@@ -1,12 +1,12 @@
 //! Writes the proposal for JSON records.
 
-use super::apart::{self, ComparedBody};
 use super::device::{self, Device};
-use super::json::{Body, Decoding, Part, View};
+use super::discriminator::{self, ComparedBody};
 use super::quality;
-use super::tables::{TomlWriter, quoted};
+use super::structure::{Body, Decoding, Part, View};
 use super::time::{self, Time};
 use super::values::{self, Value, Values};
+use super::writer::{TomlWriter, quoted};
 use crate::settings::Format;
 
 /// The maximum number of excluded fields listed per reason.
@@ -31,43 +31,43 @@ pub(super) struct Proposal {
     pub(super) is_record_time: bool,
 }
 
-pub(super) fn json(topic: &str, records: RecordCounts, decoded: &Decoding, view: &View<'_>) -> Proposal {
+pub(super) fn propose(topic: &str, records: RecordCounts, decoded: &Decoding, view: &View<'_>) -> Proposal {
     let (device, time) = (device::of_json(view), time::of_json(view));
     let values = values::of(view, &device, &time);
     let device = disambiguate_device(view, device, &time, &values);
     let RecordCounts { records, json, many } = records;
-    let mut tables = TomlWriter::new(topic, Format::Json, &format!("{json} of {records} values are JSON"));
+    let mut writer = TomlWriter::new(topic, Format::Json, &format!("{json} of {records} values are JSON"));
     let documents = decoded.documents.len();
     if many > 0 {
-        tables.set("documents", "\"many\"", &format!("{many} of {records} values hold several documents"));
+        writer.set("documents", "\"many\"", &format!("{many} of {records} values hold several documents"));
     }
     if let Some(found) = &decoded.decode {
-        let what = if decoded.is_base64 { "a text that holds JSON in base64" } else { "a text that holds JSON" };
-        tables.set(
+        let what = if decoded.is_base64 { "a string that holds JSON in base64" } else { "a string that holds JSON" };
+        writer.set(
             "decode",
             &quoted(&found.pointer),
             &format!("{what} in {} of {documents} documents", found.documents),
         );
         if decoded.is_base64 {
-            tables.set("decode_base64", "true", "");
+            writer.set("decode_base64", "true", "");
         }
     }
     if let Some(found) = &view.records {
         let comment = format!("an array of objects in {} of {documents} documents", found.documents);
-        tables.set("records", &quoted(&found.pointer), &comment);
+        writer.set("records", &quoted(&found.pointer), &comment);
         let single = view.single_objects.iter().filter(|object| values.are_in(object)).count();
         if single > 0 {
-            tables.set("records_object", "true", &format!("a single object in {single} documents"));
+            writer.set("records_object", "true", &format!("a single object in {single} documents"));
         }
     }
-    tables.device(&device);
-    tables.time(&time, Format::Json);
-    write_absent_times(&mut tables, view, &time, &values);
-    write_values(&mut tables, view, &values);
-    write_quality(&mut tables, view);
-    write_exclusions(&mut tables, &values);
+    writer.device(&device);
+    writer.time(&time, Format::Json);
+    write_absent_times(&mut writer, view, &time, &values);
+    write_values(&mut writer, view, &values);
+    write_quality(&mut writer, view);
+    write_exclusions(&mut writer, &values);
     Proposal {
-        text: tables.0,
+        text: writer.0,
         has_values: !values.values.is_empty(),
         has_own_identity: values.name_pointer.is_some()
             || (device.is_found && device.from == "body")
@@ -87,7 +87,7 @@ fn disambiguate_device(view: &View<'_>, device: Device, time: &Time, values: &Va
     if let (Part::Document, true, [pointer]) = (part, values.are_nameless(), device.pointers.as_slice())
         && let Some(name) = values::name_beside(fields, pointer)
     {
-        let comment = format!("{}; {name:?} says what was measured, and stands outside of the array", device.comment);
+        let comment = format!("{}; {name:?} names the metric, and is outside the array", device.comment);
         return device.with_pointer(name, comment);
     }
     // The metric name already separates the series.
@@ -100,117 +100,116 @@ fn disambiguate_device(view: &View<'_>, device: Device, time: &Time, values: &Va
         None => body.record.timestamp_ms.to_string(),
     };
     let bodies = view.bodies.iter().map(|body| ComparedBody {
-        place: if part == Part::Document { body.document } else { body.value },
+        holder: if part == Part::Document { body.document } else { body.value },
         body: body.value,
         group: same(body),
     });
     let pointers: Vec<_> = values.values.iter().map(|value| value.pointer).collect();
-    match apart::find(&bodies.collect::<Vec<_>>(), fields, &device, &pointers) {
-        Some(apart) => apart.add_to(device),
+    match discriminator::find(&bodies.collect::<Vec<_>>(), fields, &device, &pointers) {
+        Some(discriminator) => discriminator.add_to(device),
         None => device,
     }
 }
 
-fn write_absent_times(tables: &mut TomlWriter, view: &View<'_>, time: &Time, values: &Values<'_>) {
+fn write_absent_times(writer: &mut TomlWriter, view: &View<'_>, time: &Time, values: &Values<'_>) {
     let Some(pointer) = &time.pointer else { return };
     let part = if time.from == "document" { Part::Document } else { Part::Body };
     let is_absent = |body: &&Body<'_>| body.at(part, pointer).is_none_or(serde_json::Value::is_null);
     let absent = view.bodies.iter().filter(is_absent).filter(|body| values.are_in(body.value)).count();
     if absent > 0 {
-        tables.set("on_absent", "\"record_time\"", &format!("{absent} readings have no time of their own"));
+        writer.set("on_absent", "\"record_time\"", &format!("{absent} readings have no time of their own"));
     }
 }
 
-fn write_values(tables: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
+fn write_values(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
     if let Some(object) = &values.members_of {
-        tables.table("[[input.value]]");
-        tables.set("pointer", &quoted(object), "the object with the measurements");
-        tables.set("members", "true", "every number in it, because not all bodies have the same ones");
+        writer.table("[[input.value]]");
+        writer.set("pointer", &quoted(object), "the object with the measurements");
+        writer.set("members", "true", "every number in it, because not all bodies have the same ones");
         let names: Vec<_> = values.values.iter().map(|value| value.metric.as_str()).collect();
-        tables.note(&format!("In the sample: {}", names.join(", ")));
+        writer.note(&format!("In the sample: {}", names.join(", ")));
     } else {
         for value in &values.values {
-            write_value(tables, view, value, values);
+            write_value(writer, view, value, values);
         }
     }
     let is_flag_only = values.values.is_empty() && !values.booleans.is_empty();
     for Value { metric, pointer, field } in &values.booleans {
         let comment = format!("true or false in {} of {} bodies", field.booleans, view.body.bodies);
         if is_flag_only {
-            tables.table("[[input.value]]");
-            tables.set("name", &quoted(metric), &format!("UNSURE: there is no number; {comment}"));
-            tables.set("pointer", &quoted(pointer), "");
-            tables.set("booleans", "true", "true and false count as 1 and 0");
+            writer.table("[[input.value]]");
+            writer.set("name", &quoted(metric), &format!("UNSURE: there is no number; {comment}"));
+            writer.set("pointer", &quoted(pointer), "");
+            writer.set("booleans", "true", "true and false count as 1 and 0");
         } else {
-            tables.note("");
-            tables.note(&format!("{comment}; to count them as 1 and 0:"));
-            tables.note("[[input.value]]");
-            tables.note(&format!("name = {}", quoted(metric)));
-            tables.note(&format!("pointer = {}", quoted(pointer)));
-            tables.note("booleans = true");
+            writer.note("");
+            writer.note(&format!("{comment}; to count them as 1 and 0:"));
+            writer.note("[[input.value]]");
+            writer.note(&format!("name = {}", quoted(metric)));
+            writer.note(&format!("pointer = {}", quoted(pointer)));
+            writer.note("booleans = true");
         }
     }
     if values.values.is_empty() && !is_flag_only {
-        tables.table("[[input.value]]");
-        tables.set("name", "\"value\"", "UNSURE: no number in the sample looks like a measurement");
-        tables.set("pointer", "\"/value\"", "write where the value stands");
+        writer.table("[[input.value]]");
+        writer.set("name", "\"value\"", "UNSURE: no number in the sample looks like a measurement");
+        writer.set("pointer", "\"/value\"", "set the pointer to the value");
     }
 }
 
-fn write_value(tables: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, values: &Values<'_>) {
+fn write_value(writer: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, values: &Values<'_>) {
     let Value { metric, pointer, field } = value;
     let sentinels = field.sentinels();
-    tables.table("[[input.value]]");
+    writer.table("[[input.value]]");
     match values.name_pointer {
-        None => tables.set("name", &quoted(metric), "the metric in the outputs"),
+        None => writer.set("name", &quoted(metric), "the metric in the outputs"),
         Some((name_pointer, names)) => {
-            tables.set("name", &quoted(metric), "the metric of readings without a name");
+            writer.set("name", &quoted(metric), "the metric of readings without a name");
             let examples: Vec<_> = names.texts.keys().take(3).map(|name| format!("{name:?}")).collect();
             let comment = format!("{} metrics, such as {}", names.texts.len(), examples.join(", "));
-            tables.set("name_pointer", &quoted(name_pointer), &comment);
+            writer.set("name_pointer", &quoted(name_pointer), &comment);
         }
     }
-    let range =
-        field.range(&sentinels).map_or(String::new(), |(least, greatest)| format!(", from {least} to {greatest}"));
+    let range = field.range(&sentinels).map_or(String::new(), |(min, max)| format!(", from {min} to {max}"));
     let in_texts = match field.numbers_in_texts {
         0 => String::new(),
-        count => format!(" ({count} of them in texts)"),
+        count => format!(" ({count} of them in strings)"),
     };
     let (numbers, bodies) = (field.numbers.len(), view.body.bodies);
-    tables.set("pointer", &quoted(pointer), &format!("a number in {numbers} of {bodies} bodies{in_texts}{range}"));
+    writer.set("pointer", &quoted(pointer), &format!("a number in {numbers} of {bodies} bodies{in_texts}{range}"));
     // Skip sentinel detection if several metrics share the field: an outlier for one may be normal for another.
     if values.name_pointer.is_none() {
-        tables.missing(field);
+        writer.missing(field);
     }
 }
 
-fn write_quality(tables: &mut TomlWriter, view: &View<'_>) {
+fn write_quality(writer: &mut TomlWriter, view: &View<'_>) {
     let Some(quality) = quality::of(view) else { return };
     let good = toml::Value::from(quality.good).to_string();
     if quality.bad > 0 {
-        tables.table("[[input.keep]]");
+        writer.table("[[input.keep]]");
         let comment = format!("UNSURE: {} of {} bodies have something else there", quality.bad, view.body.bodies);
-        tables.set("pointer", &quoted(&quality.pointer), &comment);
-        tables.set("equals", &good, "other readings are left out");
+        writer.set("pointer", &quoted(&quality.pointer), &comment);
+        writer.set("equals", &good, "other readings are left out");
     } else {
-        tables.note("");
-        tables.note("All readings of the sample are good. To leave out others:");
-        tables.note("[[input.keep]]");
-        tables.note(&format!("pointer = {}", quoted(&quality.pointer)));
-        tables.note(&format!("equals = {good}"));
+        writer.note("");
+        writer.note("All readings of the sample are good. To leave out others:");
+        writer.note("[[input.keep]]");
+        writer.note(&format!("pointer = {}", quoted(&quality.pointer)));
+        writer.note(&format!("equals = {good}"));
     }
 }
 
-fn write_exclusions(tables: &mut TomlWriter, values: &Values<'_>) {
+fn write_exclusions(writer: &mut TomlWriter, values: &Values<'_>) {
     if !values.excluded.is_empty() {
-        tables.note("");
-        tables.note("Numbers that are left out:");
+        writer.note("");
+        writer.note("Numbers that are left out:");
     }
     for (why, pointers) in &values.excluded {
         let mut listed = pointers.iter().take(EXCLUSIONS_LISTED_MAX).copied().collect::<Vec<_>>().join(" ");
         if pointers.len() > EXCLUSIONS_LISTED_MAX {
             listed += &format!(" and {} more", pointers.len() - EXCLUSIONS_LISTED_MAX);
         }
-        tables.note(&format!("  {}: {listed}", why.description()));
+        writer.note(&format!("  {}: {listed}", why.description()));
     }
 }

@@ -1,25 +1,25 @@
 //! `hotspare config init`: infers an `[input]` section from sample records and tests it on the sample.
 
-mod apart;
 mod device;
+mod discriminator;
 mod field;
+mod influx;
 mod json;
-mod lines;
 mod names;
 mod quality;
 mod sample;
 mod senml;
-mod tables;
-mod text;
+mod structure;
 mod time;
 mod trial;
 mod values;
+mod writer;
 mod zone;
 
-use json::{Decoding, Document, View};
+use json::{Proposal, RecordCounts};
 pub(crate) use sample::Sample;
 use serde_json::Value;
-use text::{Proposal, RecordCounts};
+use structure::{Decoding, Document, View};
 use trial::Outcomes;
 
 use crate::formats::influx_to_json;
@@ -32,7 +32,7 @@ const TRIED_MAX: usize = 500;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error(
-        "the sample has no record with a value; give some records as hotspare try reads them, or payloads one a line"
+        "the sample has no record with a value; provide records in the format of hotspare try, or one payload per line"
     )]
     Empty,
     /// No format can parse the majority of the records.
@@ -48,7 +48,7 @@ pub enum ProposeError {
         influx: usize,
     },
     /// The generated settings are invalid. This is a bug.
-    #[error("the proposal is refused: {0}")]
+    #[error("the proposed settings are invalid, which is a bug: {0}")]
     Refused(String),
 }
 
@@ -63,18 +63,18 @@ enum ParsedSample {
 /// try`, one payload per line, or one JSON document.
 pub fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
     let sample = Sample::read(file, |elements| elements <= ARRAY_OF_ONE_RECORD_MAX);
-    let (tables, is_record_time) = match detect_format(&sample)? {
+    let (toml, is_record_time) = match detect_format(&sample)? {
         ParsedSample::Json { documents, records } => {
             let best = best(topic, &sample, records, documents)?;
             (best.text, best.is_record_time)
         }
         ParsedSample::Senml { documents, records } => {
-            (senml::text(topic, records, &senml::Packs::of(&documents)), false)
+            (senml::propose(topic, records, &senml::Packs::of(&documents)), false)
         }
-        ParsedSample::Influx { lines, bad } => (lines::influx(topic, bad, &sample, &lines), false),
+        ParsedSample::Influx { lines, bad } => (influx::propose(topic, bad, &sample, &lines), false),
     };
-    let outcomes = Outcomes::of(&tables, &sample, is_record_time, usize::MAX)?;
-    Ok(trial::header(&sample, &outcomes) + &tables)
+    let outcomes = Outcomes::of(&toml, &sample, is_record_time, usize::MAX)?;
+    Ok(trial::header(&sample, &outcomes) + &toml)
 }
 
 /// Tries each choice of `decode` and `records`, and returns the proposal that yields the most readings.
@@ -90,7 +90,7 @@ fn best(
         for found in arrays {
             let is_array = found.is_some();
             let view = View::of(sample, &decoded.documents, found);
-            let proposal = text::json(topic, records, &decoded, &view);
+            let proposal = json::propose(topic, records, &decoded, &view);
             let outcomes = Outcomes::of(&proposal.text, sample, proposal.is_record_time, TRIED_MAX)?;
             // Array elements with their own device or time are readings. Other elements may be details of one reading.
             let weight = match (proposal.has_values, is_array, proposal.has_own_identity) {
@@ -99,9 +99,9 @@ fn best(
                 (true, true, true) => 15,
                 (true, true, false) => 5,
             };
-            let worth = outcomes.valid_readings() * weight;
-            if best.as_ref().is_none_or(|(most, _)| worth > *most) {
-                best = Some((worth, proposal));
+            let score = outcomes.valid_readings() * weight;
+            if best.as_ref().is_none_or(|(highest, _)| score > *highest) {
+                best = Some((score, proposal));
             }
         }
     }
@@ -114,7 +114,7 @@ fn detect_format(sample: &Sample) -> Result<ParsedSample, ProposeError> {
     if records == 0 {
         return Err(ProposeError::Empty);
     }
-    let parsed: Vec<_> = values().filter_map(|(at, value)| Some((at, json::documents_of(value)?))).collect();
+    let parsed: Vec<_> = values().filter_map(|(at, value)| Some((at, structure::documents_of(value)?))).collect();
     let json = parsed.len();
     if json * 2 > records {
         let many = parsed.iter().filter(|(_, documents)| documents.len() > 1).count();

@@ -16,11 +16,11 @@ pub(super) enum Exclusion {
 impl Exclusion {
     pub(super) fn description(self) -> &'static str {
         match self {
-            Exclusion::Radio => "data of the radio link",
+            Exclusion::Radio => "radio link data",
             Exclusion::Message => "ids, counters, versions and settings",
             Exclusion::Time => "times",
             Exclusion::Position => "positions that do not change",
-            Exclusion::OutsidePayload => "UNSURE: numbers beside the object with the measurements",
+            Exclusion::OutsidePayload => "UNSURE: numbers outside the object with the measurements",
         }
     }
 }
@@ -174,8 +174,8 @@ pub(super) fn is_missing_marker(text: &str) -> bool {
 }
 
 /// Ranks a field as the source of metric names. A lower rank means higher confidence.
-pub(super) fn metric_rank(name: &str, different: usize) -> Option<usize> {
+pub(super) fn metric_rank(name: &str, distinct: usize) -> Option<usize> {
     let name = normalized(name);
-    let maybe = || position(MAYBE_METRIC_NAMES, &name).filter(|_| different > 1);
+    let maybe = || position(MAYBE_METRIC_NAMES, &name).filter(|_| distinct > 1);
     position(METRIC_NAMES, &name).or_else(|| maybe().map(|rank| rank + MAYBE_RANK))
 }

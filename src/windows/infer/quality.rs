@@ -1,7 +1,7 @@
 //! Infers a filter from a quality field.
 
 use super::field::{Field, has_word, last_token, normalized, tokens};
-use super::json::View;
+use super::structure::View;
 
 const NAMES: &str = "\
     quality q qualitycode isgood good isvalid valid validity statuscode opcquality dataquality valuequality \
@@ -23,8 +23,8 @@ pub(super) struct Quality {
 pub(super) fn of(view: &View<'_>) -> Option<Quality> {
     let of = |(pointer, field): (&str, &Field)| {
         let name = normalized(&last_token(pointer));
-        let is_whole = field.present == view.body.bodies && !field.is_in_array;
-        (has_word(NAMES, &name) && is_whole).then(|| at(view, pointer, name == "statuscode")).flatten()
+        let is_in_all = field.present == view.body.bodies && !field.is_in_array;
+        (has_word(NAMES, &name) && is_in_all).then(|| at(view, pointer, name == "statuscode")).flatten()
     };
     let mut all: Vec<_> = view.body.in_order().into_iter().filter_map(of).collect();
     all.sort_by_key(|quality| tokens(&quality.pointer).len());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::tables::{TomlWriter, quoted};
+use super::writer::{TomlWriter, quoted};
 use crate::settings::Format;
 
 /// The separators to try between device and metric, in order.
@@ -73,36 +73,36 @@ impl Packs {
 }
 
 /// Writes the proposal for SenML.
-pub(super) fn text(topic: &str, records: usize, packs: &Packs) -> String {
-    let comment = format!("packs of SenML: {} of {records} values are JSON", packs.packs);
-    let mut tables = TomlWriter::new(topic, Format::Senml, &comment);
+pub(super) fn propose(topic: &str, records: usize, packs: &Packs) -> String {
+    let comment = format!("SenML packs: {} of {records} values are JSON", packs.packs);
+    let mut writer = TomlWriter::new(topic, Format::Senml, &comment);
     if packs.booleans > 0 {
-        tables.note(&format!("booleans = true would count {} values vb as 1 and 0", packs.booleans));
+        writer.note(&format!("booleans = true would count {} values vb as 1 and 0", packs.booleans));
     }
     match packs.split() {
-        None => tables.note(&format!(
+        None => writer.note(&format!(
             "The device is the base name, which {} of {} packs have; the metric is the name.",
             packs.with_base_name, packs.packs
         )),
         Some(split) => {
-            tables.table("[input.senml]");
+            writer.table("[input.senml]");
             let comment = format!(
-                "{} of {} packs have no base name; names are cut at the last",
+                "{} of {} packs have no base name; names are split at the last separator",
                 packs.packs - packs.with_base_name,
                 packs.packs
             );
-            tables.set("split", &quoted(split), &comment);
+            writer.set("split", &quoted(split), &comment);
         }
     }
-    tables.note(&format!(
-        "Times are bt + t, which {} of {} packs have; the others are of their record's timestamp.",
+    writer.note(&format!(
+        "Times are bt + t, which {} of {} packs have; the others use the Kafka timestamp.",
         packs.with_time, packs.packs
     ));
     let names: Vec<_> = packs.names.iter().take(20).map(|(name, count)| format!("{name} ({count})")).collect();
-    tables.note(&format!(
+    writer.note(&format!(
         "Without [[input.value]] all {} numbers are read. Names: {}",
         packs.numbers,
         names.join(", ")
     ));
-    tables.0
+    writer.0
 }

@@ -9,7 +9,7 @@ use crate::formats::from_base64;
 /// The maximum depth of the search for arrays and embedded JSON.
 const DEPTH_MAX: usize = 5;
 /// The maximum number of pointers tried for `records` and for `decode`.
-const PLACES_MAX: usize = 6;
+const POINTERS_MAX: usize = 6;
 
 /// A document and the position of its record in the sample.
 #[derive(Clone, Debug)]
@@ -45,9 +45,9 @@ pub(super) struct Decoding {
 impl Decoding {
     /// The unchanged documents, then one variant for each field that holds embedded JSON in at least a third of them.
     pub(super) fn all(documents: Vec<Document>) -> Vec<Self> {
-        let places = find(&documents, |value| decoded(value).is_some());
+        let candidates = find(&documents, |value| decoded(value).is_some());
         let mut all = vec![Self { documents, decode: None, is_base64: false }];
-        for found in places {
+        for found in candidates {
             let mut documents = all[0].documents.clone();
             let mut base64 = 0;
             for text in documents.iter_mut().filter_map(|document| document.value.pointer_mut(&found.pointer)) {
@@ -80,26 +80,31 @@ fn decoded(value: &Value) -> Option<(Value, bool)> {
 }
 
 /// The pointers whose value matches in at least a third of the documents. The threshold allows for damaged records.
-fn find(documents: &[Document], is_such: impl Fn(&Value) -> bool) -> Vec<PointerCount> {
-    let mut places = Vec::new();
+fn find(documents: &[Document], matches: impl Fn(&Value) -> bool) -> Vec<PointerCount> {
+    let mut candidates = Vec::new();
     for document in documents {
-        add_places(&document.value, String::new(), &is_such, &mut places);
+        count_matches(&document.value, String::new(), &matches, &mut candidates);
     }
-    places.retain(|found| found.documents * 3 >= documents.len());
-    places.truncate(PLACES_MAX);
-    places
+    candidates.retain(|found| found.documents * 3 >= documents.len());
+    candidates.truncate(POINTERS_MAX);
+    candidates
 }
 
-fn add_places(value: &Value, pointer: String, is_such: &impl Fn(&Value) -> bool, places: &mut Vec<PointerCount>) {
-    if is_such(value) {
-        match places.iter_mut().find(|known| known.pointer == pointer) {
+fn count_matches(
+    value: &Value,
+    pointer: String,
+    matches: &impl Fn(&Value) -> bool,
+    candidates: &mut Vec<PointerCount>,
+) {
+    if matches(value) {
+        match candidates.iter_mut().find(|known| known.pointer == pointer) {
             Some(known) => known.documents += 1,
-            None => places.push(PointerCount { pointer: pointer.clone(), documents: 1 }),
+            None => candidates.push(PointerCount { pointer: pointer.clone(), documents: 1 }),
         }
     }
     let depth = pointer.matches('/').count();
     for (name, member) in value.as_object().filter(|_| depth < DEPTH_MAX).into_iter().flatten() {
-        add_places(member, format!("{pointer}/{}", escaped(name)), is_such, places);
+        count_matches(member, format!("{pointer}/{}", escaped(name)), matches, candidates);
     }
 }
 

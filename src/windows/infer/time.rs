@@ -3,11 +3,11 @@
 use jiff::tz::TimeZone;
 
 use super::field::{Field, Fields, has_word, last_token, normalized, position, text_of, tokens};
-use super::json::{Body, Part, View};
 use super::names;
+use super::structure::{Body, Part, View};
 use super::zone::{self, Zone};
-use crate::formats::instant::TimeError;
-use crate::formats::{instant, number};
+use crate::formats::timestamp::TimeError;
+use crate::formats::{number, timestamp};
 use crate::settings::TimeUnit;
 
 /// Names of time fields, most reliable first.
@@ -64,7 +64,7 @@ fn time_stats(field: &Field) -> TimeStats {
     for (text, count) in &field.texts {
         let text = text.trim();
         if !number::is_number_text(text) {
-            match instant::from_iso(text, None) {
+            match timestamp::from_iso(text, None) {
                 Ok(_) => found.times += count,
                 Err(TimeError::NoZone) => {
                     found.times += count;
@@ -88,7 +88,7 @@ fn time_stats(field: &Field) -> TimeStats {
 /// Finds the unit that puts the number between the years 2000 and 2100.
 fn of_number(text: &str) -> Option<(TimeUnit, i64)> {
     let units = [TimeUnit::S, TimeUnit::Ms, TimeUnit::Us, TimeUnit::Ns];
-    let times = units.into_iter().filter_map(|unit| Some((unit, instant::from_number(text, unit).ok()?)));
+    let times = units.into_iter().filter_map(|unit| Some((unit, timestamp::from_number(text, unit).ok()?)));
     times.into_iter().find(|(_, time_ms)| PLAUSIBLE_MS.contains(time_ms))
 }
 
@@ -98,7 +98,7 @@ struct Candidate<'f> {
     pointer: &'f str,
     field: &'f Field,
     fields: &'f Fields,
-    readable: TimeStats,
+    stats: TimeStats,
     /// A lower rank means higher confidence.
     rank: (bool, usize, bool, usize),
 }
@@ -121,7 +121,7 @@ fn of_record(view: &View<'_>) -> Time {
         "the readings have no time of their own".to_owned()
     } else {
         format!(
-            "UNSURE: nothing in the sample reads as a time; {without} of {} records are without a timestamp of their own",
+            "UNSURE: nothing in the sample reads as a time; {without} of {} records have no Kafka timestamp",
             records.len()
         )
     };
@@ -130,9 +130,9 @@ fn of_record(view: &View<'_>) -> Time {
 
 fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields) -> Vec<Candidate<'f>> {
     let of = |(pointer, field): (&'f str, &'f Field)| {
-        let readable = time_stats(field);
+        let stats = time_stats(field);
         let texts: usize = field.texts.values().sum();
-        if readable.times * 2 <= texts || field.present * 2 <= fields.bodies {
+        if stats.times * 2 <= texts || field.present * 2 <= fields.bodies {
             return None;
         }
         let name = normalized(&last_token(pointer));
@@ -142,14 +142,14 @@ fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields) -> Vec<Candid
             Some(rank) => rank,
             None if is_named => UNKNOWN_RANK,
             // Any number may look like epoch seconds by chance, so it must also be near the Kafka timestamp.
-            None if readable.units.is_empty() || readable.is_subsecond() || is_near == Some(true) => UNKNOWN_RANK + 1,
+            None if stats.units.is_empty() || stats.is_subsecond() || is_near == Some(true) => UNKNOWN_RANK + 1,
             None => return None,
         };
-        let is_aside = field.is_in_array || names::is_about_message(pointer);
-        let rank = if is_aside { rank + METADATA_RANK } else { rank };
+        let is_metadata = field.is_in_array || names::is_about_message(pointer);
+        let rank = if is_metadata { rank + METADATA_RANK } else { rank };
         let is_outside = names::container(pointer) == names::Container::Nothing;
         let rank = (is_near == Some(false), rank, is_outside, tokens(pointer).len());
-        Some(Candidate { from, pointer, field, fields, readable, rank })
+        Some(Candidate { from, pointer, field, fields, stats, rank })
     };
     fields.in_order().into_iter().filter_map(of).collect()
 }
@@ -159,7 +159,7 @@ fn is_near(view: &View<'_>, from: Part, pointer: &str) -> Option<bool> {
     let times = with_record_times(view, from, pointer);
     let near = |(text, record_ms): &&(String, i64)| {
         let time_ms = of_number(text).map(|(_, time_ms)| time_ms);
-        let time_ms = time_ms.or_else(|| instant::from_iso(text, Some(&TimeZone::UTC)).ok());
+        let time_ms = time_ms.or_else(|| timestamp::from_iso(text, Some(&TimeZone::UTC)).ok());
         time_ms.is_some_and(|time_ms| time_ms.abs_diff(*record_ms) <= NEAR_MS)
     };
     (!times.is_empty()).then(|| times.iter().filter(near).count() * 2 > times.len())
@@ -176,32 +176,23 @@ fn with_record_times(view: &View<'_>, from: Part, pointer: &str) -> Vec<(String,
 }
 
 fn of_candidate(view: &View<'_>, best: &Candidate<'_>) -> Time {
-    let Candidate { from, pointer, field, fields, readable, .. } = best;
-    let unit = match readable.units.as_slice() {
+    let Candidate { from, pointer, field, fields, stats, .. } = best;
+    let unit = match stats.units.as_slice() {
         [] => None,
         [(unit, _)] => Some(*unit),
         _ => Some(TimeUnit::Auto),
     };
     let kind = match unit {
-        None => "texts",
-        Some(TimeUnit::Auto) => "of several units: by their size",
+        None => "strings",
+        Some(TimeUnit::Auto) => "numbers in different units",
         Some(_) => "numbers",
     };
     let texts: usize = field.texts.values().sum();
     let parts = if *from == Part::Body { "bodies" } else { "documents" };
-    let comment = format!(
-        "{} of {texts} read as times, {kind}; in {} of {} {parts}",
-        readable.times, field.present, fields.bodies
-    );
-    let zone = if readable.local > 0 { zone::find(&with_record_times(view, *from, pointer)) } else { None };
-    Time {
-        from: from.name().to_owned(),
-        pointer: Some((*pointer).to_owned()),
-        unit,
-        local: readable.local,
-        zone,
-        comment,
-    }
+    let comment =
+        format!("{} of {texts} read as times, {kind}; in {} of {} {parts}", stats.times, field.present, fields.bodies);
+    let zone = if stats.local > 0 { zone::find(&with_record_times(view, *from, pointer)) } else { None };
+    Time { from: from.name().to_owned(), pointer: Some((*pointer).to_owned()), unit, local: stats.local, zone, comment }
 }
 
 /// Infers the time unit of line protocol.
@@ -213,7 +204,7 @@ pub(super) fn of_lines(timestamps: Option<&Field>, lines: usize) -> Time {
         [(unit, _)] => Some(*unit),
         _ => Some(TimeUnit::Auto),
     };
-    let comment = format!("in {with} of {lines} lines; the others are of their record's timestamp");
+    let comment = format!("in {with} of {lines} lines; the others use the Kafka timestamp");
     let pointer = Some("/timestamp".to_owned());
     Time { from: "body".to_owned(), pointer, unit, local: 0, zone: None, comment }
 }
@@ -224,6 +215,6 @@ pub(super) fn is_other_time(pointer: &str, field: &Field) -> bool {
     let is_named = has_word(TIME_NAMES, &name)
         || ["time", "date", "stamp"].iter().any(|part| name.contains(part))
         || name.ends_with("at");
-    let readable = time_stats(field);
-    (is_named || readable.is_subsecond()) && readable.times * 2 > field.texts.values().sum::<usize>()
+    let stats = time_stats(field);
+    (is_named || stats.is_subsecond()) && stats.times * 2 > field.texts.values().sum::<usize>()
 }

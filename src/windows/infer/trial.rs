@@ -25,7 +25,7 @@ pub(super) struct Outcomes {
 impl Outcomes {
     /// Runs a proposal on the first `records_max` records. `is_record_time` says that it uses the Kafka timestamp.
     pub(super) fn of(
-        tables: &str,
+        toml: &str,
         sample: &Sample,
         is_record_time: bool,
         records_max: usize,
@@ -34,7 +34,7 @@ impl Outcomes {
             let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
             ProposeError::Refused(errors.join("; "))
         };
-        let semantics = Semantics::from_toml(tables).map_err(refused)?;
+        let semantics = Semantics::from_toml(toml).map_err(refused)?;
         let mut store = Store::new(Arc::new(semantics), PartitionId(0));
         for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
             let mut record = record.at(offset);
@@ -78,7 +78,7 @@ pub(super) fn header(sample: &Sample, outcomes: &Outcomes) -> String {
         counts.join(", ")
     );
     if !sample.has_metadata {
-        head += "# The sample has no keys, headers and timestamps of records: future times were not looked for.\n";
+        head += "# The sample has no keys, headers or Kafka timestamps, so future times were not checked.\n";
     }
-    head + "# Look at each line, above all at those that are UNSURE; then see each reading with `hotspare try --explain`.\n\n"
+    head + "# Review each line, especially those marked UNSURE. Then check the readings with `hotspare try --explain`.\n\n"
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::device::Device;
 use super::field::{Field, Fields, last_token, normalized, parent, tokens};
-use super::json::View;
 use super::names::{self, Container, Exclusion};
+use super::structure::View;
 use super::time::{self, Time};
 
 /// An object with more measurements than this gets `members = true` instead of a list.
@@ -60,15 +60,15 @@ pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values
         |(pointer, field): &FieldRef<'f>| !device.is_at(pointer) && !time.is_at(pointer) && !field.is_in_array;
     let free: Vec<FieldRef<'f>> = all.iter().copied().filter(is_free).collect();
     let mut found = Values::default();
-    let mut places = Vec::new();
+    let mut candidates = Vec::new();
     for (pointer, field) in free.iter().copied().filter(is_numeric) {
         match why_excluded(view, (pointer, field), devices) {
             Some(why) => found.excluded.entry(why).or_default().push(pointer),
-            None => places.push((pointer, field)),
+            None => candidates.push((pointer, field)),
         }
     }
-    let is_best = measurement_filter(&places, &all);
-    let (best, others): (Vec<_>, Vec<_>) = places.into_iter().partition(|place| is_best(place));
+    let is_best = measurement_filter(&candidates, &all);
+    let (best, others): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|candidate| is_best(candidate));
     found.excluded.entry(Exclusion::OutsidePayload).or_default().extend(others.iter().map(|(pointer, _)| *pointer));
     found.excluded.retain(|_, pointers| !pointers.is_empty());
     found.name_pointer = name_pointer(&best, &free);
@@ -81,8 +81,8 @@ pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values
     };
     let flags: Vec<_> = free.iter().copied().filter(is_flag).filter(is_within).collect();
     let mut metrics = metrics(&best.iter().chain(&flags).map(|(pointer, _)| *pointer).collect::<Vec<_>>()).into_iter();
-    let mut named = |places: Vec<FieldRef<'f>>| -> Vec<Value<'f>> {
-        let named = places.into_iter().zip(metrics.by_ref());
+    let mut named = |candidates: Vec<FieldRef<'f>>| -> Vec<Value<'f>> {
+        let named = candidates.into_iter().zip(metrics.by_ref());
         named.map(|((pointer, field), metric)| Value { metric, pointer, field }).collect()
     };
     found.values = named(best);
@@ -101,33 +101,37 @@ fn why_excluded(view: &View<'_>, (pointer, field): FieldRef<'_>, devices: usize)
         return Some(Exclusion::Time);
     }
     let name = normalized(&last_token(pointer));
-    let is_place = ["lat", "latitude", "lon", "lng", "long", "longitude", "alt", "altitude"].contains(&name.as_str());
-    if is_place && field.texts.len() <= devices && field.numbers.len() > devices {
+    let is_coordinate =
+        ["lat", "latitude", "lon", "lng", "long", "longitude", "alt", "altitude"].contains(&name.as_str());
+    if is_coordinate && field.texts.len() <= devices && field.numbers.len() > devices {
         return Some(Exclusion::Position);
     }
     // `noise` is radio data only next to `rssi` or `snr`. For a sound level meter it is the measurement.
-    let is_heard = |name: &str| view.body.by_pointer.contains_key(&format!("{}/{name}", parent(pointer)));
-    if name == "noise" && (is_heard("rssi") || is_heard("snr")) {
+    let has_sibling = |name: &str| view.body.by_pointer.contains_key(&format!("{}/{name}", parent(pointer)));
+    if name == "noise" && (has_sibling("rssi") || has_sibling("snr")) {
         return Some(Exclusion::Radio);
     }
     names::exclusion(&view.document_pointer(pointer), field)
 }
 
 /// Returns a predicate that keeps only the fields with the strongest evidence of being measurements.
-fn measurement_filter<'f>(places: &[FieldRef<'f>], free: &[FieldRef<'f>]) -> impl Fn(&FieldRef<'f>) -> bool + use<'f> {
+fn measurement_filter<'f>(
+    candidates: &[FieldRef<'f>],
+    free: &[FieldRef<'f>],
+) -> impl Fn(&FieldRef<'f>) -> bool + use<'f> {
     // Home Assistant: the state is the measurement, the attributes describe it.
     let has_entity = |pointer: &str| {
         let entity = format!("{}/entity_id", parent(pointer));
         free.iter().any(|(other, _)| *other == entity)
     };
-    let mut states = places.iter().map(|(pointer, _)| *pointer).filter(|pointer| last_token(pointer) == "state");
+    let mut states = candidates.iter().map(|(pointer, _)| *pointer).filter(|pointer| last_token(pointer) == "state");
     let state = states.find(|pointer| has_entity(pointer) || parent(pointer).ends_with("/new_state"));
-    let most = places.iter().map(|(pointer, _)| names::container(pointer)).max().unwrap_or(Container::Nothing);
+    let highest = candidates.iter().map(|(pointer, _)| names::container(pointer)).max().unwrap_or(Container::Nothing);
     move |(pointer, _): &FieldRef<'f>| match state {
         Some(state) => *pointer == state,
-        None => match most {
+        None => match highest {
             Container::Decoded => names::container(pointer) == Container::Decoded,
-            Container::Payload => names::container(pointer) == most || names::is_quantity(&last_token(pointer)),
+            Container::Payload => names::container(pointer) == highest || names::is_quantity(&last_token(pointer)),
             Container::Nothing => true,
         },
     }
@@ -143,10 +147,10 @@ fn name_pointer<'f>(values: &[FieldRef<'f>], free: &[FieldRef<'f>]) -> Option<Fi
         let texts: usize = field.texts.values().sum();
         let is_id = normalized(&last_token(pointer)) == "id";
         let is_text = texts * 10 >= present * 9 && (is_id || field.numbers.len() * 2 <= texts);
-        let is_told = field.texts.len() * 2 <= texts || (texts < 10 && !is_id);
+        let repeats = field.texts.len() * 2 <= texts || (texts < 10 && !is_id);
         // A constant name in a different object may be a table name instead.
         let is_near = field.texts.len() > 1 || values.iter().all(|(value, _)| parent(value) == parent(pointer));
-        let is_name = is_text && is_told && is_near;
+        let is_name = is_text && repeats && is_near;
         let rank = names::metric_rank(&last_token(pointer), field.texts.len()).filter(|_| is_name)?;
         Some((rank, tokens(pointer).len(), (*pointer, *field)))
     };
@@ -158,8 +162,8 @@ fn name_pointer<'f>(values: &[FieldRef<'f>], free: &[FieldRef<'f>]) -> Option<Fi
 pub(super) fn name_beside<'f>(fields: &'f Fields, device: &str) -> Option<&'f str> {
     let rank = |(pointer, field): (&'f str, &'f Field)| {
         let is_beside = parent(pointer) == parent(device) && pointer != device && field.numbers.is_empty();
-        let is_whole = field.texts.values().sum::<usize>() == fields.bodies;
-        let rank = names::metric_rank(&last_token(pointer), field.texts.len()).filter(|_| is_beside && is_whole)?;
+        let is_in_all = field.texts.values().sum::<usize>() == fields.bodies;
+        let rank = names::metric_rank(&last_token(pointer), field.texts.len()).filter(|_| is_beside && is_in_all)?;
         Some((rank, pointer))
     };
     fields.in_order().into_iter().filter_map(rank).min().map(|(_, pointer)| pointer)
@@ -188,9 +192,9 @@ fn members_of(view: &View<'_>, values: &[FieldRef<'_>], has_names: bool) -> Opti
 fn metrics(pointers: &[&str]) -> Vec<String> {
     let parts_of = |pointer: &&str| {
         let mut parts = tokens(pointer);
-        while let [.., around, last] = parts.as_slice()
+        while let [.., parent_name, last] = parts.as_slice()
             && names::is_value_name(last)
-            && !names::is_container(around)
+            && !names::is_container(parent_name)
         {
             parts.pop();
         }
@@ -198,10 +202,10 @@ fn metrics(pointers: &[&str]) -> Vec<String> {
     };
     let parts: Vec<Vec<String>> = pointers.iter().map(parts_of).collect();
     // An array index alone is not a useful name.
-    let least = |parts: &Vec<String>| {
+    let min_parts = |parts: &Vec<String>| {
         1 + parts.iter().rev().take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit())).count()
     };
-    let mut counts: Vec<usize> = parts.iter().map(least).collect();
+    let mut counts: Vec<usize> = parts.iter().map(min_parts).collect();
     let name = |parts: &[String], count: usize| parts[parts.len().saturating_sub(count)..].join(".");
     loop {
         let names: Vec<String> = parts.iter().zip(&counts).map(|(parts, count)| name(parts, *count)).collect();

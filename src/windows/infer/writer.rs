@@ -10,16 +10,11 @@ pub(super) struct TomlWriter(pub(super) String);
 
 impl TomlWriter {
     pub(super) fn new(topic: &str, format: Format, comment: &str) -> Self {
-        let name = match format {
-            Format::Json => "json",
-            Format::Senml => "senml",
-            Format::Influx => "influx",
-        };
-        let mut tables = Self(String::new());
-        tables.table("[input]");
-        tables.set("topic", &quoted(topic), "the name of your topic; a sample does not tell");
-        tables.set("format", &quoted(name), comment);
-        tables
+        let mut writer = Self(String::new());
+        writer.table("[input]");
+        writer.set("topic", &quoted(topic), "the name of your topic; a sample does not include it");
+        writer.set("format", &quoted(&format.to_string()), comment);
+        writer
     }
 
     pub(super) fn table(&mut self, name: &str) {
@@ -52,15 +47,11 @@ impl TomlWriter {
         }
         match device.encoding {
             Encoding::Text => {}
-            Encoding::Json => self.set("encoding", "\"json\"", "texts in quotes"),
-            Encoding::Amqp => self.set("encoding", "\"amqp\"", "texts as AMQP 1.0 encodes them"),
+            Encoding::Json => self.set("encoding", "\"json\"", "quoted strings"),
+            Encoding::Amqp => self.set("encoding", "\"amqp\"", "AMQP 1.0 strings"),
         }
         if let Some(segment) = device.segment {
-            self.set(
-                "segment",
-                &segment.index.to_string(),
-                "the piece between \"/\" that differs most, counted from 0",
-            );
+            self.set("segment", &segment.index.to_string(), "the path segment that varies most, counted from 0");
         }
     }
 
@@ -77,11 +68,11 @@ impl TomlWriter {
         }
         if let Some(unit) = time.unit {
             let (unit, comment) = match unit {
-                TimeUnit::S => ("s", "the times are of the years 2000 to 2100 as seconds"),
-                TimeUnit::Ms => ("ms", "the times are of the years 2000 to 2100 as milliseconds"),
-                TimeUnit::Us => ("us", "the times are of the years 2000 to 2100 as microseconds"),
-                TimeUnit::Ns => ("ns", "the times are of the years 2000 to 2100 as nanoseconds"),
-                TimeUnit::Auto => ("auto", "UNSURE: the times are not all of one unit"),
+                TimeUnit::S => ("s", "the times fall in the years 2000 to 2100 as seconds"),
+                TimeUnit::Ms => ("ms", "the times fall in the years 2000 to 2100 as milliseconds"),
+                TimeUnit::Us => ("us", "the times fall in the years 2000 to 2100 as microseconds"),
+                TimeUnit::Ns => ("ns", "the times fall in the years 2000 to 2100 as nanoseconds"),
+                TimeUnit::Auto => ("auto", "UNSURE: the times have different units"),
             };
             self.set("unit", &quoted(unit), comment);
         } else if format == Format::Influx && time.pointer.is_some() {
@@ -96,7 +87,7 @@ impl TomlWriter {
         }
         let Some(zone) = &time.zone else {
             let comment = format!(
-                "UNSURE: {} times are without an offset; write the zone of the clocks, such as Europe/Berlin",
+                "UNSURE: {} times have no offset; write the zone of the clocks, such as Europe/Berlin",
                 time.local
             );
             return self.set("zone", "\"UTC\"", &comment);
@@ -124,7 +115,7 @@ impl TomlWriter {
         let is_odd = |text: &&str| field.is_numeric() || names::is_missing_marker(text);
         let odd: Vec<_> = field.non_numeric_texts().into_iter().filter(is_odd).take(10).map(str::to_owned).collect();
         if !odd.is_empty() {
-            self.set("missing_text", &toml::Value::from(odd).to_string(), "UNSURE: texts beside the numbers");
+            self.set("missing_text", &toml::Value::from(odd).to_string(), "UNSURE: strings among the numbers");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-use crate::formats::instant;
+use crate::formats::timestamp;
 
 /// Offsets are whole quarter hours.
 const QUARTER_MS: i64 = 15 * 60_000;
@@ -29,13 +29,13 @@ pub(super) struct Zone {
 /// Finds the zone from pairs of a local time and its Kafka timestamp.
 pub(super) fn find(times: &[(String, i64)]) -> Option<Zone> {
     let local = |(text, record_ms): &(String, i64)| {
-        let local_ms = instant::from_iso(text, Some(&TimeZone::UTC)).ok()?;
-        instant::from_iso(text, None).is_err().then(|| (text.clone(), local_ms, quarters(local_ms - record_ms)))
+        let local_ms = timestamp::from_iso(text, Some(&TimeZone::UTC)).ok()?;
+        timestamp::from_iso(text, None).is_err().then(|| (text.clone(), local_ms, quarters(local_ms - record_ms)))
     };
     let times: Vec<_> = times.iter().filter_map(local).collect();
     let fits = |zone: &TimeZone| {
         let fits = |(text, local_ms, offset): &&(String, i64, i64)| {
-            instant::from_iso(text, Some(zone)).is_ok_and(|time_ms| quarters(local_ms - time_ms) == *offset)
+            timestamp::from_iso(text, Some(zone)).is_ok_and(|time_ms| quarters(local_ms - time_ms) == *offset)
         };
         // An 80 % match is enough, because some readings arrive late.
         !times.is_empty() && times.iter().filter(fits).count() * 10 >= times.len() * 8
@@ -51,7 +51,7 @@ pub(super) fn find(times: &[(String, i64)]) -> Option<Zone> {
     let zone = database.get(&name).ok()?;
     let mut offsets: Vec<_> = times
         .iter()
-        .filter_map(|(text, local_ms, _)| Some(quarters(local_ms - instant::from_iso(text, Some(&zone)).ok()?)))
+        .filter_map(|(text, local_ms, _)| Some(quarters(local_ms - timestamp::from_iso(text, Some(&zone)).ok()?)))
         .collect();
     offsets.sort_unstable();
     offsets.dedup();

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::rules::Rules;
 use super::written::Tables;
-use super::{Difference, FormatRules, InputRules, NumberRules, Semantics, WindowKind, WindowRules, lineage, zones};
+use super::{Difference, Semantics, WindowKind, WindowRules, lineage, zones};
 use crate::window::Shape;
 
 /// The position in a partition at which new settings take effect.
@@ -74,20 +74,10 @@ fn with_compatible_changes(old: &Tables, new: &Tables) -> Tables {
     let mut tables = old.clone();
     tables.output.dead_letter.clone_from(&new.output.dead_letter);
     tables.output.emit = new.output.emit;
-    let input = &mut tables.input;
-    input.start = new.input.start;
-    input.limits.clone_from(&new.input.limits);
-    input.missing.clone_from(&new.input.missing);
-    input.missing_text.clone_from(&new.input.missing_text);
-    input.keep.clone_from(&new.input.keep);
-    input.drop.clone_from(&new.input.drop);
+
     // Values cannot be added with session windows, because a running session would lack its first readings.
     let has_sessions = new.window.0.iter().any(|window| window.kind == WindowKind::Session);
-    let (known, wanted) = (input.values(), new.input.values());
-    let has_all = !known.is_empty() && known.iter().all(|value| wanted.contains(value));
-    if has_all && !has_sessions {
-        input.value.clone_from(&new.input.value);
-    }
+    tables.input.apply_compatible_changes(&new.input, !has_sessions);
     let windows = &mut tables.window.0;
     let is_same = windows.iter().zip(&new.window.0).all(|(old, new)| old.name.is_none() || old.name == new.name);
     if !is_same || windows.len() > new.window.0.len() {
@@ -165,8 +155,8 @@ impl Semantics {
             }
         }
         let mut known = self.input.clone();
-        let known: BTreeMap<_, _> = known.sinces().into_iter().collect();
-        for (name, since_ms) in next.input.sinces() {
+        let known: BTreeMap<_, _> = known.value_start_times().into_iter().collect();
+        for (name, since_ms) in next.input.value_start_times() {
             *since_ms = known.get(name).map_or(newest_ms, |known| **known);
         }
         // Idle time counts from when expiry is turned on. Once series entries exist, they are kept under all later
@@ -178,23 +168,6 @@ impl Semantics {
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
         (next.serialized, next.predecessor) = (written, Some(Predecessor { settings: Arc::clone(self), change }));
         Some(next)
-    }
-}
-
-impl InputRules {
-    /// The values that are read, each with the time after which its windows begin.
-    pub(super) fn sinces(&mut self) -> Vec<(&str, &mut i64)> {
-        fn of<'a>(name: &'a str, numbers: &'a mut NumberRules) -> (&'a str, &'a mut i64) {
-            (name, &mut numbers.since_ms)
-        }
-        match &mut self.format {
-            FormatRules::Json { values, .. } | FormatRules::Influx { values } => {
-                values.iter_mut().map(|value| of(&value.name, &mut value.numbers)).collect()
-            }
-            FormatRules::Senml { values, .. } => {
-                values.iter_mut().map(|value| of(&value.name, &mut value.numbers)).collect()
-            }
-        }
     }
 }
 
@@ -306,12 +279,12 @@ mod tests {
         assert!(third.has_series_entries() && !third.has_expiry(), "what is known of a series stays");
         assert_eq!((third.series_since_ms(), third.expired_until_ms), (Some(1_000_000), 1_000_000 - 86_400_000));
         assert_eq!(
-            third.clone().input.sinces().iter().map(|(_, since)| **since).collect::<Vec<_>>(),
+            third.clone().input.value_start_times().iter().map(|(_, since)| **since).collect::<Vec<_>>(),
             [i64::MIN, 90_000]
         );
         let (read, third) = (Arc::new(Semantics::from_serialized(third.serialized()).unwrap()), Arc::new(third));
         assert_eq!((read.hash(), read.serialized()), (third.hash(), third.serialized()));
-        assert_eq!(read.input.clone().sinces(), third.input.clone().sinces());
+        assert_eq!(read.input.clone().value_start_times(), third.input.clone().value_start_times());
         assert_eq!(read.windows, third.windows);
         assert!(
             [&first, &second].iter().all(|before| read.descends_from(before.hash()))

@@ -5,17 +5,14 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
-    Chosen, DeadLetterOutcome, DedupBy, DedupRules, Emit, Encoding, FormatRules, InputRules, Literal, Naming,
-    NumberRules, OutputFormat, OutputRules, Pointer, Semantics, Source, Split, TimeSource, TimeUnit, ValueRules,
-    Variance,
-};
+use super::{Chosen, DeadLetterOutcome, Emit, OutputFormat, OutputRules, Semantics, Variance};
+use crate::fingerprint::{Canonical, signed};
 use crate::window::Shape;
 
 pub(super) fn hash(semantics: &Semantics) -> u64 {
     let mut canonical = Canonical::default();
     canonical.text("input.topic", &semantics.topic);
-    canonical.input(&semantics.input);
+    semantics.input.fingerprint(&mut canonical);
     for rules in &semantics.windows {
         if let Some(name) = &rules.name {
             canonical.text("window.name", name);
@@ -33,92 +30,7 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
     xxh3_64(&canonical.0)
 }
 
-/// The bytes that are hashed: a sequence of length-prefixed names and values.
-#[derive(Default)]
-struct Canonical(Vec<u8>);
-
 impl Canonical {
-    fn bytes(&mut self, name: &str, content: &[u8]) {
-        for part in [name.as_bytes(), content] {
-            self.0.extend_from_slice(&(part.len() as u64).to_be_bytes());
-            self.0.extend_from_slice(part);
-        }
-    }
-
-    fn text(&mut self, name: &str, content: &str) {
-        self.bytes(name, content.as_bytes());
-    }
-
-    fn number(&mut self, name: &str, number: i64, default: i64) {
-        if number != default {
-            self.bytes(name, &number.to_be_bytes());
-        }
-    }
-
-    fn source(&mut self, name: &str, source: &Source, default_pointer: &str) {
-        match source {
-            Source::Body(pointer) if pointer.text() == default_pointer => {}
-            Source::Body(pointer) => self.text(&format!("{name}.body"), pointer.text()),
-            Source::Document(pointer) => self.text(&format!("{name}.document"), pointer.text()),
-            Source::Key => self.text(&format!("{name}.key"), ""),
-            Source::Header(header) => self.text(&format!("{name}.header"), header),
-            Source::Pack => {} // the only place in SenML besides key and header
-        }
-    }
-
-    fn input(&mut self, rules: &InputRules) {
-        let (device, time, unit) = self.format(&rules.format);
-        self.source("input.device", &rules.device.source, device);
-        for source in &rules.device.more {
-            self.source("input.device.more", source, "");
-        }
-        if rules.device.encoding != Encoding::Text {
-            self.text("input.device.encoding", &format!("{:?}", rules.device.encoding));
-        }
-        if let Some(segment) = rules.device.segment {
-            self.bytes("input.device.segment", &(segment as u64).to_be_bytes());
-        }
-        match &rules.time.source {
-            TimeSource::Record => self.text("input.time.record", ""),
-            TimeSource::From(source) => self.source("input.time", source, time),
-        }
-        if rules.time.unit != unit {
-            self.text("input.time.unit", &format!("{:?}", rules.time.unit));
-        }
-        if let Some(zone) = &rules.time.zone_name {
-            self.text("input.time.zone", zone);
-            self.text("zone rules", super::zones::baseline_version());
-        }
-        if rules.time.record_time_if_implausible {
-            self.text("input.time.on_implausible", "record_time");
-        }
-        if rules.time.record_time_if_absent && !matches!(rules.format, FormatRules::Influx { .. }) {
-            self.text("input.time.on_absent", "record_time");
-        }
-        self.values(rules);
-        for filter in &rules.filters {
-            self.source(if filter.keeps { "input.keep" } else { "input.drop" }, &filter.source, "");
-            for plain in &filter.equals {
-                match plain {
-                    Literal::Flag(flag) => self.number("flag", i64::from(*flag), -1),
-                    Literal::Number(number) => self.bytes("number", &(number + 0.0).to_bits().to_be_bytes()),
-                    Literal::Text(text) => self.text("text", text),
-                }
-            }
-        }
-        for label in &rules.labels {
-            self.source("input.label", label, "");
-        }
-        self.number("input.limits.max_future", rules.future_max_ms.unwrap_or(-1), 300_000);
-        self.number("input.limits.max_past", rules.past_max_ms.unwrap_or(-1), 315_360_000_000);
-        self.number("input.limits.min_time", rules.time_min_ms, 946_684_800_000);
-        self.number("input.limits.max_device_id", signed(rules.name_bytes_max), 256);
-        self.number("input.limits.max_readings_per_record", signed(rules.readings_max), 10_000);
-        if let Some(dedup) = &rules.dedup {
-            self.dedup(dedup);
-        }
-    }
-
     fn output(&mut self, rules: &OutputRules) {
         if rules.variance != Variance::None {
             self.text("output.variance", &format!("{:?}", rules.variance));
@@ -163,88 +75,9 @@ impl Canonical {
             Shape::Calendar(calendar) => {
                 self.text("window.unit", &format!("{:?}", calendar.unit));
                 self.text("window.zone", &calendar.zone_name);
-                self.text("zone rules", super::zones::baseline_version());
+                self.text("zone rules", crate::zones::baseline_version());
             }
         }
-    }
-
-    /// What only that format has, and its defaults: the pointers to device and time, and the unit.
-    fn format(&mut self, format: &FormatRules) -> (&'static str, &'static str, TimeUnit) {
-        match format {
-            FormatRules::Json { is_many, decode, records, .. } => {
-                if let Some(decode) = decode {
-                    self.text("input.decode", decode.pointer.text());
-                    self.number("input.decode_base64", i64::from(decode.is_base64), 0);
-                }
-                if let Some(records) = records {
-                    self.text("input.records", records.pointer.text());
-                    self.number("input.records_object", i64::from(records.takes_object), 0);
-                }
-                self.number("input.documents", i64::from(*is_many), 0);
-                ("/device_id", "/ts", TimeUnit::Auto)
-            }
-            FormatRules::Senml { split, .. } => {
-                self.text("input.format", "senml");
-                if let Split::Last(text) = split {
-                    self.text("input.senml.split", text);
-                }
-                ("", "", TimeUnit::Auto)
-            }
-            FormatRules::Influx { .. } => {
-                self.text("input.format", "influx");
-                ("/tags/device_id", "/timestamp", TimeUnit::Ns)
-            }
-        }
-    }
-
-    fn values(&mut self, rules: &InputRules) {
-        match &rules.format {
-            FormatRules::Json { values, .. } => self.each_value(values, "input.value.pointer", Pointer::text),
-            FormatRules::Senml { values, .. } if !values.is_empty() => {
-                self.each_value(values, "input.value.metric", |metric| metric);
-            }
-            FormatRules::Influx { values } if !values.is_empty() => {
-                self.each_value(values, "input.value.pointer", Pointer::text);
-            }
-            FormatRules::Senml { .. } | FormatRules::Influx { .. } => self.numbers(&rules.other_values),
-        }
-    }
-
-    fn each_value<Place>(&mut self, values: &[ValueRules<Place>], name: &str, text: impl Fn(&Place) -> &str) {
-        for value in values {
-            self.text("input.value.name", &value.name);
-            self.text(name, text(&value.place));
-            match &value.naming {
-                Naming::Fixed => {}
-                Naming::At(pointer) => self.text("input.value.name_pointer", pointer.text()),
-                Naming::Members => self.text("input.value.members", ""),
-            }
-            self.numbers(&value.numbers);
-        }
-    }
-
-    fn numbers(&mut self, rules: &NumberRules) {
-        for missing in &rules.missing {
-            self.bytes("input.value.missing", &(missing + 0.0).to_bits().to_be_bytes());
-        }
-        for missing in &rules.missing_text {
-            self.text("input.value.missing_text", missing);
-        }
-        self.number("input.value.booleans", i64::from(rules.booleans), 0);
-        self.number("input.value.numeric_strings", i64::from(rules.numeric_strings), 1);
-        if let Some((scale, offset)) = rules.linear {
-            self.bytes("input.value.scale", &scale.to_bits().to_be_bytes());
-            self.bytes("input.value.offset", &offset.to_bits().to_be_bytes());
-        }
-    }
-
-    fn dedup(&mut self, rules: &DedupRules) {
-        match &rules.by {
-            DedupBy::Id(pointer) => self.text("input.dedup.id", pointer.text()),
-            DedupBy::Header(name) => self.text("input.dedup.header", name),
-            DedupBy::Reading => self.text("input.dedup.reading", ""),
-        }
-        self.number("input.dedup.keep", rules.keep_ms, 3_600_000);
     }
 
     fn dead_letter(&mut self, outcomes: &[DeadLetterOutcome]) {
@@ -259,10 +92,6 @@ impl Canonical {
             self.number(&format!("output.dead_letter.{name}"), outcomes.contains(&outcome).into(), default.into());
         }
     }
-}
-
-fn signed(number: usize) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

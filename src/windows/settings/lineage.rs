@@ -51,7 +51,7 @@ struct WindowSummary {
 impl Summary {
     fn of(settings: &Semantics) -> Option<Self> {
         let mut input = settings.input.clone();
-        let added = input.sinces().into_iter().filter(|(_, since_ms)| **since_ms > i64::MIN);
+        let added = input.value_start_times().into_iter().filter(|(_, since_ms)| **since_ms > i64::MIN);
         let windows = settings.windows.iter().map(|window| WindowSummary {
             since_ms: window.since_ms,
             graces: window.eras.iter().map(|era| [era.until_ms, era.grace_ms, era.last_due_ms]).collect(),
@@ -75,7 +75,7 @@ impl Summary {
         settings.hash ^= self.hash_delta;
         settings.changes = self.changes;
         (settings.series_since_ms, settings.expired_until_ms) = (self.series_since_ms, self.given_up_ms);
-        for (name, since_ms) in settings.input.sinces() {
+        for (name, since_ms) in settings.input.value_start_times() {
             *since_ms = self.values_since_ms.get(name).copied().unwrap_or(i64::MIN);
         }
         for (window, summary) in settings.windows.iter_mut().zip(self.windows) {

@@ -125,7 +125,7 @@ impl Semantics {
             Shape::Calendar(calendar) => Some(&calendar.zone),
             _ => None,
         });
-        calendars.chain(&self.input.time.zone).filter_map(zones::name_of)
+        calendars.chain(&self.input.rules.time.zone).filter_map(zones::name_of)
     }
 
     /// Replaces the rules of settings that have no lineage. Returns `None` if this release does not support the rules.
@@ -140,7 +140,7 @@ impl Semantics {
             Shape::Calendar(calendar) => Some(&mut calendar.zone),
             _ => None,
         });
-        for zone in calendars.chain(&mut self.input.time.zone) {
+        for zone in calendars.chain(&mut self.input.rules.time.zone) {
             *zone = zones::load(zone, rules.data_of(zone))?;
         }
         self.record_rules(rules);

@@ -1,5 +1,6 @@
 //! Serializes settings without their defaults, for commits to record, and compares settings key by key.
 
+use hotspare_types::units::Timespan;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -29,8 +30,28 @@ pub(super) fn write(input: &InputSection, window: &WindowsSection, output: &Outp
     let input = InputSection { start: InputStart::Earliest, ..input.clone() };
     let tables = Tables { input, window: window.clone(), output: output.clone() };
     let written = [&tables, &Tables::default()].map(|tables| serde_json::to_value(tables).unwrap_or_default());
-    let [tables, defaults] = written;
+    let [mut tables, defaults] = written;
+    normalize_durations(&mut tables);
     without_defaults(tables, &defaults).to_string()
+}
+
+/// Rewrites compound durations in a single unit (`1h30m` as `90m`), because 0.1.0 nodes cannot parse them.
+fn normalize_durations(value: &mut Value) {
+    /// The duration keys of 0.1.0. Newer keys need no entry, because 0.1.0 rejects them anyway.
+    const KEYS: [&str; 10] =
+        ["max_future", "max_past", "keep", "size", "advance", "gap", "grace", "idle_close", "retention", "hold"];
+    match value {
+        Value::Array(tables) => tables.iter_mut().for_each(normalize_durations),
+        Value::Object(table) => {
+            for (key, value) in table {
+                match value {
+                    Value::String(text) if KEYS.contains(&key.as_str()) => *text = Timespan::single_unit(text),
+                    _ => normalize_durations(value),
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 fn without_defaults(value: Value, default: &Value) -> Value {
@@ -167,6 +188,19 @@ mod tests {
         let short = Semantics::from_toml(SHORT).unwrap();
         assert_eq!(short.serialized(), r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#);
         assert!(Semantics::from_serialized("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
+    }
+
+    #[test]
+    fn compound_durations_are_stored_in_a_single_unit() {
+        let template = "[input]\ntopic = '1h30m'\nlimits = { max_future = @, max_past = @ }\n\
+            dedup = { by = 'reading', keep = @ }\n[output]\ntime_weighted_mean = { hold = @ }\n\
+            [[window]]\nname = 'a'\nkind = 'hopping'\nsize = @\nadvance = @\ngrace = @\nidle_close = @\nretention = @\n\
+            [[window]]\nname = 'b'\nkind = 'session'\ngap = @\nretention = @\n";
+        let compile = |duration| Semantics::from_toml(&template.replace('@', duration)).unwrap();
+        let (compound, single) = (compile("'1h30m'"), compile("'90m'"));
+        assert_eq!((compound.hash(), compound.serialized()), (single.hash(), single.serialized()));
+        assert_eq!(compound.tables().input.topic, "1h30m");
+        assert_eq!(compile("'120m'").serialized(), single.serialized().replace("90m", "120m"));
     }
 
     fn found(one: &str, other: &str) -> Vec<[String; 3]> {

@@ -10,8 +10,6 @@ mod points;
 mod shape;
 mod spread;
 mod squares;
-pub mod text;
-
 pub(crate) use aggregate::{Accumulator, Extra};
 pub use calendar::Calendar;
 pub(crate) use classes::Histogram;
@@ -21,3 +19,5 @@ pub(crate) use output::{WindowView, write_object, write_output};
 pub(crate) use points::{Bounds, Point, Points, Sums};
 pub use shape::Shape;
 pub(crate) use squares::ExactSquares;
+
+pub use crate::text;

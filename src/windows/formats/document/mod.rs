@@ -14,14 +14,22 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+pub(crate) use parser::document_end;
 use parser::parse_text;
-pub(crate) use parser::{document_end, plain_end};
 use pattern::Pattern;
 
-use crate::settings::{DecodeRules, Pointer};
+use super::pointer::Pointer;
+use super::value::Content;
 
 /// A node buffer that has grown beyond this size (1 MiB) is freed before the next record.
 const KEPT_NODES_MAX: usize = 65_536;
+
+/// The location of a string that holds embedded JSON.
+#[derive(Clone, Debug)]
+pub(crate) struct DecodeRules {
+    pub(crate) pointer: Pointer,
+    pub(crate) is_base64: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadJson {
@@ -29,18 +37,6 @@ pub(crate) struct BadJson {
     pub(crate) at: usize,
     /// Whether the offset is in the embedded JSON at `input.decode` instead of in the record.
     pub(crate) is_inner: bool,
-}
-
-/// A decoded value of any input format.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Content<'d> {
-    Null,
-    Bool(bool),
-    /// The original digits.
-    Number(&'d str),
-    Text(Cow<'d, str>),
-    /// An array or object.
-    Container,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,17 +122,17 @@ impl Scratch {
     fn decode(&mut self, text: &str, DecodeRules { pointer, is_base64 }: &DecodeRules) -> Result<(), BadJson> {
         let inner_at = self.nodes.len();
         let document = Document { text, nodes: &self.nodes, decoded: "", decoded_at: inner_at, pattern: &self.pattern };
-        let Some(place) = document.resolve(NodeId::ROOT, pointer) else {
+        let Some(node_id) = document.resolve(NodeId::ROOT, pointer) else {
             return Ok(());
         };
-        let Content::Text(inner) = document.content(place) else {
+        let Content::Text(inner) = document.content(node_id) else {
             return Ok(());
         };
         let bad_at = |at| BadJson { at, is_inner: true };
         self.decoded = if *is_base64 { from_base64(&inner).ok_or(bad_at(0))? } else { inner.into_owned() };
         parse_text(&self.decoded, &mut self.nodes).map_err(bad_at)?;
         let start = u32::try_from(inner_at).map_err(|_| bad_at(0))?;
-        let node = self.nodes.get_mut(place.0).ok_or(bad_at(0))?;
+        let node = self.nodes.get_mut(node_id.0).ok_or(bad_at(0))?;
         *node = Node { kind: Kind::Decoded, start, end: start, next: node.next };
         Ok(())
     }
@@ -166,10 +162,10 @@ impl<'d> Document<'d> {
     }
 
     /// The members of an object in order, including duplicate keys. Empty for any other node.
-    pub(crate) fn members(&self, place: NodeId) -> impl Iterator<Item = (Cow<'d, str>, NodeId)> + use<'d> {
+    pub(crate) fn members(&self, node_id: NodeId) -> impl Iterator<Item = (Cow<'d, str>, NodeId)> + use<'d> {
         let document = *self;
-        let object = self.nodes.get(place.0).filter(|node| node.kind == Kind::Object);
-        let (mut at, end) = object.map_or((0, 0), |node| (place.0 + 1, node.next as usize));
+        let object = self.nodes.get(node_id.0).filter(|node| node.kind == Kind::Object);
+        let (mut at, end) = object.map_or((0, 0), |node| (node_id.0 + 1, node.next as usize));
         std::iter::from_fn(move || {
             if at >= end {
                 return None;
@@ -183,19 +179,19 @@ impl<'d> Document<'d> {
         })
     }
 
-    pub(crate) fn is_object(&self, place: NodeId) -> bool {
-        self.nodes.get(place.0).is_some_and(|node| node.kind == Kind::Object)
+    pub(crate) fn is_object(&self, node_id: NodeId) -> bool {
+        self.nodes.get(node_id.0).is_some_and(|node| node.kind == Kind::Object)
     }
 
-    pub(crate) fn is_array(&self, place: NodeId) -> bool {
-        self.nodes.get(place.0).is_some_and(|node| node.kind == Kind::Array)
+    pub(crate) fn is_array(&self, node_id: NodeId) -> bool {
+        self.nodes.get(node_id.0).is_some_and(|node| node.kind == Kind::Array)
     }
 
     /// The elements of an array in order. Empty for any other node.
-    pub(crate) fn elements(&self, place: NodeId) -> impl Iterator<Item = NodeId> + use<'d> {
+    pub(crate) fn elements(&self, node_id: NodeId) -> impl Iterator<Item = NodeId> + use<'d> {
         let nodes = self.nodes;
-        let array = nodes.get(place.0).filter(|node| node.kind == Kind::Array);
-        let (mut at, end) = array.map_or((0, 0), |node| (place.0 + 1, node.next as usize));
+        let array = nodes.get(node_id.0).filter(|node| node.kind == Kind::Array);
+        let (mut at, end) = array.map_or((0, 0), |node| (node_id.0 + 1, node.next as usize));
         std::iter::from_fn(move || {
             let element = at;
             if element >= end {
@@ -206,8 +202,8 @@ impl<'d> Document<'d> {
         })
     }
 
-    pub(crate) fn content(&self, place: NodeId) -> Content<'d> {
-        let at = self.follow(place.0).unwrap_or(place.0);
+    pub(crate) fn content(&self, node_id: NodeId) -> Content<'d> {
+        let at = self.follow(node_id.0).unwrap_or(node_id.0);
         let Some(node) = self.nodes.get(at) else {
             return Content::Null;
         };

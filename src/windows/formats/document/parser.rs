@@ -1,6 +1,7 @@
 //! Validates JSON text and splits it into nodes.
 
 use super::{Kind, Node, is_high_surrogate};
+use crate::scan::{digits_end, plain_end};
 
 /// Deepest nesting of arrays and objects.
 const DEPTH_MAX: u32 = 127;
@@ -196,50 +197,6 @@ pub(super) fn number_end(bytes: &[u8], start: usize) -> Next {
         at = digits_end(bytes, at + usize::from(matches!(byte(at), Some(b'+' | b'-'))))?;
     }
     Ok(at)
-}
-
-fn digits_end(bytes: &[u8], start: usize) -> Next {
-    let end = end_of_run(bytes, start, |bytes| first_of(not_digits(bytes)), |byte| byte.is_ascii_digit());
-    if end > start { Ok(end) } else { Err(start) }
-}
-
-/// The offset of the first quote, backslash or control character at or after `start`.
-pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
-    end_of_run(bytes, start, |bytes| first_of(special(bytes)), |byte| byte >= 0x20 && byte != b'"' && byte != b'\\')
-}
-
-/// The offset after a run of matching bytes. Scans eight bytes at a time, then the remainder one by one.
-fn end_of_run(bytes: &[u8], start: usize, run: impl Fn(u64) -> usize, is_it: impl Fn(u8) -> bool) -> usize {
-    let mut at = start;
-    while let Some(next) = bytes.get(at..).and_then(<[u8]>::first_chunk) {
-        let run = run(u64::from_le_bytes(*next));
-        at += run;
-        if run < next.len() {
-            return at;
-        }
-    }
-    at + bytes.get(at..).unwrap_or(&[]).iter().take_while(|byte| is_it(**byte)).count()
-}
-
-const ONES: u64 = u64::MAX / 0xFF;
-
-/// The index of the first byte whose high bit is set, or 8 if there is none.
-fn first_of(marked: u64) -> usize {
-    (marked & (ONES * 0x80)).trailing_zeros() as usize / 8
-}
-
-/// Sets the high bit of each quote, backslash and control character. Only the first mark is reliable.
-///
-/// Source: Bit Twiddling Hacks, "Determine if a word has a byte less than n".
-fn special(word: u64) -> u64 {
-    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
-    below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5C), 1)
-}
-
-/// Sets the high bit of each non-digit. Only the first mark is reliable.
-fn not_digits(word: u64) -> u64 {
-    let digits = word ^ (ONES * 0x30);
-    digits.wrapping_add(ONES * 0x76) | digits
 }
 
 fn is_low_surrogate(unit: u16) -> bool {

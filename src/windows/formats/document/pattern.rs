@@ -4,9 +4,10 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use super::parser::{number_end, plain_end};
+use super::parser::number_end;
 use super::{Kind, Node, NodeId};
-use crate::settings::{Pointer, Token};
+use crate::formats::pointer::{Pointer, Token};
+use crate::scan::plain_end;
 
 /// The last fully parsed record.
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ pub(super) struct Pattern {
 #[derive(Debug)]
 struct ResolvedPointer {
     tokens: Arc<[Token]>,
-    place: Option<NodeId>,
+    node_id: Option<NodeId>,
 }
 
 impl Pattern {
@@ -34,7 +35,7 @@ impl Pattern {
         self.nodes.extend_from_slice(nodes);
         self.varying.clear();
         let varies = |node: &Node| matches!(node.kind, Kind::Number | Kind::Text);
-        self.varying.extend(nodes.iter().enumerate().filter(|(_, node)| varies(node)).map(|(place, _)| place));
+        self.varying.extend(nodes.iter().enumerate().filter(|(_, node)| varies(node)).map(|(node_id, _)| node_id));
         self.resolved.get_mut().clear();
     }
 
@@ -47,11 +48,11 @@ impl Pattern {
     pub(super) fn resolve_cached(&self, pointer: &Pointer, find: impl FnOnce() -> Option<NodeId>) -> Option<NodeId> {
         let mut places = self.resolved.borrow_mut();
         if let Some(known) = places.iter().find(|known| Arc::ptr_eq(&known.tokens, pointer.tokens())) {
-            return known.place;
+            return known.node_id;
         }
-        let place = find();
-        places.push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), place });
-        place
+        let node_id = find();
+        places.push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), node_id });
+        node_id
     }
 
     /// Fills `nodes` if the text matches the pattern. Varying nodes then point into the text, and all others into the
@@ -61,8 +62,8 @@ impl Pattern {
         let (pattern, text) = (self.text.as_bytes(), text.as_bytes());
         // The offsets in the pattern and in the text up to which both match.
         let (mut before, mut at) = (0, 0);
-        for place in &self.varying {
-            let Some(node) = nodes.get_mut(*place) else { return false };
+        for node_id in &self.varying {
+            let Some(node) = nodes.get_mut(*node_id) else { return false };
             let (start, end) = (node.start as usize, node.end as usize);
             let here = at + (start - before);
             if pattern.get(before..start) != text.get(at..here) {

@@ -1,7 +1,6 @@
 use proptest::prelude::*;
 
-use super::{BadJson, Content, NodeId, Scratch};
-use crate::settings::{DecodeRules, Pointer};
+use super::{BadJson, Content, DecodeRules, NodeId, Pointer, Scratch};
 
 fn is_json(text: impl AsRef<[u8]>) -> bool {
     Scratch::default().parse(text.as_ref(), None).is_ok()
@@ -24,8 +23,8 @@ fn look_in(
     pointer: &Pointer,
 ) -> Result<Option<String>, BadJson> {
     let document = scratch.parse(text.as_bytes(), rules(decode).as_ref())?;
-    let place = document.resolve(NodeId::ROOT, pointer);
-    Ok(place.map(|place| match document.content(place) {
+    let node_id = document.resolve(NodeId::ROOT, pointer);
+    Ok(node_id.map(|node_id| match document.content(node_id) {
         Content::Null => "null".to_owned(),
         Content::Bool(value) => value.to_string(),
         Content::Number(written) => written.to_owned(),
@@ -114,7 +113,7 @@ fn valid_json_is_accepted() {
 #[test]
 fn pointers_lead_where_the_rfc_says() {
     let document = r#"{"a/b":{"m~n":[1,{"":2}]},"01":3,"":4,"c":"é\n\ud83c\udf21","d":[[5,6],7]}"#;
-    for (pointer, wanted) in [
+    for (pointer, expected) in [
         ("", Some("container")),
         ("/a~1b/m~0n/0", Some("1")),
         ("/a~1b/m~0n/1/", Some("2")),
@@ -130,7 +129,7 @@ fn pointers_lead_where_the_rfc_says() {
         ("/01/0", None),
         ("/c/0", None),
     ] {
-        assert_eq!(found(document, pointer).as_deref(), wanted, "{pointer}");
+        assert_eq!(found(document, pointer).as_deref(), expected, "{pointer}");
     }
 }
 
@@ -176,7 +175,7 @@ fn an_element_that_was_decoded_is_an_element_still() {
     let pointer = Pointer::parse("/v").expect("a pointer");
     let values: Vec<_> = document
         .elements(array)
-        .map(|element| document.resolve(element, &pointer).map(|place| document.content(place)))
+        .map(|element| document.resolve(element, &pointer).map(|node_id| document.content(node_id)))
         .collect();
     assert_eq!(values, [Some(Content::Number("1")), Some(Content::Number("2"))]);
 }
@@ -220,8 +219,8 @@ fn alike() -> impl Strategy<Value = Vec<String>> {
     let leaf = || prop::sample::select(&LEAVES);
     (prop::sample::select(&SHAPES), [leaf(), leaf(), leaf()], prop::collection::vec((0..3_usize, leaf()), 1..20))
         .prop_map(|(shape, mut leaves, changes)| {
-            let text = |(place, leaf): (usize, &'static str)| {
-                leaves[place] = leaf;
+            let text = |(node_id, leaf): (usize, &'static str)| {
+                leaves[node_id] = leaf;
                 leaves.iter().fold(shape.to_owned(), |text, leaf| text.replacen('@', leaf, 1))
             };
             changes.into_iter().map(text).collect()
@@ -250,12 +249,12 @@ proptest! {
     #[test]
     fn pointers_lead_to_what_serde_json_finds(value in json(), pointer in "(/[a-c0-2\"\\\\é]{0,2}){0,3}") {
         let text = value.to_string();
-        let wanted = value.pointer(&pointer).map(|node| match node {
+        let expected = value.pointer(&pointer).map(|node| match node {
             serde_json::Value::String(text) => format!("{text:?}"),
             serde_json::Value::Array(_) | serde_json::Value::Object(_) => "container".to_owned(),
             other => other.to_string(),
         });
-        prop_assert_eq!(found(&text, &pointer), wanted);
+        prop_assert_eq!(found(&text, &pointer), expected);
     }
 
     #[test]
@@ -266,8 +265,8 @@ proptest! {
         for text in texts {
             prop_assert_eq!(contents(&mut scratch, &text, decode), contents(&mut Scratch::default(), &text, decode), "{}", text);
             for pointer in [&pointer, &other] {
-                let wanted = look_in(&mut Scratch::default(), &text, decode, pointer);
-                prop_assert_eq!(look_in(&mut scratch, &text, decode, pointer), wanted, "{}", text);
+                let expected = look_in(&mut Scratch::default(), &text, decode, pointer);
+                prop_assert_eq!(look_in(&mut scratch, &text, decode, pointer), expected, "{}", text);
             }
         }
     }

@@ -29,17 +29,17 @@ impl<'a> Parser<'a> {
     /// Appends the tags and fields of the line to `pairs`. A failed parse may leave some appended.
     pub(super) fn parse(&mut self) -> Option<LineNode> {
         let tags = self.next_pair();
-        let name = self.name(b", ", "a measurement")?;
+        let name = self.name(b", ", "expected a measurement")?;
         while self.eat(b',') {
-            let key = self.key("the name of a tag")?;
-            let value = self.name(b",= ", "the text of a tag")?;
+            let key = self.key("expected the name of a tag")?;
+            let value = self.name(b",= ", "expected the value of a tag")?;
             self.pairs.push(Pair { key, value, kind: Kind::Tag });
         }
         self.check_unique(tags)?;
         let fields = self.next_pair();
         self.spaces()?;
         loop {
-            let key = self.key("the name of a field")?;
+            let key = self.key("expected the name of a field")?;
             let (value, kind) = self.field_value()?;
             self.pairs.push(Pair { key, value, kind });
             if !self.eat(b',') {
@@ -73,7 +73,7 @@ impl<'a> Parser<'a> {
 
     fn spaces(&mut self) -> Option<()> {
         if !self.eat(b' ') {
-            return self.fail("a comma or a space, then a field");
+            return self.fail("expected a comma or a space, then a field");
         }
         while self.eat(b' ') {}
         Some(())
@@ -81,7 +81,7 @@ impl<'a> Parser<'a> {
 
     fn key(&mut self, what: &'static str) -> Option<Span> {
         let key = self.name(b"=, ", what)?;
-        if self.eat(b'=') { Some(key) } else { self.fail("\"=\" after a name") }
+        if self.eat(b'=') { Some(key) } else { self.fail("expected \"=\" after a name") }
     }
 
     /// Reads a non-empty name up to the first unescaped byte in `ends`.
@@ -112,10 +112,14 @@ impl<'a> Parser<'a> {
             let start = self.at;
             let is_escaped = self.skip(b"\"", STRINGS);
             let span = self.span(start, is_escaped);
-            return if self.eat(b'"') { Some((span, Kind::Text)) } else { self.fail("the closing quote of a text") };
+            return if self.eat(b'"') {
+                Some((span, Kind::Text))
+            } else {
+                self.fail("expected the closing quote of a string")
+            };
         }
         let start = self.at;
-        let mut span = self.name(b", ", "the value of a field")?;
+        let mut span = self.name(b", ", "expected the value of a field")?;
         let kind = match written(self.text, span) {
             "t" | "T" | "true" | "True" | "TRUE" => Kind::True,
             "f" | "F" | "false" | "False" | "FALSE" => Kind::False,
@@ -127,7 +131,7 @@ impl<'a> Parser<'a> {
             }
             _ => {
                 self.at = start;
-                return self.fail("a number, an integer with i or u, true or false, or a text in quotes");
+                return self.fail("expected a number, an integer with i or u, true or false, or a quoted string");
             }
         };
         Some((span, kind))
@@ -135,7 +139,7 @@ impl<'a> Parser<'a> {
 
     fn timestamp(&mut self) -> Option<Option<Span>> {
         if self.at < self.bytes.len() && self.peek() != Some(b' ') {
-            return self.fail("a comma or a space after a field");
+            return self.fail("expected a comma or a space after a field");
         }
         while self.eat(b' ') {}
         let start = self.at;
@@ -148,7 +152,7 @@ impl<'a> Parser<'a> {
         let has_digits = self.at > digits;
         while self.eat(b' ') {}
         if self.at < self.bytes.len() || (!has_digits && start < digits) {
-            return self.fail("a timestamp of digits, perhaps with \"-\", or the end of the line");
+            return self.fail("expected an integer timestamp or the end of the line");
         }
         Some(has_digits.then_some(span))
     }
@@ -164,7 +168,7 @@ impl<'a> Parser<'a> {
             keys.sort_unstable();
             keys.windows(2).all(|two| two.first() != two.last())
         };
-        if is_unique { Some(()) } else { self.fail("each tag and field once") }
+        if is_unique { Some(()) } else { self.fail("expected unique tag and field names") }
     }
 }
 

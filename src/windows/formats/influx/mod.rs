@@ -12,11 +12,26 @@ use std::borrow::Cow;
 use line::Parser;
 use lines::lines;
 
-use super::body::{Body, BodyContext, BodyFields, RawValue, count_values};
-use super::evidence::{Evidence, Fault, Metric, ValueLocation};
-use super::json::Content;
-use super::{Candidate, InputRecord};
-use crate::settings::{InputRules, NumberRules, Pointer, ValueRules};
+use super::InputRecord;
+use super::body::{BodyContext, BodyFields, RawValue, count_values};
+use super::evidence::{Candidate, Fault, Metric, Position, ValueLocation};
+use super::format::{InputFormat, Layout, Profile};
+use super::outcome::Reason;
+use super::pointer::Pointer;
+use super::rules::{InputRules, NumberRules, ValueRules};
+use super::source::Body;
+use super::tables::TimeUnit;
+use super::value::Content;
+use crate::fingerprint::Canonical;
+
+pub(super) const PROFILE: Profile = Profile {
+    device_pointer: "/tags/device_id",
+    time_pointer: "/timestamp",
+    time_unit: TimeUnit::Ns,
+    value_pointer: None,
+    has_optional_time: true,
+    layout: Layout::Flat,
+};
 
 /// Buffers shrink to this many elements between records.
 const RETAINED_CAPACITY_MAX: usize = 65_536;
@@ -109,9 +124,9 @@ impl Scratch {
         pairs.clear();
         pairs.shrink_to(RETAINED_CAPACITY_MAX);
         let text = std::str::from_utf8(value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value))
-            .map_err(|error| Fault::NotUtf8 { at: error.valid_up_to() })?;
+            .map_err(|error| syntax_error("invalid UTF-8", error.valid_up_to()))?;
         // Positions are 32 bits wide; Kafka's records are smaller.
-        u32::try_from(text.len()).map_err(|_| Fault::NotUtf8 { at: text.len() })?;
+        u32::try_from(text.len()).map_err(|_| syntax_error("the value exceeds 4 GiB", text.len()))?;
         for range in lines(text) {
             let pairs_before = pairs.len();
             let mut parser = Parser::new(text, range, pairs);
@@ -126,44 +141,69 @@ impl Scratch {
     }
 }
 
-pub(super) fn read(
-    scratch: &mut Scratch,
-    (rules, values): (&InputRules, &[ValueRules<Pointer>]),
-    record: &InputRecord<'_>,
-    value: &[u8],
-    each: &mut impl FnMut(Candidate<'_>),
-) -> Result<(), Fault> {
-    let (lines, metric) = scratch.parse(value)?;
-    if lines.nodes.is_empty() {
-        return Err(Fault::Empty);
-    }
-    check_candidates(rules, values, &lines)?;
-    for (index, line) in (0..).zip(lines.iter()) {
-        let line = match line {
-            Ok(line) => line,
-            Err(BadLine { at, expected }) => {
-                let fault = Fault::Line { at, expected };
-                let (reading, evidence) = (Err(fault.outcome()), Evidence::Fault(fault));
-                each(Candidate { body: Some(index), metric: None, reading, evidence });
-                continue;
-            }
-        };
-        let of = BodyContext { rules, record, body: line };
-        let shared = BodyFields::of(&of, index);
-        if values.is_empty() {
-            emit_numeric_fields(rules, &line, &shared, metric, each);
-        } else {
-            shared.emit_values(values, &line, each);
+/// Line protocol has no settings of its own.
+#[derive(Clone, Debug)]
+pub(super) struct Influx;
+
+impl InputFormat for Influx {
+    type Scratch = Scratch;
+
+    fn read(
+        &self,
+        scratch: &mut Scratch,
+        rules: &InputRules,
+        record: &InputRecord<'_>,
+        value: &[u8],
+        visit: &mut impl FnMut(Candidate<'_>),
+    ) -> Result<(), Fault> {
+        let values = rules.values.as_slice();
+        let (lines, metric) = scratch.parse(value)?;
+        if lines.nodes.is_empty() {
+            return Err(Fault::Empty);
         }
+        check_candidates(rules, values, &lines)?;
+        for (index, line) in (0..).zip(lines.iter()) {
+            let line = match line {
+                Ok(line) => line,
+                Err(BadLine { at, expected }) => {
+                    visit(Candidate { body: Some(index), ..Candidate::whole_record(syntax_error(expected, at)) });
+                    continue;
+                }
+            };
+            let of = BodyContext { rules, record, body: line };
+            let shared = BodyFields::of(&of, index);
+            if values.is_empty() {
+                emit_numeric_fields(rules, &line, &shared, metric, visit);
+            } else {
+                shared.emit_values(values, &line, visit);
+            }
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn fingerprint(&self, canonical: &mut Canonical) {
+        canonical.text("input.format", "influx");
+    }
+
+    fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String> {
+        std::str::from_utf8(value).ok()?;
+        let before = value.get(..candidate.error_offset()?)?;
+        let line = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let at = line + before[line..].windows(2).position(|pair| matches!(pair, [b'\\', b',' | b'=' | b' ']))?;
+        Some(format!("the backslash at byte {at} escapes what follows it, so the name or tag does not end there"))
+    }
+}
+
+fn syntax_error(message: &'static str, at: usize) -> Fault {
+    Fault::Malformed { reason: Reason::BadInflux, message, at: Position::Byte(at) }
 }
 
 /// Enforces `max_readings_per_record`.
-fn check_candidates(rules: &InputRules, values: &[ValueRules<Pointer>], lines: &Lines<'_>) -> Result<(), Fault> {
+fn check_candidates(rules: &InputRules, values: &[ValueRules], lines: &Lines<'_>) -> Result<(), Fault> {
     // Count exactly only if the cheap upper bound exceeds the limit.
-    let surely = if values.is_empty() { lines.pairs.len() } else { lines.nodes.len().saturating_mul(values.len()) };
-    if surely.saturating_add(lines.nodes.len()) <= rules.readings_max {
+    let upper_bound =
+        if values.is_empty() { lines.pairs.len() } else { lines.nodes.len().saturating_mul(values.len()) };
+    if upper_bound.saturating_add(lines.nodes.len()) <= rules.readings_max {
         return Ok(());
     }
     let candidates_of = |line: Result<Line<'_>, BadLine>| match line {
@@ -181,7 +221,7 @@ fn emit_numeric_fields<'d>(
     line: &Line<'d>,
     shared: &BodyFields<'_, 'd>,
     metric: &mut String,
-    each: &mut impl FnMut(Candidate<'_>),
+    visit: &mut impl FnMut(Candidate<'_>),
 ) {
     let numbers = &rules.other_values;
     let mut has_value = false;
@@ -190,15 +230,15 @@ fn emit_numeric_fields<'d>(
         line.write_metric(field, metric);
         let written = RawValue {
             metric: Metric::of_data(rules, metric),
-            place: ValueLocation::Field(written(line.text, field.key)),
+            location: ValueLocation::Field(written(line.text, field.key)),
             content: &line.content(field),
             numbers,
             base: 0.0,
         };
-        shared.emit(&written, each);
+        shared.emit(&written, visit);
     }
     if !has_value {
-        shared.emit_without_value(each);
+        shared.emit_without_value(visit);
     }
 }
 

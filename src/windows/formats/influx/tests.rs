@@ -24,7 +24,7 @@ fn lines_end_at_newlines_outside_strings() {
 #[test]
 fn every_kind_of_field_is_read() {
     let text = "m,device_id=a a=1,b=-.5e1,c=7i,d=-0i,e=18446744073709551615u,f=nan,g=T,h=\"1\",i=+5.,j=-Infinity 1704067200000000000";
-    let wanted = [
+    let expected = [
         "0 a m.a 1704067200000 1",
         "0 a m.b 1704067200000 -5",
         "0 a m.c 1704067200000 7",
@@ -34,7 +34,7 @@ fn every_kind_of_field_is_read() {
         "0 a m.i 1704067200000 5",
         "0 m.j not_finite",
     ];
-    assert_eq!(read(text), wanted);
+    assert_eq!(read(text), expected);
     let config = format!("{CONFIG}booleans = true\nmissing = [1]\nmissing_text = [\"nan\"]\n");
     let found = outcomes(&config, text.as_bytes());
     assert_eq!((found[0].as_str(), found[5].as_str()), ("0 m.a missing", "0 m.f missing"));

@@ -1,16 +1,12 @@
 //! Validates the configuration tables and compiles them into [`Semantics`].
 
-mod input;
 mod output;
 mod window;
 
-use jiff::tz::{TimeZone, TimeZoneDatabase};
-
 use super::rules::Rules;
-use super::{
-    Emit, InputSection, OutputSection, Pointer, Semantics, SemanticsError, WindowKind, WindowsSection, duration,
-    fingerprint, written,
-};
+use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, written};
+use crate::checks::Errors;
+use crate::formats::{Input, InputSection};
 
 pub(super) fn compile(
     input: &InputSection,
@@ -18,14 +14,14 @@ pub(super) fn compile(
     output: &OutputSection,
 ) -> Result<Semantics, Vec<SemanticsError>> {
     let mut errors = Errors::default();
-    let input_rules = input::compile(input, &mut errors);
+    let input_rules = Input::compile(input, &mut errors);
     let window_rules = window::compile(window, &mut errors);
     let output_rules = output::compile(output, &input.label, &mut errors);
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
     if has_kind(WindowKind::Session) && output.emit == Emit::Changes {
         errors.add("output.emit", "sessions change their start and end, so they are shown when they are final only");
     }
-    if let Some(rules) = &input_rules
+    if let Some(Input { rules, .. }) = &input_rules
         && has_kind(WindowKind::Calendar)
         && rules.time_min_ms < 0
     {
@@ -56,61 +52,6 @@ pub(super) fn compile(
             Ok(semantics)
         }
         _ => Err(errors.0),
-    }
-}
-
-/// Collects validation errors. The parsing methods record an error and return `None` if a setting is invalid.
-#[derive(Default)]
-struct Errors(Vec<SemanticsError>);
-
-impl Errors {
-    fn add(&mut self, key: &str, message: impl Into<String>) {
-        self.0.push(SemanticsError { key: key.to_owned(), message: message.into() });
-    }
-
-    fn out_of_place(&mut self, key: &str, is_set: bool, belongs_to: &str) {
-        if is_set {
-            self.add(key, format!("is only for {belongs_to}; remove it"));
-        }
-    }
-
-    fn pointer(&mut self, key: &str, text: &str) -> Option<Pointer> {
-        let pointer = Pointer::parse(text);
-        if pointer.is_none() {
-            self.add(key, format!("pointer {text:?} must be empty or begin with \"/\""));
-        }
-        pointer
-    }
-
-    /// `None` after an error, `Some(None)` if the setting is absent.
-    fn optional_pointer(&mut self, key: &str, text: Option<&str>) -> Option<Option<Pointer>> {
-        match text {
-            None => Some(None),
-            Some(text) => self.pointer(key, text).map(Some),
-        }
-    }
-
-    fn duration_ms(&mut self, key: &str, text: &str) -> Option<i64> {
-        duration::parse_ms(text).map_err(|message| self.add(key, message)).ok()
-    }
-
-    /// Parses a duration that must be above 0.
-    fn length_ms(&mut self, key: &str, text: &str) -> Option<i64> {
-        let length_ms = self.duration_ms(key, text)?;
-        if length_ms == 0 {
-            self.add(key, "must be above 0");
-            return None;
-        }
-        Some(length_ms)
-    }
-
-    fn zone(&mut self, key: &str, name: &str) -> Option<TimeZone> {
-        // Use the bundled zone data, never the host's: all replicas must agree.
-        let zone = TimeZoneDatabase::bundled().get(name).ok();
-        if zone.is_none() {
-            self.add(key, format!("unknown time zone {name:?}: write an IANA name such as \"Europe/Berlin\""));
-        }
-        zone
     }
 }
 

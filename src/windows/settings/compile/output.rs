@@ -5,7 +5,7 @@ use crate::settings::{
     Chosen, IncreaseSection, LabelSection, OutputFormat, OutputRules, OutputSection, Percentile, PercentilesSection,
     TimeWeightedMeanSection,
 };
-use crate::window::text::{as_string, write_double};
+use crate::text::{as_string, write_double};
 
 /// Fields that every output may have; those of percentiles are `p` and a number.
 const FIELDS: [&str; 21] = [

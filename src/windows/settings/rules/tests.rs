@@ -49,9 +49,9 @@ fn lengths(settings: &Semantics) -> Vec<i64> {
 }
 
 fn assert_computes_alike(one: &Semantics, other: &Semantics) {
-    assert_eq!((&one.windows, &one.input.time.zone), (&other.windows, &other.input.time.zone));
+    assert_eq!((&one.windows, &one.input.rules.time.zone), (&other.windows, &other.input.rules.time.zone));
     assert_eq!((one.series_since_ms, one.expired_until_ms), (other.series_since_ms, other.expired_until_ms));
-    assert_eq!(one.input.clone().sinces(), other.input.clone().sinces());
+    assert_eq!(one.input.clone().value_start_times(), other.input.clone().value_start_times());
 }
 
 fn assert_round_trip(settings: &Semantics) {
@@ -67,7 +67,7 @@ fn the_baseline_keeps_the_hash_and_the_text_of_format_level_4() {
     assert!(!baseline.serialized().contains("rules"));
     let newer = Arc::new(days("", early_winter()));
     assert!(newer.hash() != baseline.hash() && newer.settings_hash() == baseline.hash());
-    assert_ne!(newer.input.time.zone, baseline.input.time.zone);
+    assert_ne!(newer.input.rules.time.zone, baseline.input.rules.time.zone);
     assert_computes_alike(&newer.with_hash(baseline.hash()).unwrap(), &baseline);
     assert!(newer.with_hash(7).is_none());
 }

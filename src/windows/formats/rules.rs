@@ -1,0 +1,137 @@
+//! The compiled `[input]` settings that all formats share.
+
+use jiff::tz::TimeZone;
+
+use super::pointer::Pointer;
+use super::tables::{Encoding, Literal, TimeUnit};
+
+#[derive(Clone, Debug)]
+pub struct InputRules {
+    /// If empty, the format reads all numeric values.
+    pub(crate) values: Vec<ValueRules>,
+    pub(crate) device: DeviceRules,
+    pub(crate) time: TimeRules,
+    /// Applies to values that no `[[input.value]]` selects.
+    pub(crate) other_values: NumberRules,
+    /// `None` if deduplication is off.
+    pub(crate) dedup: Option<DedupRules>,
+    pub(crate) filters: Vec<FilterRules>,
+    /// In the order of the output fields.
+    pub(crate) labels: Vec<Source>,
+    /// `None` if `max_future` is off.
+    pub(crate) future_max_ms: Option<i64>,
+    /// `None` if `max_past` is off.
+    pub past_max_ms: Option<i64>,
+    pub time_min_ms: i64,
+    /// The length limit for device names, and for metric names that come from the data.
+    pub(crate) name_bytes_max: usize,
+    pub(crate) readings_max: usize,
+}
+
+/// One `[[input.keep]]` or `[[input.drop]]` filter.
+#[derive(Clone, Debug)]
+pub(crate) struct FilterRules {
+    pub(crate) source: Source,
+    pub(crate) equals: Vec<Literal>,
+    /// `true` keeps only matching readings, and `false` drops them.
+    pub(crate) keeps: bool,
+}
+
+/// The location of a device, time, label or filter value in a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Body(Pointer),
+    Document(Pointer),
+    /// The fields that the format itself defines, such as `bn` and `n` in SenML.
+    Pack,
+    Key,
+    Header(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct DeviceRules {
+    pub(crate) source: Source,
+    /// Further sources. All parts are joined with `/`.
+    pub(crate) more: Vec<Source>,
+    pub(crate) encoding: Encoding,
+    pub(crate) segment: Option<usize>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum TimeSource {
+    Record,
+    From(Source),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct TimeRules {
+    pub(crate) source: TimeSource,
+    /// Whether a missing time falls back to the Kafka timestamp.
+    pub(crate) record_time_if_absent: bool,
+    pub(crate) unit: TimeUnit,
+    pub(crate) zone: Option<TimeZone>,
+    /// The IANA name, for the settings hash.
+    pub(crate) zone_name: Option<String>,
+    pub(crate) record_time_if_implausible: bool,
+}
+
+/// One `[[input.value]]`.
+#[derive(Clone, Debug)]
+pub(crate) struct ValueRules {
+    pub(crate) name: String,
+    pub(crate) selector: Selector,
+    pub(crate) numbers: NumberRules,
+}
+
+/// Selects values in a body and decides their metric names.
+#[derive(Clone, Debug)]
+pub(crate) enum Selector {
+    /// One field, with the configured name.
+    Field(Pointer),
+    /// One field, named by another field. The configured name is the fallback.
+    NamedField { value: Pointer, name: Pointer },
+    /// Each numeric member of an object, named after its key.
+    Members(Pointer),
+    /// The values that have this metric name in a format with built-in fields.
+    Metric(String),
+}
+
+impl Selector {
+    pub(super) fn pointer(&self) -> Option<&Pointer> {
+        match self {
+            Self::Field(pointer) | Self::NamedField { value: pointer, .. } | Self::Members(pointer) => Some(pointer),
+            Self::Metric(_) => None,
+        }
+    }
+}
+
+/// How values are converted to numbers.
+#[derive(Clone, Debug)]
+pub(crate) struct NumberRules {
+    pub(crate) missing: Vec<f64>,
+    pub(crate) missing_text: Vec<String>,
+    pub(crate) booleans: bool,
+    pub(crate) numeric_strings: bool,
+    /// Scale and offset. `None` leaves the values unchanged.
+    pub(crate) linear: Option<(f64, f64)>,
+    /// Only windows that start after this time count these values.
+    pub(crate) since_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DedupRules {
+    pub(crate) by: DedupBy,
+    /// How long an identity is kept, in log time; above 0.
+    pub(crate) keep_ms: i64,
+}
+
+/// The deduplication key of a reading within its series.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DedupBy {
+    /// The string or number at this pointer in the body.
+    Id(Pointer),
+    /// The last header with this name, plus the index of the body in the record.
+    Header(String),
+    /// The time and value of the reading.
+    Reading,
+}
