@@ -1,8 +1,34 @@
 //! Configuration errors.
 
 use std::fmt;
+use std::path::PathBuf;
 
-use crate::source::Origin;
+/// Where a value was set.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    File {
+        path: PathBuf,
+        /// Line, counted from 1.
+        line: usize,
+    },
+    /// The name of an environment variable.
+    Variable(String),
+    /// The key of a `--set` flag.
+    Flag(String),
+    /// The value was not set.
+    Default,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
+            Origin::Variable(name) => write!(f, "{name}"),
+            Origin::Flag(key) => write!(f, "--set {key}"),
+            Origin::Default => f.write_str("configuration"),
+        }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigError {

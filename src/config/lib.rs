@@ -1,7 +1,6 @@
 //! Loads the configuration from a TOML file, environment variables and flags, and reports all errors at once.
 
 mod error;
-mod kafka;
 mod kafka_options;
 mod read;
 mod risks;
@@ -20,14 +19,13 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 
-pub use error::{ConfigError, ConfigErrors};
+pub use error::{ConfigError, ConfigErrors, Origin};
 pub use hotspare_types::units::{ByteSize, Timespan, UnitError};
 use hotspare_types::{PartitionId, text_file};
 use hotspare_windows::settings::Semantics;
-pub use kafka::{KafkaSection, Properties, Property, SecretError};
-pub use sections::Sections;
+pub use rules::PropertyValidator;
+pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
 use serde::Serialize;
-pub use source::Origin;
 use source::{Sources, path_of};
 
 /// The configuration file if `--config` is not given.
@@ -101,8 +99,9 @@ impl Config {
     /// The obsolete settings that the user has set.
     #[must_use]
     pub fn without_effect(&self) -> Vec<&EffectiveSetting> {
-        let is_set =
-            |one: &&EffectiveSetting| one.origin != Origin::Default && WITHOUT_EFFECT.contains(&one.key.as_str());
+        let is_set = |setting: &&EffectiveSetting| {
+            setting.origin != Origin::Default && WITHOUT_EFFECT.contains(&setting.key.as_str())
+        };
         self.effective_settings.iter().filter(is_set).collect()
     }
 
@@ -152,6 +151,16 @@ pub fn load(
     env: impl Iterator<Item = (String, String)>,
     sets: &[String],
 ) -> Result<Config, ConfigErrors> {
+    load_with_validator(path, env, sets, |_, _| Ok(()))
+}
+
+/// Like [`load`], but also validates each inline Kafka property. Use this for configurations that users write.
+pub fn load_with_validator(
+    path: Option<&Path>,
+    env: impl Iterator<Item = (String, String)>,
+    sets: &[String],
+    validator: PropertyValidator,
+) -> Result<Config, ConfigErrors> {
     let text = match path {
         None => String::new(),
         Some(path) => text_file::read(path).map_err(|error| ConfigErrors {
@@ -167,7 +176,7 @@ pub fn load(
     };
     let mut env: Vec<(String, String)> = env.collect();
     env.sort();
-    load_text(path, &text, &env, sets).map_err(|mut errors| {
+    load_text(path, &text, &env, sets, validator).map_err(|mut errors| {
         errors.sort();
         errors.dedup();
         ConfigErrors { errors }
@@ -179,6 +188,7 @@ fn load_text(
     text: &str,
     env: &[(String, String)],
     sets: &[String],
+    validator: PropertyValidator,
 ) -> Result<Config, Vec<ConfigError>> {
     let mut sources = match path {
         Some(path) => Sources::parse(path, text)?,
@@ -192,32 +202,32 @@ fn load_text(
         key,
         message: "the file has a list of tables here, so only the file can set it".to_owned(),
     }));
-    let (mut sections, misfits) = read::read(&sources.table);
-    errors.extend(misfits.into_iter().map(|misfit| ConfigError {
-        origin: sources.origin(&misfit.span),
-        key: misfit.key,
-        message: misfit.message,
+    let (mut sections, invalid_values) = read::read(&sources.table);
+    errors.extend(invalid_values.into_iter().map(|invalid| ConfigError {
+        origin: sources.origin(&invalid.span),
+        key: invalid.key,
+        message: invalid.message,
     }));
     fill_derived_defaults(&mut sections, env);
 
     let semantics = Semantics::compile(&sections.input, &sections.window, &sections.output);
     let mut found = Vec::new();
-    for rule in rules::check(&sections) {
+    for rule in rules::check(&sections, validator) {
         let keys = std::iter::once(&rule.key).chain(&rule.other_key);
         let origin = keys.map(|key| sources.origin_of(key)).find(|origin| *origin != Origin::Default);
         found.push(ConfigError { origin: origin.unwrap_or(Origin::Default), key: rule.key, message: rule.message });
     }
-    for refused in semantics.as_ref().err().into_iter().flatten() {
-        let origin = sources.origin_of(&refused.key);
-        found.push(ConfigError { origin, key: refused.key.clone(), message: refused.message.clone() });
+    for rejected in semantics.as_ref().err().into_iter().flatten() {
+        let origin = sources.origin_of(&rejected.key);
+        found.push(ConfigError { origin, key: rejected.key.clone(), message: rejected.message.clone() });
     }
     // A value of the wrong type was replaced by its default, so rule violations for that key would mislead.
-    found.retain(|broken| !errors.iter().any(|misfit| misfit.key == broken.key));
+    found.retain(|violations| !errors.iter().any(|invalid| invalid.key == violations.key));
     errors.extend(found);
     match semantics {
         Ok(semantics) if errors.is_empty() => {
-            let shown = list_settings(&sections, &sources);
-            Ok(Config { sections, semantics: Arc::new(semantics), effective_settings: shown })
+            let settings = list_settings(&sections, &sources);
+            Ok(Config { sections, semantics: Arc::new(semantics), effective_settings: settings })
         }
         _ => Err(errors),
     }
@@ -291,30 +301,30 @@ fn host_name(env: &[(String, String)]) -> String {
 }
 
 fn list_settings(sections: &Sections, sources: &Sources<'_>) -> Vec<EffectiveSetting> {
-    let mut shown = Vec::new();
+    let mut settings = Vec::new();
     if let Ok(table) = toml::Table::try_from(sections) {
-        flatten("", &table, &mut shown);
+        flatten("", &table, &mut settings);
     }
-    for one in &mut shown {
-        one.origin = sources.origin_of(&one.key);
+    for setting in &mut settings {
+        setting.origin = sources.origin_of(&setting.key);
         // Serialization redacts every Kafka property. Restore the ones that are not secret.
         let property = sections.kafka.tables().into_iter().find_map(|(table, properties)| {
-            let name = one.key.strip_prefix(table)?.strip_prefix('.')?;
+            let name = setting.key.strip_prefix(table)?.strip_prefix('.')?;
             Some(properties.get(name)?.redacted(name))
         });
         if let Some(property) = property {
-            one.value = toml::Value::String(property).to_string();
+            setting.value = toml::Value::String(property).to_string();
         }
     }
-    shown
+    settings
 }
 
-fn flatten(prefix: &str, table: &toml::Table, shown: &mut Vec<EffectiveSetting>) {
+fn flatten(prefix: &str, table: &toml::Table, settings: &mut Vec<EffectiveSetting>) {
     for (name, value) in table {
         let key = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
         match value {
-            toml::Value::Table(inner) => flatten(&key, inner, shown),
-            other => shown.push(EffectiveSetting { key, value: other.to_string(), origin: Origin::Default }),
+            toml::Value::Table(inner) => flatten(&key, inner, settings),
+            other => settings.push(EffectiveSetting { key, value: other.to_string(), origin: Origin::Default }),
         }
     }
 }

@@ -25,18 +25,18 @@ pub(super) struct InvalidValue {
 /// Deserializes the sections. Invalid values are replaced by their defaults.
 pub(super) fn read(table: &DeTable<'_>) -> (Sections, Vec<InvalidValue>) {
     let mut table = table.clone();
-    let mut misfits = Vec::new();
+    let mut invalid_values = Vec::new();
     loop {
         let error = match deserialize(&table) {
-            Ok(sections) => return (sections, misfits),
+            Ok(sections) => return (sections, invalid_values),
             Err(error) => error,
         };
         let span = error.span().unwrap_or(0..0);
         let mut path = Vec::new();
-        let taken_out = remove_at_span(&mut table, &span, &mut path);
-        misfits.push(InvalidValue { message: explain(error.message(), &path), key: path.join("."), span });
-        if !taken_out {
-            return (Sections::default(), misfits);
+        let is_removed = remove_at_span(&mut table, &span, &mut path);
+        invalid_values.push(InvalidValue { message: explain(error.message(), &path), key: path.join("."), span });
+        if !is_removed {
+            return (Sections::default(), invalid_values);
         }
     }
 }
@@ -91,45 +91,45 @@ fn explain(message: &str, path: &[String]) -> String {
         let what = if parent.is_empty() { "unknown section" } else { "unknown key" };
         return match nearest(name, &known) {
             Some(nearest) => format!("{what}; did you mean {}?", full(nearest)),
-            None => format!("{what}; known here: {}", known.join(", ")),
+            None => format!("{what}; expected one of: {}", known.join(", ")),
         };
     }
     if let Some((name, known)) = unknown(message, "unknown variant `") {
-        let choice = format!("\"{name}\" is not possible; it must be one of {}", known.join(", "));
+        let choice = format!("\"{name}\" is invalid; it must be one of {}", known.join(", "));
         return match nearest(name, &known) {
             Some(nearest) => format!("{choice}; did you mean {nearest}?"),
             None => choice,
         };
     }
-    for beginning in ["invalid type: ", "invalid value: "] {
-        let found_wanted = message.strip_prefix(beginning).and_then(|rest| rest.rsplit_once(", expected "));
-        if let Some((found, wanted)) = found_wanted {
-            return format!("it is the {}; it must be {}", found.replace('`', ""), describe_type(wanted));
+    for prefix in ["invalid type: ", "invalid value: "] {
+        let found_wanted = message.strip_prefix(prefix).and_then(|rest| rest.rsplit_once(", expected "));
+        if let Some((found, expected)) = found_wanted {
+            return format!("found the {}; it must be {}", found.replace('`', ""), describe_type(expected));
         }
     }
     message.to_owned()
 }
 
 /// Extracts the name and the alternatives from "unknown field `x`, expected one of `a`, `b`".
-fn unknown<'a>(message: &'a str, beginning: &str) -> Option<(&'a str, Vec<&'a str>)> {
-    let (name, rest) = message.strip_prefix(beginning)?.split_once('`')?;
+fn unknown<'a>(message: &'a str, prefix: &str) -> Option<(&'a str, Vec<&'a str>)> {
+    let (name, rest) = message.strip_prefix(prefix)?.split_once('`')?;
     Some((name, rest.split('`').skip(1).step_by(2).collect()))
 }
 
 fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
-    let likeness = |known: &str| strsim::jaro_winkler(&name.to_lowercase(), known);
-    let best = known.iter().max_by(|a, b| likeness(a).total_cmp(&likeness(b)))?;
-    (likeness(best) >= SIMILARITY_MIN).then_some(*best)
+    let similarity = |known: &str| strsim::jaro_winkler(&name.to_lowercase(), known);
+    let best = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
+    (similarity(best) >= SIMILARITY_MIN).then_some(*best)
 }
 
-fn describe_type(wanted: &str) -> &str {
-    match wanted {
-        "u16" | "u32" | "u64" | "usize" => "a whole number, not below 0",
+fn describe_type(expected: &str) -> &str {
+    match expected {
+        "u16" | "u32" | "u64" | "usize" => "a non-negative integer",
         "i32" | "i64" => "a whole number",
         "f64" => "a number",
         "a boolean" => "true or false",
         "a sequence" => "a list",
-        "a string" | "path string" => "a text",
+        "a string" | "path string" => "a string",
         other if other.starts_with("struct ") => "a table",
         other => other,
     }

@@ -6,8 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use crate::Config;
-use crate::kafka::Property;
-use crate::sections::Sections;
+use crate::sections::{Property, Sections};
 
 /// Kafka properties that hold the path of a private key.
 const KEY_FILES: [&str; 2] = ["ssl.key.location", "ssl.keystore.location"];
@@ -33,7 +32,7 @@ fn plain_tokens(sections: &Sections) -> Option<String> {
     let has_tokens = !sections.auth.tokens_file.as_os_str().is_empty();
     (is_plain && has_tokens).then(|| {
         format!(
-            "http.listen: tokens come to {listen} in plain HTTP, so whoever reads along can use them. Repair: set tls.http_cert \
+            "http.listen: tokens are sent to {listen} in plain HTTP, so an eavesdropper can steal them. Repair: set tls.http_cert \
              and tls.http_key, or http.listen = \"127.0.0.1:{}\"",
             listen.port()
         )

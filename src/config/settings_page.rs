@@ -10,14 +10,13 @@ use crate::chart_schema::sections_schema;
 
 const HEAD: &str = "# Settings
 
-The configuration is one TOML file, `/etc/hotspare/hotspare.toml` if `--config` names no other. The key `window.size` is `size` in the
-table `[window]`. An environment variable stands above the file: `HOTSPARE_WINDOW__SIZE=1m`. `--set window.size=1m` stands above both.
-A changed setting counts when the node is restarted.
+The configuration is one TOML file, `/etc/hotspare/hotspare.toml` unless `--config` is given. The key `window.size` is `size` in the
+table `[window]`. An environment variable overrides the file: `HOTSPARE_WINDOW__SIZE=1m`. `--set window.size=1m` overrides both.
+A changed setting takes effect when the node restarts.
 
-Durations are whole numbers with `ms`, `s`, `m`, `h` or `d`. Sizes have `B`, `KiB`, `MiB`, `GiB` or `TiB`.
+Durations are whole numbers with `ms`, `s`, `m`, `h` or `d`, and can be combined: `1h30m`. Sizes use `B`, `KiB`, `MiB`, `GiB` or `TiB`.
 
-`hotspare config check` shows what holds, where it was set, and how long a failover will take. This page is written from the program's own
-types.
+`hotspare config check` shows the effective settings, where each was set, and how long a failover will take. This page is generated from the configuration types.
 ";
 
 /// The settings that most clusters need, in the order in which a new user needs them.
@@ -108,7 +107,7 @@ fn definition<'a>(definitions: &'a Value, property: &Value) -> Option<&'a Value>
 }
 
 fn add(tables: &mut Vec<Table>, definitions: &Value, name: &str, section: &Value, is_list: bool) {
-    let place = tables.len();
+    let index = tables.len();
     let brackets = if is_list { format!("[[{name}]]") } else { format!("[{name}]") };
     tables.push(Table { name: brackets, meaning: meaning(section), settings: Vec::new() });
     for (key, property) in section["properties"].as_object().unwrap() {
@@ -128,7 +127,7 @@ fn add(tables: &mut Vec<Table>, definitions: &Value, name: &str, section: &Value
             Value::String(text) => format!("`{text}`"),
             other => format!("`{other}`"),
         };
-        tables[place].settings.push(Setting { key, default, meaning: meaning(property) });
+        tables[index].settings.push(Setting { key, default, meaning: meaning(property) });
     }
 }
 
@@ -137,8 +136,14 @@ fn meaning(schema: &Value) -> String {
     // Strip the table name from the start of the description.
     let text = text.split_once("]`: ").map_or(text.to_owned(), |(_, text)| text[..1].to_uppercase() + &text[1..]);
     let mut text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
-    for page in ["security", "status-page", "KAFKA", "FORMATS", "SEMANTICS"] {
-        text = text.replace(&format!("`docs/{page}.md`"), &format!("[{page}.md]({page}.md)"));
+    for page in [
+        "operate/security",
+        "operate/status-page",
+        "operate/kafka",
+        "operate/failover-drills",
+        "guide/mapping-your-data",
+    ] {
+        text = text.replace(&format!("`docs/{page}.md`"), &format!("[{page}.md](../{page}.md)"));
     }
     text
 }
@@ -162,7 +167,7 @@ fn page() -> String {
             write(&table.name, &table.meaning, &rest);
         }
     }
-    let why = "These timers and bounds fit together as they are. Change one only if a runbook says so.";
+    let why = "These timers and limits depend on each other. Change one only if a runbook says so.";
     write("Better left alone", why, &ADVANCED.map(&find));
     let why = "Configurations that have these settings are accepted. A node names them in a warning when it starts.";
     writeln!(text, "\n## Without effect\n\n{why}\n").unwrap();

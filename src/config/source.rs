@@ -4,7 +4,6 @@
 //! error can be traced to its line, variable or flag.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -12,35 +11,8 @@ use hotspare_types::text_file::quotes_hint;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::error::ConfigError;
+use crate::error::{ConfigError, Origin};
 use crate::read;
-
-/// Where a value was set.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
-    File {
-        path: PathBuf,
-        /// Line, counted from 1.
-        line: usize,
-    },
-    /// The name of an environment variable.
-    Variable(String),
-    /// The key of a `--set` flag.
-    Flag(String),
-    /// The value was not set.
-    Default,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
-            Origin::Variable(name) => write!(f, "{name}"),
-            Origin::Flag(key) => write!(f, "--set {key}"),
-            Origin::Default => f.write_str("configuration"),
-        }
-    }
-}
 
 /// Tables whose keys are properties with dots in their names.
 const PROPERTY_TABLES: [&str; 3] = ["properties", "consumer", "producer"];
@@ -72,7 +44,7 @@ impl<'a> Sources<'a> {
                 ConfigError {
                     key: String::new(),
                     origin: sources.origin(&span),
-                    message: format!("this is no TOML: {}{hint}", error.message()),
+                    message: format!("invalid TOML: {}{hint}", error.message()),
                 }
             };
             return Err(errors.iter().map(to_error).collect());

@@ -18,7 +18,10 @@ pub(super) fn load_with(text: &str, env: &[(&str, &str)], sets: &[&str]) -> Resu
     std::fs::write(&path, text).unwrap();
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let sets: Vec<String> = sets.iter().map(|set| (*set).to_owned()).collect();
-    load(Some(&path), env, &sets).map_err(|mut errors| {
+    let validator = |name: &str, value: &str| {
+        if name == "no.such" || value == "soon" { Err(format!("bad {name}={value}")) } else { Ok(()) }
+    };
+    load_with_validator(Some(&path), env, &sets, validator).map_err(|mut errors| {
         for error in &mut errors.errors {
             if let Origin::File { path, .. } = &mut error.origin {
                 *path = "hotspare.toml".into();
@@ -65,7 +68,7 @@ fn the_zone_defaults_to_the_entry_for_the_slot() {
     assert_eq!(load_with(&text, &[], &["node.slot=d"]).unwrap().node.zone, "");
     let error = load_with(&text, &[], &["node.zones.b=", "node.zones.a/b=x"]).unwrap_err().to_string();
     assert!(error.contains("node.zones: b has an empty zone; name its zone, or leave it out"), "{error}");
-    assert!(error.contains("node.zones: \"a/b\" is no slot"), "{error}");
+    assert!(error.contains("node.zones: \"a/b\" is not a valid slot"), "{error}");
 }
 
 #[test]
@@ -81,7 +84,8 @@ fn flags_override_the_environment_which_overrides_the_file() {
     assert_eq!(config.failover.suspect_after, Timespan::from_ms(303));
     assert_eq!(config.failover.stuck_after, Timespan::from_secs(3));
     assert_eq!(config.failover.objective, Timespan::from_ms(200));
-    let origin = |key: &str| config.effective_settings().iter().find(|shown| shown.key == key).unwrap().origin.clone();
+    let origin =
+        |key: &str| config.effective_settings().iter().find(|settings| settings.key == key).unwrap().origin.clone();
     assert_eq!(origin("failover.suspect_after"), Origin::Flag("failover.suspect_after".to_owned()));
     assert_eq!(origin("failover.stuck_after"), Origin::Variable("HOTSPARE_FAILOVER__STUCK_AFTER".to_owned()));
     assert!(matches!(origin("failover.objective"), Origin::File { line: 13, .. }));
@@ -137,9 +141,10 @@ fn kafka_properties_may_have_any_of_their_usual_forms() {
     assert_eq!(property("sasl.mechanism"), text("PLAIN"));
     assert_eq!(property("sasl.password"), Some(Property::File("/secret".into())));
     assert_eq!(property("ssl.key.password"), Some(Property::File("/key".into())));
-    let shown = |key: &str| config.effective_settings().iter().find(|shown| shown.key == key).unwrap().value.clone();
-    assert_eq!(shown("kafka.properties.bootstrap.servers"), "\"new:1\"");
-    assert_eq!(shown("kafka.properties.sasl.password"), "\"<file /secret, not readable>\"");
+    let settings =
+        |key: &str| config.effective_settings().iter().find(|settings| settings.key == key).unwrap().value.clone();
+    assert_eq!(settings("kafka.properties.bootstrap.servers"), "\"new:1\"");
+    assert_eq!(settings("kafka.properties.sasl.password"), "\"<file /secret, not readable>\"");
 }
 
 #[test]
@@ -147,7 +152,7 @@ fn an_unknown_key_is_named_with_its_line_and_the_nearest_known_one() {
     assert_eq!(
         errors_of("[failover]\nsuspect_affter = \"1s\"\nzzz = 1\n[failovr]\nx = 1\n[input.device]\npointr = \"/a\"\n"),
         "hotspare.toml:11: failover.suspect_affter: unknown key; did you mean failover.suspect_after?\n\
-         hotspare.toml:12: failover.zzz: unknown key; known here: heartbeat_interval, probe_timeout, confirm_timeout, \
+         hotspare.toml:12: failover.zzz: unknown key; expected one of: heartbeat_interval, probe_timeout, confirm_timeout, \
          suspect_after, stuck_after, stalled_after, observe_only, fencing, fence_hedge_after, fence_handles, promote_timeout, \
          warm_handles_max, objective, objective_silent, antiflap_base, antiflap_max, antiflap_window\n\
          hotspare.toml:13: failovr: unknown section; did you mean failover?\n\
@@ -160,7 +165,7 @@ fn an_unknown_key_in_a_list_of_tables_is_named_too() {
     assert_eq!(
         errors_of("[[input.value]]\nname = \"v\"\npointer = \"/v\"\n[[input.value]]\nname = \"w\"\npointe = \"/w\"\n"),
         "hotspare.toml:15: input.value.pointe: unknown key; did you mean input.value.pointer?\n\
-         configuration: input.value[1].pointer: is required: where the value stands, such as \"/value\"; \
+         configuration: input.value[1].pointer: is required: a pointer to the value, such as \"/value\"; \
          influx: \"/fields/NAME\""
     );
 }
@@ -190,15 +195,15 @@ fn wrong_types_are_named_all_at_once() {
         errors_of(lines),
         "hotspare.toml:11: failover.suspect_after: 300 has no unit; write \"300ms\" or \"300s\" or \"300m\"\n\
          hotspare.toml:12: failover.stuck_after: \"5min\" has the unit \"min\"; it must be a whole number and one of ms s m h d\n\
-         hotspare.toml:13: failover.fencing: \"automatic\" is not possible; it must be one of auto, direct, hedged; did you mean auto?\n\
-         hotspare.toml:14: failover.fence_handles: it is the integer -1; it must be a whole number, not below 0\n\
-         hotspare.toml:16: node.replicas: it is the string \"yes\"; it must be true or false\n\
+         hotspare.toml:13: failover.fencing: \"automatic\" is invalid; it must be one of auto, direct, hedged; did you mean auto?\n\
+         hotspare.toml:14: failover.fence_handles: found the integer -1; it must be a non-negative integer\n\
+         hotspare.toml:16: node.replicas: found the string \"yes\"; it must be true or false\n\
          hotspare.toml:17: node.state_bytes_max: \"1GB\" has the unit \"GB\"; it must be a whole number and one of B KiB MiB GiB TiB\n\
-         hotspare.toml:18: node.data_dir: it is the integer 3; it must be a text\n\
-         hotspare.toml:20: http.allowed_hosts: it is the string \"a\"; it must be a list\n\
-         hotspare.toml:22: topics.changelog_min_cleanable_dirty_ratio: it is the string \"x\"; it must be a number\n\
-         hotspare.toml:23: cluster.seeds: it is the map; it must be a list\n\
-         hotspare.toml:26: kafka.producer.x: it is the sequence; it must be a text, a number, true, false or { file = \"/path\" }\n\
+         hotspare.toml:18: node.data_dir: found the integer 3; it must be a string\n\
+         hotspare.toml:20: http.allowed_hosts: found the string \"a\"; it must be a list\n\
+         hotspare.toml:22: topics.changelog_min_cleanable_dirty_ratio: found the string \"x\"; it must be a number\n\
+         hotspare.toml:23: cluster.seeds: found the map; it must be a list\n\
+         hotspare.toml:26: kafka.producer.x: found the sequence; it must be a string, a number, a boolean or { file = \"/path\" }\n\
          hotspare.toml:27: kafka.producer.y: a table here must be { file = \"/path\" } and nothing else\n\
          hotspare.toml:28: auth.certificates: missing field `role`"
     );
@@ -209,7 +214,7 @@ fn a_wrong_value_of_a_variable_is_named_with_the_variable() {
     let errors = load_with(MINIMAL, &[("HOTSPARE_REPLICATION__STANDBYS", "two")], &["raft.fsync_warn=10"]).unwrap_err();
     assert_eq!(
         errors.to_string(),
-        "HOTSPARE_REPLICATION__STANDBYS: replication.standbys: it is the string \"two\"; it must be a whole number, not below 0\n\
+        "HOTSPARE_REPLICATION__STANDBYS: replication.standbys: found the string \"two\"; it must be a non-negative integer\n\
          --set raft.fsync_warn: raft.fsync_warn: 10 has no unit; write \"10ms\" or \"10s\" or \"10m\""
     );
 }
@@ -218,10 +223,10 @@ fn a_wrong_value_of_a_variable_is_named_with_the_variable() {
 fn broken_toml_is_reported_with_its_line() {
     assert_eq!(
         load_with("[cluster]\nname = plant\n", &[], &[]).unwrap_err().to_string(),
-        "hotspare.toml:2: this is no TOML: string values must be quoted, expected literal string"
+        "hotspare.toml:2: invalid TOML: string values must be quoted, expected literal string"
     );
     let twice = load_with("[cluster]\nname = \"a\"\nname = \"b\"\n", &[], &[]).unwrap_err().to_string();
-    assert_eq!(twice, "hotspare.toml:3: this is no TOML: duplicate key");
+    assert_eq!(twice, "hotspare.toml:3: invalid TOML: duplicate key");
 }
 
 #[test]
@@ -238,10 +243,10 @@ fn a_missing_file_is_reported() {
 fn an_empty_configuration_tells_what_is_required() {
     assert_eq!(
         load(None, std::iter::empty(), &[]).unwrap_err().to_string(),
-        "configuration: cluster.expected_slots: it is required; name the slots of the first 3 voters\n\
-         configuration: cluster.name: it is required; name the cluster with 1 to 40 of a-z, 0-9 and -\n\
+        "configuration: cluster.expected_slots: is required; list the slots of the first 3 voters\n\
+         configuration: cluster.name: is required; use 1 to 40 characters from a-z, 0-9 and -\n\
          configuration: input.topic: is required: the name of the input topic\n\
-         configuration: kafka.properties.bootstrap.servers: it is required; write [kafka.properties] \"bootstrap.servers\" = \
+         configuration: kafka.properties.bootstrap.servers: is required; write [kafka.properties] \"bootstrap.servers\" = \
          \"HOST:PORT,HOST:PORT\""
     );
 }
@@ -252,26 +257,25 @@ fn reserved_and_invalid_kafka_properties_are_rejected() {
                  \"enable.auto.offset.store\" = true\n\"group.instance.id\" = \"x\"\n[kafka.producer]\n\
                  \"transactional.id\" = \"x\"\n\"enable.idempotence\" = false\n\"acks\" = 1\n\"no.such\" = 1\n\
                  \"linger.ms\" = \"soon\"\n";
-    let refused = "this property is not yours to set:";
-    let library = "the Kafka client library refuses it:";
+    let rejected = "this property is managed by hotspare:";
     assert_eq!(
         errors_of(lines),
         format!(
-            "hotspare.toml:11: kafka.consumer.isolation.level: {refused} readings of aborted transactions must not be counted; \
+            "hotspare.toml:11: kafka.consumer.isolation.level: {rejected} readings of aborted transactions must not be counted; \
              hotspare sets read_committed; remove it\n\
-             hotspare.toml:12: kafka.consumer.enable.auto.commit: {refused} the offset that counts is in the progress record; \
+             hotspare.toml:12: kafka.consumer.enable.auto.commit: {rejected} input offsets are stored in the progress record; \
              remove it\n\
-             hotspare.toml:13: kafka.consumer.enable.auto.offset.store: {refused} the offset that counts is in the progress \
+             hotspare.toml:13: kafka.consumer.enable.auto.offset.store: {rejected} input offsets are stored in the progress \
              record; remove it\n\
-             hotspare.toml:14: kafka.consumer.group.instance.id: {refused} partitions are assigned by the cluster, not by a \
+             hotspare.toml:14: kafka.consumer.group.instance.id: {rejected} partitions are assigned by the cluster, not by a \
              consumer group; remove it\n\
-             hotspare.toml:16: kafka.producer.transactional.id: {refused} it fences the old active and is made of the \
+             hotspare.toml:16: kafka.producer.transactional.id: {rejected} it fences the old active and is derived from the \
              cluster's name and the partition; remove it\n\
-             hotspare.toml:17: kafka.producer.enable.idempotence: {refused} transactions need it to be true, which hotspare \
+             hotspare.toml:17: kafka.producer.enable.idempotence: {rejected} transactions need it to be true, which hotspare \
              sets; remove it\n\
-             hotspare.toml:18: kafka.producer.acks: {refused} transactions need acks=all, which hotspare sets; remove it\n\
-             hotspare.toml:19: kafka.producer.no.such: {library} No such configuration property: \"no.such\"\n\
-             hotspare.toml:20: kafka.producer.linger.ms: {library} Invalid value for configuration property \"queue.buffering.max.ms\""
+             hotspare.toml:18: kafka.producer.acks: {rejected} transactions need acks=all, which hotspare sets; remove it\n\
+             hotspare.toml:19: kafka.producer.no.such: bad no.such=1\n\
+             hotspare.toml:20: kafka.producer.linger.ms: bad linger.ms=soon"
         )
     );
 }
@@ -338,7 +342,7 @@ fn a_variable_or_flag_never_replaces_a_list_of_tables() {
     let text = format!("{MINIMAL}[[window]]\nname = \"m\"\nsize = \"1m\"\n[[window]]\nname = \"h\"\n");
     assert_eq!(load_with(&text, &[], &[]).unwrap().semantics().windows().len(), 2);
     let errors = load_with(&text, &[("HOTSPARE_WINDOW__SIZE", "5m")], &["window.grace=1m"]).unwrap_err().to_string();
-    for place in ["HOTSPARE_WINDOW__SIZE", "--set window.grace"] {
-        assert!(errors.contains(place) && errors.contains("so only the file can set it"), "{errors}");
+    for index in ["HOTSPARE_WINDOW__SIZE", "--set window.grace"] {
+        assert!(errors.contains(index) && errors.contains("so only the file can set it"), "{errors}");
     }
 }

@@ -39,7 +39,7 @@ pub fn read(path: &Path) -> io::Result<String> {
         let at = error.utf8_error().valid_up_to();
         let bytes = error.as_bytes();
         let line = bytes[..at].iter().filter(|byte| **byte == b'\n').count() + 1;
-        invalid(format!("line {line} holds the byte 0x{:02x}, which is no UTF-8. Save the file as UTF-8", bytes[at]))
+        invalid(format!("line {line} holds the byte 0x{:02x}, which is not UTF-8. Save the file as UTF-8", bytes[at]))
     })
 }
 
@@ -57,7 +57,9 @@ fn decode(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
     match String::from_utf16(&units) {
         Ok(text) if rest.is_empty() => Ok(text.into_bytes()),
-        _ => Err(invalid("it begins as UTF-16 does and is none. Save the file as UTF-8".to_owned())),
+        _ => Err(invalid(
+            "the file has a UTF-16 byte order mark but is not valid UTF-16. Save the file as UTF-8".to_owned(),
+        )),
     }
 }
 
@@ -102,7 +104,7 @@ mod tests {
     fn invalid_utf8_is_reported_with_line_and_byte() {
         assert_eq!(
             as_saved(b"a\nK\xfcche").unwrap_err(),
-            "line 2 holds the byte 0xfc, which is no UTF-8. Save the file as UTF-8"
+            "line 2 holds the byte 0xfc, which is not UTF-8. Save the file as UTF-8"
         );
         assert!(as_saved(b"\xff\xfea").unwrap_err().contains("UTF-16"));
     }

@@ -1,7 +1,9 @@
 //! Configuration and callbacks shared by all librdkafka clients.
 
 use std::error::Error;
+use std::path::Path;
 
+use hotspare_config::{Config, ConfigErrors};
 use hotspare_kafka::Properties;
 use rdkafka::ClientContext;
 use rdkafka::client::OAuthToken;
@@ -36,6 +38,21 @@ pub(crate) fn client_config(properties: &Properties) -> ClientConfig {
     config
 }
 
+/// Loads a user's configuration with the process environment, and has librdkafka validate its Kafka properties.
+pub fn load_config(path: &Path, sets: &[String]) -> Result<Config, ConfigErrors> {
+    hotspare_config::load_with_validator(Some(path), std::env::vars(), sets, validate_property)
+}
+
+/// librdkafka quotes invalid values, but never secrets: it accepts any string for those.
+fn validate_property(name: &str, value: &str) -> Result<(), String> {
+    let message = match client_config(&Properties::from([(name.to_owned(), value.to_owned())])).create_native_config() {
+        Ok(_) => return Ok(()),
+        Err(KafkaError::ClientConfig(_, description, _, _)) => description,
+        Err(other) => other.to_string(),
+    };
+    Err(format!("the Kafka client library refuses it: {message}"))
+}
+
 impl<T: Send + Sync + 'static> ClientContext for Context<T> {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
@@ -54,3 +71,19 @@ impl<T: Send + Sync + 'static> ClientContext for Context<T> {
 }
 
 impl ConsumerContext for Context {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_properties_are_reported_with_the_other_errors() {
+        let sets =
+            ["no.such=1", "linger.ms=soon", "sasl.oauthbearer.ours=1"].map(|set| format!("kafka.producer.{set}"));
+        let errors = load_config(Path::new("/dev/null"), &sets).unwrap_err().to_string();
+        for expected in ["No such configuration property", "linger.ms: the Kafka client library", "cluster.name"] {
+            assert!(errors.contains(expected), "{errors}");
+        }
+        assert!(!errors.contains("oauthbearer"), "{errors}");
+    }
+}

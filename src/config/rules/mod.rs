@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use hotspare_types::units::Timespan;
 
-use crate::kafka::{Property, RESERVED_PROPERTIES};
-use crate::sections::Sections;
+use crate::sections::{Property, RESERVED_PROPERTIES, Sections};
 
 /// Longest transaction that brokers permit by default (`transaction.max.timeout.ms`).
 const TRANSACTION_TIMEOUT_MAX: Timespan = Timespan::from_secs(15 * 60);
@@ -24,17 +23,20 @@ pub(super) struct Violation {
     pub(super) message: String,
 }
 
-pub(super) fn check(sections: &Sections) -> Vec<Violation> {
-    let mut broken = Violations(Vec::new());
-    cluster(sections, &mut broken);
-    network::addresses(sections, &mut broken);
-    kafka(sections, &mut broken);
-    topics(sections, &mut broken);
-    timers(sections, &mut broken);
-    counts(sections, &mut broken);
-    http_limits(sections, &mut broken);
-    network::access(sections, &mut broken);
-    broken.0
+/// Checks the name and value of a Kafka property. The caller supplies it so that this crate need not link librdkafka.
+pub type PropertyValidator = fn(name: &str, value: &str) -> Result<(), String>;
+
+pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Violation> {
+    let mut violations = Violations(Vec::new());
+    cluster(sections, &mut violations);
+    network::addresses(sections, &mut violations);
+    kafka(sections, validator, &mut violations);
+    topics(sections, &mut violations);
+    timers(sections, &mut violations);
+    counts(sections, &mut violations);
+    http_limits(sections, &mut violations);
+    network::access(sections, &mut violations);
+    violations.0
 }
 
 struct Violations(Vec<Violation>);
@@ -51,56 +53,59 @@ impl Violations {
 
     /// Requires `value >= factor * other`.
     fn at_least(&mut self, (key, value): (&str, Timespan), factor: u64, (other_key, other): (&str, Timespan)) {
-        let least = other.times(factor);
-        if value >= least {
+        let min = other.times(factor);
+        if value >= min {
             return;
         }
-        let most = Timespan::from_ms(value.as_ms() / factor);
+        let max = Timespan::from_ms(value.as_ms() / factor);
         let bound =
-            if factor == 1 { format!("{other_key} = {other}") } else { format!("{factor} × {other_key} = {least}") };
-        let other_way = if most.as_ms() == 0 { String::new() } else { format!(", or {other_key} to at most {most}") };
-        self.add_between(key, other_key, format!("{value} is below {bound}; set it to at least {least}{other_way}"));
+            if factor == 1 { format!("{other_key} = {other}") } else { format!("{factor} × {other_key} = {min}") };
+        let alternative = if max.as_ms() == 0 { String::new() } else { format!(", or {other_key} to at most {max}") };
+        self.add_between(key, other_key, format!("{value} is below {bound}; set it to at least {min}{alternative}"));
     }
 
     fn positive(&mut self, key: &str, value: Timespan) {
         if value.as_ms() == 0 {
-            self.add(key, "it is 0; set a time above 0");
+            self.add(key, "must be above 0");
         }
     }
 
-    fn between(&mut self, key: &str, value: u64, least: u64, most: u64) {
-        if !(least..=most).contains(&value) {
-            self.add(key, format!("it is {value}; it must be {least} to {most}"));
+    fn between(&mut self, key: &str, value: u64, min: u64, max: u64) {
+        if !(min..=max).contains(&value) {
+            self.add(key, format!("{value} is out of range; use {min} to {max}"));
         }
     }
 }
 
-fn cluster(sections: &Sections, broken: &mut Violations) {
+fn cluster(sections: &Sections, violations: &mut Violations) {
     let cluster = &sections.cluster;
     let is_name_byte = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if cluster.name.is_empty() {
-        broken.add("cluster.name", "it is required; name the cluster with 1 to 40 of a-z, 0-9 and -");
+        violations.add("cluster.name", "is required; use 1 to 40 characters from a-z, 0-9 and -");
     } else if cluster.name.len() > 40 || !cluster.name.bytes().all(is_name_byte) {
         let length = cluster.name.chars().count();
-        broken.add(
+        violations.add(
             "cluster.name",
-            format!("\"{}\" ({length} characters) is no name; it must be 1 to 40 of a-z, 0-9 and -", cluster.name),
+            format!(
+                "\"{}\" ({length} characters) is invalid; use 1 to 40 characters from a-z, 0-9 and -",
+                cluster.name
+            ),
         );
     }
     let slots = &cluster.expected_slots;
     let different: BTreeSet<&String> = slots.iter().collect();
     if !VOTERS.contains(&cluster.voters) {
-        broken
-            .add("cluster.voters", format!("it is {}; it must be 1 (trial without failover), 3 or 5", cluster.voters));
+        violations
+            .add("cluster.voters", format!("{} is invalid; use 1 (trial without failover), 3 or 5", cluster.voters));
     } else if slots.is_empty() {
-        broken.add(
+        violations.add(
             "cluster.expected_slots",
-            format!("it is required; name the slots of the first {} voters", cluster.voters),
+            format!("is required; list the slots of the first {} voters", cluster.voters),
         );
     } else if different.len() != slots.len() || slots.iter().any(String::is_empty) {
-        broken.add("cluster.expected_slots", "a slot is empty or named twice; name each voter once");
+        violations.add("cluster.expected_slots", "a slot is empty or named twice; name each voter once");
     } else if slots.len() < cluster.voters as usize {
-        broken.add_between(
+        violations.add_between(
             "cluster.expected_slots",
             "cluster.voters",
             format!(
@@ -116,57 +121,46 @@ fn cluster(sections: &Sections, broken: &mut Violations) {
         .chain(sections.node.zones.keys().map(|slot| ("node.zones", slot)))
     {
         if slot.is_empty() || slot.len() > 253 || slot.contains(|c: char| c.is_whitespace() || c == '/') {
-            broken.add(key, format!("\"{slot}\" is no slot; set 1 to 253 characters without blanks and slashes"));
+            violations
+                .add(key, format!("\"{slot}\" is not a valid slot; set 1 to 253 characters without spaces or slashes"));
         }
     }
     if let Some((slot, _)) = sections.node.zones.iter().find(|(_, zone)| zone.trim().is_empty()) {
-        broken.add("node.zones", format!("{slot} has an empty zone; name its zone, or leave it out"));
+        violations.add("node.zones", format!("{slot} has an empty zone; name its zone, or leave it out"));
     }
     if sections.node.preferred && (sections.node.nofailover || !sections.node.replicas) {
         let why = if sections.node.nofailover { "nofailover = true" } else { "replicas = false" };
-        broken.add("node.preferred", format!("no active can live on a node with {why}; take one of the two out"));
+        violations
+            .add("node.preferred", format!("actives cannot run on a node with {why}; remove one of the two settings"));
     }
     if sections.node.data_dir.as_os_str().is_empty() {
-        broken.add("node.data_dir", "it is empty; name the folder for identity, Raft log and checkpoints");
+        violations.add("node.data_dir", "is empty; set the directory for identity, Raft log and checkpoints");
     }
 }
 
-fn kafka(sections: &Sections, broken: &mut Violations) {
+fn kafka(sections: &Sections, validator: PropertyValidator, violations: &mut Violations) {
     let kafka = &sections.kafka;
     if kafka.properties.get("bootstrap.servers").is_none() {
-        broken.add(
+        violations.add(
             "kafka.properties.bootstrap.servers",
-            "it is required; write [kafka.properties] \"bootstrap.servers\" = \"HOST:PORT,HOST:PORT\"",
+            "is required; write [kafka.properties] \"bootstrap.servers\" = \"HOST:PORT,HOST:PORT\"",
         );
     }
     for (table, properties) in kafka.tables() {
         for (name, property) in properties.iter() {
             let key = format!("{table}.{name}");
-            if let Some((_, reason)) = RESERVED_PROPERTIES.iter().find(|(refused, _)| *refused == name) {
-                broken.add(&key, format!("this property is not yours to set: {reason}"));
+            if let Some((_, reason)) = RESERVED_PROPERTIES.iter().find(|(rejected, _)| *rejected == name) {
+                violations.add(&key, format!("this property is managed by hotspare: {reason}"));
             } else if let Property::Text(text) = property
-                && !["sasl.oauthbearer.", "enable.sasl.oauthbearer.", "https."]
-                    .iter()
-                    .any(|ours| name.starts_with(ours))
-                && let Err(error) = rdkafka::ClientConfig::new().set(name, text).create_native_config()
+                && let Err(message) = validator(name, text)
             {
-                broken.add(&key, client_error(&error));
+                violations.add(&key, message);
             }
         }
     }
 }
 
-/// The client library's words, which name property and value but not secrets: those it takes as they are.
-fn client_error(error: &rdkafka::error::KafkaError) -> String {
-    match error {
-        rdkafka::error::KafkaError::ClientConfig(_, description, _, _) => {
-            format!("the Kafka client library refuses it: {description}")
-        }
-        other => format!("the Kafka client library refuses it: {other}"),
-    }
-}
-
-fn topics(sections: &Sections, broken: &mut Violations) {
+fn topics(sections: &Sections, violations: &mut Violations) {
     let topics = &sections.topics;
     let ours = [
         ("topics.changelog", &topics.changelog),
@@ -177,35 +171,40 @@ fn topics(sections: &Sections, broken: &mut Violations) {
     for (key, name) in ours {
         let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if name.len() > 249 || name == "." || name == ".." || !name.bytes().all(is_legal) {
-            broken.add(key, format!("\"{name}\" is no topic name; use 1 to 249 of a-z, A-Z, 0-9, '.', '_' and '-'"));
+            violations.add(
+                key,
+                format!(
+                    "\"{name}\" is not a valid topic name; use 1 to 249 characters from a-z, A-Z, 0-9, '.', '_' and '-'"
+                ),
+            );
         }
         if let Some((other, _)) = taken.iter().find(|(_, other)| *other == name) {
-            broken.add_between(key, other, format!("\"{name}\" is {other} too; each needs a topic of its own"));
+            violations.add_between(key, other, format!("\"{name}\" is already used by {other}; choose another topic"));
         }
         taken.push((key, name));
     }
-    broken.between("topics.replication_factor", topics.replication_factor.into(), 1, i16::MAX as u64);
+    violations.between("topics.replication_factor", topics.replication_factor.into(), 1, i16::MAX as u64);
     if topics.min_insync_replicas == 0 || topics.min_insync_replicas > topics.replication_factor {
-        broken.add_between(
+        violations.add_between(
             "topics.min_insync_replicas",
             "topics.replication_factor",
             format!(
-                "it is {}; it must be 1 to topics.replication_factor = {}, or nothing could be written",
+                "{} is invalid; use 1 to topics.replication_factor = {}, or Kafka rejects all writes",
                 topics.min_insync_replicas, topics.replication_factor
             ),
         );
     }
     let ratio = topics.changelog_min_cleanable_dirty_ratio;
     if !(0.0..=1.0).contains(&ratio) {
-        broken.add("topics.changelog_min_cleanable_dirty_ratio", format!("it is {ratio}; it must be 0 to 1"));
+        violations.add("topics.changelog_min_cleanable_dirty_ratio", format!("{ratio} is out of range; use 0 to 1"));
     }
-    broken.between(
+    violations.between(
         "topics.changelog_segment_bytes",
         topics.changelog_segment_bytes.get(),
         1024 * 1024,
         i32::MAX as u64,
     );
-    broken.at_least(
+    violations.at_least(
         ("topics.changelog_delete_retention", topics.changelog_delete_retention),
         10,
         ("checkpoint.interval", sections.checkpoint.interval),
@@ -213,7 +212,7 @@ fn topics(sections: &Sections, broken: &mut Violations) {
 }
 
 /// Rejects durations of 0 that would cause a busy loop or an immediate timeout.
-fn positive_times(sections: &Sections, broken: &mut Violations) {
+fn positive_times(sections: &Sections, violations: &mut Violations) {
     let Sections { active, failover, raft, replication, kafka, peers, cluster, checkpoint, topics, http, .. } =
         sections;
     for (key, value) in [
@@ -239,52 +238,52 @@ fn positive_times(sections: &Sections, broken: &mut Violations) {
         ("topics.changelog_segment", topics.changelog_segment),
         ("topics.changelog_max_compaction_lag", topics.changelog_max_compaction_lag),
     ] {
-        broken.positive(key, value);
+        violations.positive(key, value);
     }
 }
 
-fn timers(sections: &Sections, broken: &mut Violations) {
+fn timers(sections: &Sections, violations: &mut Violations) {
     let Sections { active, failover, raft, .. } = sections;
-    positive_times(sections, broken);
+    positive_times(sections, violations);
     let election_min = ("raft.election_timeout_min", raft.election_timeout_min);
     let election_max = ("raft.election_timeout_max", raft.election_timeout_max);
     let suspect_after = ("failover.suspect_after", failover.suspect_after);
-    broken.at_least(suspect_after, 4, ("failover.heartbeat_interval", failover.heartbeat_interval));
-    broken.at_least(election_min, 3, ("raft.heartbeat_interval", raft.heartbeat_interval));
-    broken.at_least(election_min, 10, ("raft.fsync_warn", raft.fsync_warn));
-    broken.at_least(election_max, 1, election_min);
-    broken.at_least(("raft.quorum_loss_probe_interval", raft.quorum_loss_probe_interval), 2, election_max);
-    broken.at_least(
+    violations.at_least(suspect_after, 4, ("failover.heartbeat_interval", failover.heartbeat_interval));
+    violations.at_least(election_min, 3, ("raft.heartbeat_interval", raft.heartbeat_interval));
+    violations.at_least(election_min, 10, ("raft.fsync_warn", raft.fsync_warn));
+    violations.at_least(election_max, 1, election_min);
+    violations.at_least(("raft.quorum_loss_probe_interval", raft.quorum_loss_probe_interval), 2, election_max);
+    violations.at_least(
         ("active.transaction_timeout", active.transaction_timeout),
         20,
         ("active.commit_interval", active.commit_interval),
     );
     if active.transaction_timeout > TRANSACTION_TIMEOUT_MAX {
-        broken.add(
+        violations.add(
             "active.transaction_timeout",
             format!(
-                "{} is above {TRANSACTION_TIMEOUT_MAX}, which brokers permit by default (transaction.max.timeout.ms); set it \
+                "{} is above {TRANSACTION_TIMEOUT_MAX}, the default limit of the brokers (transaction.max.timeout.ms); set it \
                  lower",
                 active.transaction_timeout
             ),
         );
     }
-    broken.at_least(
+    violations.at_least(
         ("failover.antiflap_max", failover.antiflap_max),
         1,
         ("failover.antiflap_base", failover.antiflap_base),
     );
-    broken.at_least(
+    violations.at_least(
         ("failover.objective_silent", failover.objective_silent),
         1,
         ("failover.objective", failover.objective),
     );
 }
 
-fn counts(sections: &Sections, broken: &mut Violations) {
+fn counts(sections: &Sections, violations: &mut Violations) {
     let Sections { active, failover, replication, checkpoint, planner, raft, peers, .. } = sections;
     let u32_max = u64::from(u32::MAX);
-    for (key, value, most) in [
+    for (key, value, max) in [
         ("active.commit_entries_max", active.commit_entries_max, u64::MAX),
         ("active.commit_bytes_max", active.commit_bytes_max.get(), u64::MAX),
         ("active.input_bytes_max", active.input_bytes_max.get(), u64::MAX),
@@ -296,22 +295,22 @@ fn counts(sections: &Sections, broken: &mut Violations) {
         ("raft.snapshot_entries", raft.snapshot_entries, u64::MAX),
         ("peers.snapshot_bytes_per_s_max", peers.snapshot_bytes_per_s_max.get(), u64::MAX),
     ] {
-        broken.between(key, value, 1, most);
+        violations.between(key, value, 1, max);
     }
-    broken.between("replication.standbys", replication.standbys.into(), 0, STANDBYS_MAX.into());
-    broken.between("peers.frame_bytes_max", peers.frame_bytes_max.get(), 64 * 1024, i32::MAX as u64);
+    violations.between("replication.standbys", replication.standbys.into(), 0, STANDBYS_MAX.into());
+    violations.between("peers.frame_bytes_max", peers.frame_bytes_max.get(), 64 * 1024, i32::MAX as u64);
 }
 
-fn http_limits(sections: &Sections, broken: &mut Violations) {
+fn http_limits(sections: &Sections, violations: &mut Violations) {
     let (http, u32_max) = (&sections.http, u64::from(u32::MAX));
-    for (key, value, most) in [
+    for (key, value, max) in [
         ("http.body_bytes_max", http.body_bytes_max.get(), u64::MAX),
         ("http.header_bytes_max", http.header_bytes_max.get(), u64::MAX),
         ("http.connections_max", http.connections_max.into(), u32_max),
         ("http.requests_max", http.requests_max.into(), u32_max),
         ("http.query_windows_max", http.query_windows_max.into(), u32_max),
     ] {
-        broken.between(key, value, 1, most);
+        violations.between(key, value, 1, max);
     }
 }
 

@@ -6,26 +6,26 @@ use std::path::{Path, PathBuf};
 use super::Violations;
 use crate::sections::{Access, Sections};
 
-pub(super) fn addresses(sections: &Sections, broken: &mut Violations) {
+pub(super) fn addresses(sections: &Sections, violations: &mut Violations) {
     for (key, text) in [
         ("peers.listen", &sections.peers.listen),
         ("http.listen", &sections.http.listen),
         ("http.metrics_listen", &sections.http.metrics_listen),
     ] {
         if text.parse::<SocketAddr>().is_err() {
-            broken.add(key, format!("\"{text}\" is no address to listen at; write IP:PORT"));
+            violations.add(key, format!("\"{text}\" is not a valid listen address; write IP:PORT"));
         }
     }
     let seeds = sections.cluster.seeds.iter().map(|seed| ("cluster.seeds", seed));
     for (key, text) in seeds.chain([("peers.advertise", &sections.peers.advertise)]) {
         let (host, port) = text.rsplit_once(':').unwrap_or_default();
         if host.is_empty() || port.parse::<u16>().is_err() {
-            broken.add(key, format!("\"{text}\" is no address; write HOST:PORT, such as hotspare-0:7400"));
+            violations.add(key, format!("\"{text}\" is not a valid address; write HOST:PORT, such as hotspare-0:7400"));
         }
     }
     let endpoint = &sections.traces.endpoint;
     if !endpoint.is_empty() && !endpoint.starts_with("http://") {
-        broken.add(
+        violations.add(
             "traces.endpoint",
             format!(
                 "\"{endpoint}\" must begin with http://; name a collector on this host or in the same pod, without TLS"
@@ -39,7 +39,7 @@ pub(super) fn addresses(sections: &Sections, broken: &mut Violations) {
         ("tls.peer_ca", &sections.tls.peer_ca),
     ];
     if is_beyond_host && !sections.peers.plaintext && !peers_tls.iter().any(|(_, path)| is_set(path)) {
-        broken.add(
+        violations.add(
             "peers.listen",
             format!(
                 "\"{}\" is reachable from other hosts; set tls.peer_cert, tls.peer_key and tls.peer_ca, or peers.plaintext = true \
@@ -48,30 +48,29 @@ pub(super) fn addresses(sections: &Sections, broken: &mut Violations) {
             ),
         );
     }
-    all_or_none(&peers_tls, "peers speak mutual TLS", broken);
+    all_or_none(&peers_tls, "peers use mutual TLS", violations);
 }
 
 /// Requires that either all of the files are set or none.
-fn all_or_none(files: &[(&str, &PathBuf)], all: &str, broken: &mut Violations) {
+fn all_or_none(files: &[(&str, &PathBuf)], all: &str, violations: &mut Violations) {
     let Some((set, path)) = files.iter().find(|(_, path)| is_set(path)) else { return };
     for (key, _) in files.iter().filter(|(_, path)| !is_set(path)) {
-        broken.add(key, format!("it is empty, but {set} is \"{}\"; set all, so that {all}, or none", path.display()));
+        violations.add(key, format!("is empty, but {set} is \"{}\"; set all, so that {all}, or none", path.display()));
     }
 }
 
-pub(super) fn access(sections: &Sections, broken: &mut Violations) {
+pub(super) fn access(sections: &Sections, violations: &mut Violations) {
     let (auth, tls) = (&sections.auth, &sections.tls);
     if !is_set(&auth.tokens_file) {
         for (key, access) in [("auth.read", auth.read), ("auth.metrics", auth.metrics)] {
             if access == Access::Token {
-                broken
-                    .add(key, "it is token, but auth.tokens_file is empty, so nobody could; name a file, or set open");
+                violations.add(key, "requires a token, but auth.tokens_file is not set; set that file, or use open");
             }
         }
     }
     for certificate in &auth.certificates {
         if !["read", "operate", "admin"].contains(&certificate.role.as_str()) {
-            broken.add(
+            violations.add(
                 "auth.certificates",
                 format!(
                     "\"{}\" has the role \"{}\"; it must be read, operate or admin",
@@ -81,12 +80,12 @@ pub(super) fn access(sections: &Sections, broken: &mut Violations) {
         }
     }
     let https = [("tls.http_cert", &tls.http_cert), ("tls.http_key", &tls.http_key)];
-    all_or_none(&https, "HTTP is served over TLS", broken);
+    all_or_none(&https, "HTTP is served over TLS", violations);
     if is_set(&tls.http_client_ca) {
-        broken.add(
+        violations.add(
             "tls.http_client_ca",
             format!(
-                "it is \"{}\", but this version knows who asks by tokens alone; leave it out and set auth.tokens_file",
+                "is \"{}\", but client certificates are not supported; remove it and set auth.tokens_file",
                 tls.http_client_ca.display()
             ),
         );

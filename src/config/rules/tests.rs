@@ -1,47 +1,47 @@
 use crate::tests::{MINIMAL, errors_of, load_with};
 
 #[track_caller]
-fn refused(lines: &str, error: &str) {
+fn rejected(lines: &str, error: &str) {
     assert_eq!(errors_of(lines), format!("hotspare.toml:11: {error}"));
 }
 
 #[test]
 fn timers_that_do_not_fit_together_are_refused_with_numbers_and_repair() {
-    refused(
+    rejected(
         "[failover]\nsuspect_after = \"150ms\"\n",
         "failover.suspect_after: 150ms is below 4 × failover.heartbeat_interval = 200ms; set it to at least 200ms, or \
          failover.heartbeat_interval to at most 37ms",
     );
-    refused(
+    rejected(
         "[active]\ntransaction_timeout = \"1s\"\n",
         "active.transaction_timeout: 1s is below 20 × active.commit_interval = 2s; set it to at least 2s, or \
          active.commit_interval to at most 50ms",
     );
-    refused(
+    rejected(
         "[active]\ntransaction_timeout = \"16m\"\n",
-        "active.transaction_timeout: 16m is above 15m, which brokers permit by default (transaction.max.timeout.ms); set it lower",
+        "active.transaction_timeout: 16m is above 15m, the default limit of the brokers (transaction.max.timeout.ms); set it lower",
     );
-    refused(
+    rejected(
         "[raft]\nquorum_loss_probe_interval = \"299ms\"\n",
         "raft.quorum_loss_probe_interval: 299ms is below 2 × raft.election_timeout_max = 300ms; set it to at least 300ms, or \
          raft.election_timeout_max to at most 149ms",
     );
-    refused(
+    rejected(
         "[raft]\nelection_timeout_min = \"99ms\"\n",
         "raft.election_timeout_min: 99ms is below 10 × raft.fsync_warn = 100ms; set it to at least 100ms, or raft.fsync_warn \
          to at most 9ms",
     );
-    refused(
+    rejected(
         "[raft]\nelection_timeout_min = \"151ms\"\n",
         "raft.election_timeout_max: 150ms is below raft.election_timeout_min = 151ms; set it to at least 151ms, or \
          raft.election_timeout_min to at most 150ms",
     );
-    refused(
+    rejected(
         "[topics]\nchangelog_delete_retention = \"5m\"\n",
         "topics.changelog_delete_retention: 5m is below 10 × checkpoint.interval = 10m; set it to at least 10m, or \
          checkpoint.interval to at most 30s",
     );
-    refused("[active]\ncommit_interval = \"0ms\"\n", "active.commit_interval: it is 0; set a time above 0");
+    rejected("[active]\ncommit_interval = \"0ms\"\n", "active.commit_interval: must be above 0");
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn the_members_of_the_cluster_are_checked() {
         "\"plant\"",
         "\"Plant_1\"",
         2,
-        "cluster.name: \"Plant_1\" (7 characters) is no name; it must be 1 to 40 of a-z, 0-9 and -",
+        "cluster.name: \"Plant_1\" (7 characters) is invalid; use 1 to 40 characters from a-z, 0-9 and -",
     );
     check(
         "[\"a\", \"b\", \"c\"]",
@@ -69,26 +69,26 @@ fn the_members_of_the_cluster_are_checked() {
         3,
         "cluster.expected_slots: a slot is empty or named twice; name each voter once",
     );
-    check("[kafka", "voters = 2\n[kafka", 5, "cluster.voters: it is 2; it must be 1 (trial without failover), 3 or 5");
+    check("[kafka", "voters = 2\n[kafka", 5, "cluster.voters: 2 is invalid; use 1 (trial without failover), 3 or 5");
     check(
         "[kafka",
         "seeds = [\"a\", \"b:1\"]\n[kafka",
         5,
-        "cluster.seeds: \"a\" is no address; write HOST:PORT, such as hotspare-0:7400",
+        "cluster.seeds: \"a\" is not a valid address; write HOST:PORT, such as hotspare-0:7400",
     );
 }
 
 #[test]
 fn a_preferred_node_must_be_able_to_have_actives() {
-    refused(
+    rejected(
         "[node]\npreferred = true\nnofailover = true\n",
-        "node.preferred: no active can live on a node with nofailover = true; take one of the two out",
+        "node.preferred: actives cannot run on a node with nofailover = true; remove one of the two settings",
     );
 }
 
 #[test]
 fn an_address_beyond_this_host_needs_consent() {
-    refused(
+    rejected(
         "[peers]\nlisten = \"0.0.0.0:7400\"\n",
         "peers.listen: \"0.0.0.0:7400\" is reachable from other hosts; set tls.peer_cert, tls.peer_key and tls.peer_ca, or \
          peers.plaintext = true if the network is trusted",
@@ -102,42 +102,45 @@ fn an_address_beyond_this_host_needs_consent() {
         let others: Vec<&str> =
             files.iter().enumerate().filter(|(at, _)| *at != left_out).map(|(_, set)| *set).collect();
         let errors = load(&others).unwrap_err().to_string();
-        assert!(errors.contains(&format!("tls.{key}: it is empty, but tls.peer_")), "{errors}");
+        assert!(errors.contains(&format!("tls.{key}: is empty, but tls.peer_")), "{errors}");
         assert_eq!(errors.lines().count(), 1, "{errors}");
     }
-    refused(
+    rejected(
         "[http]\nlisten = \"localhost\"\nmetrics_listen = \"127.0.0.1:7402\"\n",
-        "http.listen: \"localhost\" is no address to listen at; write IP:PORT",
+        "http.listen: \"localhost\" is not a valid listen address; write IP:PORT",
     );
 }
 
 #[test]
 fn topics_and_counts_are_checked() {
-    refused(
+    rejected(
         "[topics]\nreplication_factor = 1\n[node]\n",
-        "topics.min_insync_replicas: it is 2; it must be 1 to topics.replication_factor = 1, or nothing could be written",
+        "topics.min_insync_replicas: 2 is invalid; use 1 to topics.replication_factor = 1, or Kafka rejects all writes",
     );
-    refused("[topics]\noutput = \"iot\"\n", "topics.output: \"iot\" is input.topic too; each needs a topic of its own");
-    refused(
+    rejected(
+        "[topics]\noutput = \"iot\"\n",
+        "topics.output: \"iot\" is already used by input.topic; choose another topic",
+    );
+    rejected(
         "[topics]\nchangelog = \"a b\"\n",
-        "topics.changelog: \"a b\" is no topic name; use 1 to 249 of a-z, A-Z, 0-9, '.', '_' and '-'",
+        "topics.changelog: \"a b\" is not a valid topic name; use 1 to 249 characters from a-z, A-Z, 0-9, '.', '_' and '-'",
     );
-    refused(
+    rejected(
         "[topics]\nchangelog_min_cleanable_dirty_ratio = 1.5\n",
-        "topics.changelog_min_cleanable_dirty_ratio: it is 1.5; it must be 0 to 1",
+        "topics.changelog_min_cleanable_dirty_ratio: 1.5 is out of range; use 0 to 1",
     );
-    refused("[checkpoint]\nkeep = 0\n", "checkpoint.keep: it is 0; it must be 1 to 100");
-    refused("[replication]\nstandbys = 11\n", "replication.standbys: it is 11; it must be 0 to 10");
-    refused(
+    rejected("[checkpoint]\nkeep = 0\n", "checkpoint.keep: 0 is out of range; use 1 to 100");
+    rejected("[replication]\nstandbys = 11\n", "replication.standbys: 11 is out of range; use 0 to 10");
+    rejected(
         "[auth]\nread = \"token\"\n",
-        "auth.read: it is token, but auth.tokens_file is empty, so nobody could; name a file, or set open",
+        "auth.read: requires a token, but auth.tokens_file is not set; set that file, or use open",
     );
-    refused(
+    rejected(
         "[tls]\nhttp_client_ca = \"/f\"\n",
-        "tls.http_client_ca: it is \"/f\", but this version knows who asks by tokens alone; leave it out and set \
+        "tls.http_client_ca: is \"/f\", but client certificates are not supported; remove it and set \
          auth.tokens_file",
     );
     let https = load_with(MINIMAL, &[], &["tls.http_cert=/c"]).unwrap_err().to_string();
-    assert!(https.contains("tls.http_key: it is empty, but tls.http_cert is \"/c\"; set all"), "{https}");
+    assert!(https.contains("tls.http_key: is empty, but tls.http_cert is \"/c\"; set all"), "{https}");
     load_with(MINIMAL, &[], &["tls.http_cert=/c", "tls.http_key=/k"]).unwrap();
 }

@@ -4,18 +4,19 @@
 
 mod cluster;
 mod data;
+mod kafka;
 mod service;
 
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
 pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSection, TopicsSection};
 use hotspare_windows::settings::{InputSection, OutputSection, WindowsSection};
+pub(crate) use kafka::RESERVED_PROPERTIES;
+pub use kafka::{KafkaSection, Properties, Property, SecretError};
 use serde::{Deserialize, Serialize};
 pub use service::{
     Access, AuthSection, Certificate, DrillSection, HttpSection, LogFormat, LogSection, MetricsSection, TlsSection,
     TracesSection, WriteAccess,
 };
-
-use crate::kafka::KafkaSection;
 
 /// Declares a section: the struct and its defaults.
 macro_rules! section {

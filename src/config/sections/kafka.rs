@@ -33,24 +33,27 @@ section! {
 }
 
 /// Properties that users must not set because exactly-once processing depends on them, each with the reason.
-pub(super) const RESERVED_PROPERTIES: [(&str, &str); 7] = [
+pub(crate) const RESERVED_PROPERTIES: [(&str, &str); 7] = [
     ("acks", "transactions need acks=all, which hotspare sets; remove it"),
-    ("enable.auto.commit", "the offset that counts is in the progress record; remove it"),
-    ("enable.auto.offset.store", "the offset that counts is in the progress record; remove it"),
+    ("enable.auto.commit", "input offsets are stored in the progress record; remove it"),
+    ("enable.auto.offset.store", "input offsets are stored in the progress record; remove it"),
     ("enable.idempotence", "transactions need it to be true, which hotspare sets; remove it"),
     ("group.instance.id", "partitions are assigned by the cluster, not by a consumer group; remove it"),
     (
         "isolation.level",
         "readings of aborted transactions must not be counted; hotspare sets read_committed; remove it",
     ),
-    ("transactional.id", "it fences the old active and is made of the cluster's name and the partition; remove it"),
+    (
+        "transactional.id",
+        "it fences the old active and is derived from the cluster's name and the partition; remove it",
+    ),
 ];
 
 const PRODUCER_DEFAULTS: [(&str, &str); 1] = [("compression.type", "lz4")];
 
 /// A secret's file could not be read.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot read the secret of kafka property \"{property}\" from \"{}\": {source}. Check that the file is there and readable", path.display())]
+#[error("cannot read the secret of kafka property \"{property}\" from \"{}\": {source}. Check that the file exists and is readable", path.display())]
 pub struct SecretError {
     pub property: String,
     pub path: PathBuf,
@@ -81,7 +84,7 @@ impl KafkaSection {
     }
 
     /// The three tables with their names in the configuration.
-    pub(super) fn tables(&self) -> [(&'static str, &Properties); 3] {
+    pub(crate) fn tables(&self) -> [(&'static str, &Properties); 3] {
         [("kafka.properties", &self.properties), ("kafka.consumer", &self.consumer), ("kafka.producer", &self.producer)]
     }
 }
@@ -208,7 +211,7 @@ impl<'de> Visitor<'de> for PropertyVisitor {
     type Value = Property;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a number, true, false or { file = \"/path\" }")
+        f.write_str("a string, a number, a boolean or { file = \"/path\" }")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Property, E> {
