@@ -16,12 +16,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::access::Access;
-use crate::brokers::{Brokers, CoordinatorType, topic_name};
-use crate::error::{RequestError, check, check_with_message};
-use crate::options::PropertySource;
-use crate::versions::SupportedRequest;
-use crate::{ClientKind, LogError};
+use crate::auth::access::Access;
+use crate::error::{LogError, RequestError, check, check_with_message};
+use crate::properties::{ClientKind, PropertySource};
+use crate::wire::brokers::{Brokers, CoordinatorType, topic_name};
+use crate::wire::versions::SupportedRequest;
 
 const RESOURCE_TYPE_TOPIC: i8 = 2;
 const CONFIG_OPERATION_SET: i8 = 0;
@@ -106,9 +105,9 @@ impl Admin {
 
     /// Describes the topics that exist. Never triggers automatic topic creation.
     pub fn find(&self, names: &[&str]) -> Result<ClusterDescription, LogError> {
-        let answer = self.brokers.metadata(names)?;
+        let response = self.brokers.metadata(names)?;
         let mut topics = BTreeMap::new();
-        for found in &answer.topics {
+        for found in &response.topics {
             let name = found.name.as_ref().map_or("", |name| &**name);
             match ResponseError::try_from_code(found.error_code) {
                 Some(ResponseError::UnknownTopicOrPartition | ResponseError::LeaderNotAvailable) => continue,
@@ -125,8 +124,8 @@ impl Admin {
         }
         self.read_settings(&mut topics)?;
         Ok(ClusterDescription {
-            kafka_cluster_id: answer.cluster_id.map(|id| id.to_string()),
-            brokers: u32::try_from(answer.brokers.len()).unwrap_or(u32::MAX),
+            kafka_cluster_id: response.cluster_id.map(|id| id.to_string()),
+            brokers: u32::try_from(response.brokers.len()).unwrap_or(u32::MAX),
             topics,
         })
     }
@@ -181,7 +180,7 @@ impl Admin {
     }
 
     /// Creates topics, or only validates the request. Returns one result for each topic: `false` if it already exists.
-    pub fn create(&self, topics: &[NewTopic], is_checked_only: bool) -> Result<Vec<Result<bool, LogError>>, LogError> {
+    pub fn create(&self, topics: &[NewTopic], validate_only: bool) -> Result<Vec<Result<bool, LogError>>, LogError> {
         let new = |topic: &NewTopic| {
             let setting = |(name, value): &(&str, String)| {
                 CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
@@ -195,10 +194,12 @@ impl Admin {
         let request = CreateTopicsRequest::default()
             .with_topics(topics.iter().map(new).collect())
             .with_timeout_ms(self.timeout_ms())
-            .with_validate_only(is_checked_only);
-        let answer = self.call_controller(&request)?;
+            .with_validate_only(validate_only);
+        let response = self.call_controller(&request)?;
         let result = |topic: &NewTopic| {
-            let Some(found) = answer.topics.iter().find(|found| **found.name == *topic.name) else { return Ok(false) };
+            let Some(found) = response.topics.iter().find(|found| **found.name == *topic.name) else {
+                return Ok(false);
+            };
             if found.error_code == ResponseError::TopicAlreadyExists.code() {
                 return Ok(false);
             }
@@ -220,8 +221,9 @@ impl Admin {
             .with_resource_type(RESOURCE_TYPE_TOPIC)
             .with_resource_name(text(topic))
             .with_configs(settings.iter().map(set).collect());
-        let answer = self.call_controller(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
-        for done in answer.responses {
+        let response =
+            self.call_controller(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+        for done in response.responses {
             check_with_message("IncrementalAlterConfigs", topic, done.error_code, done.error_message)?;
         }
         Ok(())

@@ -54,7 +54,7 @@ pub enum CommitError {
     #[error("transaction aborted: {0}")]
     Aborted(String),
     /// One message exceeds the broker's size limit. The transaction is aborted.
-    #[error("message {index} of the transaction is larger than the broker takes ({bytes} bytes)")]
+    #[error("message {index} of the transaction exceeds the broker's size limit ({bytes} bytes)")]
     TooLarge {
         index: usize,
         /// Bytes of key, value and headers.
@@ -83,16 +83,16 @@ pub(super) enum RequestError {
     Broken { address: String, source: io::Error },
     #[error("the broker {0} does not answer")]
     TimedOut(String),
-    #[error("the broker {address} answers what cannot be read: {what}")]
+    #[error("the broker {address} sent an invalid response: {what}")]
     Protocol { address: String, what: String },
     #[error("the broker refused {what} for \"{of}\": {error} (error code {}){}", error.code(), repair(what, of, *error))]
     Refused { what: &'static str, of: String, error: ResponseError },
-    #[error("the broker refused {what} for \"{of}\": {words}{}", repair(what, of, *error))]
-    RefusedWithMessage { what: &'static str, of: String, error: ResponseError, words: String },
+    #[error("the broker refused {what} for \"{of}\": {message}{}", repair(what, of, *error))]
+    RefusedWithMessage { what: &'static str, of: String, error: ResponseError, message: String },
     #[error("{what} for \"{of}\" not done within {waited_ms} ms: {error}")]
     RetriesExhausted { what: &'static str, of: String, waited_ms: u128, error: ResponseError },
     #[error(
-        "the broker {address} speaks {what} in the versions {theirs}, and hotspare in {ours}. Repair: Kafka 2.8 or newer"
+        "the broker {address} supports {what} versions {theirs}, but hotspare needs {ours}. Repair: Kafka 2.8 or newer"
     )]
     Versions { address: String, what: &'static str, ours: String, theirs: String },
     /// An operator must fix a property, a certificate or the credentials.
@@ -167,11 +167,11 @@ pub(super) fn check_with_message(
     what: &'static str,
     of: &str,
     code: i16,
-    words: Option<StrBytes>,
+    message: Option<StrBytes>,
 ) -> Result<(), RequestError> {
-    check(what, of, code).map_err(|error| match (error, words) {
-        (RequestError::Refused { what, of, error }, Some(words)) => {
-            RequestError::RefusedWithMessage { what, of, error, words: words.trim_end_matches('.').to_owned() }
+    check(what, of, code).map_err(|error| match (error, message) {
+        (RequestError::Refused { what, of, error }, Some(message)) => {
+            RequestError::RefusedWithMessage { what, of, error, message: message.trim_end_matches('.').to_owned() }
         }
         (error, _) => error,
     })

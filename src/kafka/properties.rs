@@ -2,10 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::{fs, io};
 
 /// Client properties under librdkafka's names. Values may be secrets.
 pub type Properties = BTreeMap<String, String>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientKind {
+    Consumer,
+    Producer,
+    Admin,
+}
+
+/// Returns the current properties of a client. It is called for each connection, so that rotated secrets take effect.
+pub type PropertySource = Arc<dyn Fn(ClientKind) -> Result<Properties, String> + Send + Sync>;
 
 /// The properties that this client supports.
 const SUPPORTED: [&str; 43] = [
@@ -55,7 +66,7 @@ const SUPPORTED: [&str; 43] = [
 ];
 
 /// The configured properties that this client ignores. They still apply to commands that use librdkafka.
-pub(super) fn ignored_properties(properties: &Properties) -> Vec<&str> {
+pub(crate) fn ignored_properties(properties: &Properties) -> Vec<&str> {
     properties.keys().map(String::as_str).filter(|name| !SUPPORTED.contains(name)).collect()
 }
 
@@ -75,24 +86,24 @@ fn shown(value: Option<&String>) -> String {
 
 impl SettingError {
     /// Creates an error that omits the property's value.
-    pub(super) fn new(property: &'static str, why: impl Into<String>, repair: impl Into<String>) -> Self {
+    pub(crate) fn new(property: &'static str, why: impl Into<String>, repair: impl Into<String>) -> Self {
         Self { property, value: None, why: why.into(), repair: repair.into() }
     }
 
     /// Adds the value to the message. Never call this with a secret.
-    pub(super) fn with_value(mut self, value: &str) -> Self {
+    pub(crate) fn with_value(mut self, value: &str) -> Self {
         self.value = Some(value.to_owned());
         self
     }
 }
 
 /// The value of a property. As in librdkafka, an empty string counts as unset.
-pub(super) fn text<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
-    debug_assert!(SUPPORTED.contains(&name), "{name} is heeded and not in the list of those that are");
+pub(crate) fn text<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
+    debug_assert!(SUPPORTED.contains(&name), "{name} is used but not listed as supported");
     properties.get(name).map(String::as_str).filter(|text| !text.is_empty())
 }
 
-pub(super) fn required<'a>(
+pub(crate) fn required<'a>(
     properties: &'a Properties,
     name: &'static str,
     wanted_by: &str,
@@ -103,7 +114,7 @@ pub(super) fn required<'a>(
 }
 
 /// Parses a boolean property as librdkafka does.
-pub(super) fn flag(properties: &Properties, name: &'static str, default: bool) -> Result<bool, SettingError> {
+pub(crate) fn flag(properties: &Properties, name: &'static str, default: bool) -> Result<bool, SettingError> {
     match text(properties, name).map(str::to_ascii_lowercase).as_deref() {
         None => Ok(default),
         Some("true" | "t" | "1") => Ok(true),
@@ -114,17 +125,13 @@ pub(super) fn flag(properties: &Properties, name: &'static str, default: bool) -
     }
 }
 
-pub(super) fn read_file(property: &'static str, path: &Path) -> Result<Vec<u8>, SettingError> {
+pub(crate) fn read_file(property: &'static str, path: &Path) -> Result<Vec<u8>, SettingError> {
     fs::read(path).map_err(|error| unreadable(property, path, &error))
 }
 
-pub(super) fn unreadable(property: &'static str, path: &Path, error: &io::Error) -> SettingError {
-    SettingError::new(
-        property,
-        format!("it cannot be read: {error}"),
-        "name one that is there and that this user may read",
-    )
-    .with_value(&path.to_string_lossy())
+pub(crate) fn unreadable(property: &'static str, path: &Path, error: &io::Error) -> SettingError {
+    SettingError::new(property, format!("it cannot be read: {error}"), "name an existing file that this user may read")
+        .with_value(&path.to_string_lossy())
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Binary encoding primitives. Reader methods return `None` for truncated or invalid input.
 
 /// Writes an unsigned LEB128 integer.
+#[inline]
 pub fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         #[allow(clippy::cast_possible_truncation, reason = "the lowest seven bits")]
@@ -12,11 +13,13 @@ pub fn write_varint(out: &mut Vec<u8>, mut number: u64) {
 }
 
 /// Writes a zigzag varint: 0, -1, 1, -2, ... become 0, 1, 2, 3, ...
+#[inline]
 pub fn write_signed(out: &mut Vec<u8>, number: i64) {
     write_varint(out, ((number << 1) ^ (number >> 63)).cast_unsigned());
 }
 
 /// Writes length-prefixed bytes.
+#[inline]
 pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     write_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);

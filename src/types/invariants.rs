@@ -116,6 +116,7 @@ fn never_falls<T: PartialOrd + fmt::Display>(invariant: Invariant, before: T, af
 
 /// Checks that the number of consumed items equals the sum of all outcome counters and is at least the number of
 /// records.
+#[inline]
 pub fn conservation(consumed: u64, outcomes: u64, records: u64) -> Result<(), Violation> {
     ensure(consumed == outcomes && consumed >= records, Invariant::Conservation, || {
         format!("{consumed} consumed of {records} records, {outcomes} outcomes")
@@ -164,6 +165,7 @@ pub fn log_time_never_falls(before_ms: i64, after_ms: i64) -> Result<(), Violati
     never_falls(Invariant::LogTimeNeverFalls, before_ms, after_ms)
 }
 
+#[inline]
 pub fn watermark_never_falls(before_ms: i64, after_ms: i64) -> Result<(), Violation> {
     never_falls(Invariant::WatermarkNeverFalls, before_ms, after_ms)
 }
@@ -185,6 +187,7 @@ pub fn succession(before: &Commit, after: &Commit, between: Between) -> Result<(
 }
 
 /// Checks that a changelog record is not applied twice. `next` is the first offset that has not been applied.
+#[inline]
 pub fn changelog_in_order(next: Offset, offset: Offset) -> Result<(), Violation> {
     ensure(offset >= next, Invariant::ChangelogInOrder, || format!("offset {offset} where {next} is the next"))
 }
@@ -269,6 +272,7 @@ impl Violations {
         }
     }
 
+    #[inline]
     fn uphold(&self, checked: Result<(), Violation>, partition: Option<PartitionId>) {
         if let Err(violation) = checked {
             debug_assert!(false, "{violation}");
@@ -292,6 +296,7 @@ pub fn report(violation: &Violation, partition: Option<PartitionId>) {
 }
 
 /// Counts and logs a violation. Panics instead if debug assertions are enabled.
+#[inline]
 pub fn uphold(checked: Result<(), Violation>, partition: Option<PartitionId>) {
     VIOLATIONS.uphold(checked, partition);
 }

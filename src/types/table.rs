@@ -43,10 +43,10 @@ impl<T: Entry> Table<T> {
 
     pub fn reserve(&mut self, more: usize) {
         // Keep the load factor below 75 %, so that probe sequences stay short.
-        let room_for = |entries: usize| entries * 4 / 3 + 1;
-        if room_for(self.len + more) > self.slots.len() {
-            let places = vec![T::NONE; room_for(self.len + more.max(self.len / 2))];
-            for entry in &std::mem::replace(&mut self.slots, places) {
+        let slots_for = |entries: usize| entries * 4 / 3 + 1;
+        if slots_for(self.len + more) > self.slots.len() {
+            let slots = vec![T::NONE; slots_for(self.len + more.max(self.len / 2))];
+            for entry in &std::mem::replace(&mut self.slots, slots) {
                 if !entry.is_none()
                     && let Err(at) = self.position(entry.hash(), |_| false)
                 {
@@ -63,9 +63,9 @@ impl<T: Entry> Table<T> {
 
     /// Returns the matching entry, or inserts `entry` and returns `None`.
     #[inline]
-    pub fn find_or_insert(&mut self, entry: T, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
+    pub fn find_or_insert(&mut self, entry: T, is_match: impl Fn(&T) -> bool) -> Option<&mut T> {
         self.reserve(1);
-        match self.position(entry.hash(), is_it) {
+        match self.position(entry.hash(), is_match) {
             Ok(at) => self.slots.get_mut(at),
             Err(at) => {
                 self.slots[at] = entry;
@@ -76,26 +76,26 @@ impl<T: Entry> Table<T> {
     }
 
     #[inline]
-    pub fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&T> {
-        self.slots.get(self.position(hash, is_it).ok()?)
+    pub fn find(&self, hash: u32, is_match: impl Fn(&T) -> bool) -> Option<&T> {
+        self.slots.get(self.position(hash, is_match).ok()?)
     }
 
     #[inline]
-    pub fn find_mut(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<&mut T> {
-        let at = self.position(hash, is_it).ok()?;
+    pub fn find_mut(&mut self, hash: u32, is_match: impl Fn(&T) -> bool) -> Option<&mut T> {
+        let at = self.position(hash, is_match).ok()?;
         self.slots.get_mut(at)
     }
 
     /// Prefetches the slot of this hash into the CPU cache.
     #[inline]
     pub fn prefetch(&self, hash: u32) {
-        if let Some(place) = self.slots.get(self.home(hash)) {
-            prefetch(place);
+        if let Some(slot) = self.slots.get(self.home(hash)) {
+            prefetch(slot);
         }
     }
 
-    pub fn remove(&mut self, hash: u32, is_it: impl Fn(&T) -> bool) {
-        let Ok(mut gap) = self.position(hash, is_it) else { return };
+    pub fn remove(&mut self, hash: u32, is_match: impl Fn(&T) -> bool) {
+        let Ok(mut gap) = self.position(hash, is_match) else { return };
         // Backward-shift deletion: move later entries into the gap, but never before their home slot.
         let mut at = self.after(gap);
         while !self.slots[at].is_none() {
@@ -112,12 +112,12 @@ impl<T: Entry> Table<T> {
 
     /// The index of the matching entry, or else of the empty slot where it belongs.
     #[inline]
-    fn position(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Result<usize, usize> {
+    fn position(&self, hash: u32, is_match: impl Fn(&T) -> bool) -> Result<usize, usize> {
         let mut at = self.home(hash);
         loop {
             match self.slots.get(at) {
                 Some(entry) if entry.is_none() => return Err(at),
-                Some(entry) if entry.hash() == hash && is_it(entry) => return Ok(at),
+                Some(entry) if entry.hash() == hash && is_match(entry) => return Ok(at),
                 Some(_) => at = self.after(at),
                 None => return Err(at),
             }
@@ -174,12 +174,12 @@ mod tests {
             let (mut table, mut wanted) = (Table::default(), BTreeMap::new());
             table.reserve(reserved);
             for (hash, name, comes) in steps {
-                let is_it = |entry: &Named| entry.1 == name;
+                let is_match = |entry: &Named| entry.1 == name;
                 if comes {
-                    let there = table.find_or_insert(Named(hash, name), is_it).copied();
+                    let there = table.find_or_insert(Named(hash, name), is_match).copied();
                     prop_assert_eq!(there, wanted.insert((hash, name), Named(hash, name)));
                 } else {
-                    table.remove(hash, is_it);
+                    table.remove(hash, is_match);
                     wanted.remove(&(hash, name));
                 }
                 for hash in [0, 1, 1 << 30, u32::MAX - 1, u32::MAX] {

@@ -11,23 +11,22 @@ use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use rustls::ClientConfig;
 
+use super::sasl::Login;
+use super::tls;
+use super::tls::TlsSettings;
 use crate::error::RequestError;
-use crate::login::Login;
-use crate::options::{ClientKind, PropertySource};
-use crate::setting::{Properties, text};
-use crate::tls;
-use crate::tls::TlsSettings;
+use crate::properties::{ClientKind, Properties, PropertySource, text};
 
 /// How long the status reports a throttled broker.
 const THROTTLE_REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// The value of the first of these properties that is set.
-pub(super) fn first_set<'a>(properties: &'a Properties, names: &[&str]) -> Option<&'a str> {
+pub(crate) fn first_set<'a>(properties: &'a Properties, names: &[&str]) -> Option<&'a str> {
     names.iter().find_map(|name| text(properties, name))
 }
 
 /// The state that all connections of a client share.
-pub(super) struct Access {
+pub(crate) struct Access {
     clients: PropertySource,
     kind: ClientKind,
     tls: TlsSettings,
@@ -37,23 +36,23 @@ pub(super) struct Access {
 
 /// A snapshot of the client properties.
 #[derive(Clone)]
-pub(super) struct Settings {
-    pub(super) properties: Arc<Properties>,
+pub(crate) struct Settings {
+    pub(crate) properties: Arc<Properties>,
     access: Arc<Access>,
 }
 
 impl Access {
-    pub(super) fn new(clients: PropertySource, kind: ClientKind) -> Arc<Self> {
+    pub(crate) fn new(clients: PropertySource, kind: ClientKind) -> Arc<Self> {
         Arc::new(Self { clients, kind, tls: TlsSettings::default(), throttled: Mutex::default() })
     }
 
-    pub(super) fn settings(self: &Arc<Self>) -> Result<Settings, RequestError> {
+    pub(crate) fn settings(self: &Arc<Self>) -> Result<Settings, RequestError> {
         let properties = (self.clients)(self.kind).map_err(RequestError::Access)?;
         Ok(Settings { properties: Arc::new(properties), access: Arc::clone(self) })
     }
 
     /// The recent throttle times, by broker address.
-    pub(super) fn throttled(&self) -> BTreeMap<String, Duration> {
+    pub(crate) fn throttled(&self) -> BTreeMap<String, Duration> {
         let mut throttled = self.throttled.lock();
         throttled.retain(|_, (at, _)| at.elapsed() < THROTTLE_REPORTED_FOR);
         throttled.iter().map(|(address, (_, pause))| (address.clone(), *pause)).collect()
@@ -62,7 +61,7 @@ impl Access {
 
 impl Settings {
     /// The bootstrap servers as `host:port`.
-    pub(super) fn bootstrap(&self) -> Result<Vec<String>, RequestError> {
+    pub(crate) fn bootstrap(&self) -> Result<Vec<String>, RequestError> {
         let servers = first_set(&self.properties, &["bootstrap.servers", "metadata.broker.list"]).unwrap_or_default();
         let found: Vec<_> =
             servers.split(',').map(str::trim).filter(|server| !server.is_empty()).map(with_port).collect();
@@ -75,7 +74,7 @@ impl Settings {
     }
 
     /// Validates the properties and the files that they name, without connecting.
-    pub(super) fn check(&self) -> Result<(), RequestError> {
+    pub(crate) fn check(&self) -> Result<(), RequestError> {
         self.bootstrap()?;
         const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
         if !PROTOCOLS.contains(&self.protocol().as_str()) {
@@ -103,24 +102,24 @@ impl Settings {
     }
 
     /// `None` for plaintext listeners.
-    pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, RequestError> {
+    pub(crate) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, RequestError> {
         let config = self.has_tls().then(|| self.access.tls.client(&self.properties)).transpose();
         config.map_err(|error| RequestError::Access(error.to_string()))
     }
 
     /// `None` for listeners without SASL.
-    pub(super) fn login(&self) -> Result<Option<Login>, RequestError> {
+    pub(crate) fn login(&self) -> Result<Option<Login>, RequestError> {
         let login = self.has_login().then(|| Login::begin(&self.properties)).transpose();
         login.map_err(|error| RequestError::Access(error.to_string()))
     }
 
     /// Reads the properties again, to pick up rotated secrets.
-    pub(super) fn reload(&self) -> Result<Self, RequestError> {
+    pub(crate) fn reload(&self) -> Result<Self, RequestError> {
         self.access.settings()
     }
 
     /// Whether `broker.address.family` allows the address.
-    pub(super) fn allows(&self, address: &SocketAddr) -> bool {
+    pub(crate) fn allows(&self, address: &SocketAddr) -> bool {
         match first_set(&self.properties, &["broker.address.family"]) {
             Some("v4") => address.is_ipv4(),
             Some("v6") => address.is_ipv6(),
@@ -128,13 +127,13 @@ impl Settings {
         }
     }
 
-    pub(super) fn record_throttle(&self, address: &str, pause: Duration) {
+    pub(crate) fn record_throttle(&self, address: &str, pause: Duration) {
         let mut throttled = self.access.throttled.lock();
         throttled.insert(address.to_owned(), (Instant::now(), pause));
     }
 
     /// A plaintext connection that fails before its first response has probably reached a TLS listener.
-    pub(super) fn explain_first_response_error(&self, address: &str, error: RequestError) -> RequestError {
+    pub(crate) fn explain_first_response_error(&self, address: &str, error: RequestError) -> RequestError {
         let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
         if self.has_tls() || !(is_ended || matches!(error, RequestError::Protocol { .. })) {
             return error;
@@ -143,7 +142,7 @@ impl Settings {
     }
 
     /// A connection that is closed right after `ApiVersions` has probably reached a SASL listener.
-    pub(super) fn explain_early_close(&self, address: &str, error: RequestError) -> RequestError {
+    pub(crate) fn explain_early_close(&self, address: &str, error: RequestError) -> RequestError {
         let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
         if self.has_login() || !is_ended {
             return error;
@@ -151,7 +150,7 @@ impl Settings {
         self.wrong_protocol(address, "ends the connection at the first request; the port may want a login (SASL)")
     }
 
-    pub(super) fn explain_handshake_error(&self, address: &str, host: &str, error: &io::Error) -> RequestError {
+    pub(crate) fn explain_handshake_error(&self, address: &str, host: &str, error: &io::Error) -> RequestError {
         let why = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         if let Some(why) = why {
             // A plaintext listener responds with bytes that are not a TLS record.
@@ -177,7 +176,7 @@ impl Settings {
     }
 
     /// Checks the error code of a `SaslHandshake` response.
-    pub(super) fn check_mechanism(
+    pub(crate) fn check_mechanism(
         &self,
         address: &str,
         wanted: &str,
@@ -197,7 +196,7 @@ impl Settings {
         }
     }
 
-    pub(super) fn login_error(&self, address: &str, why: &str) -> RequestError {
+    pub(crate) fn login_error(&self, address: &str, why: &str) -> RequestError {
         let why = why.trim_end_matches('.');
         RequestError::Access(match text(&self.properties, "sasl.username") {
             Some(user) => format!(
@@ -205,8 +204,8 @@ impl Settings {
                  \"sasl.password\", or the user's credentials in Kafka"
             ),
             None => format!(
-                "the broker {address} refuses the token: {why}. Repair: what gives it, in kafka.properties \
-                 \"sasl.oauthbearer.\"…, or what the broker wants of tokens"
+                "the broker {address} refuses the token: {why}. Repair: check the token source in kafka.properties \
+                 \"sasl.oauthbearer.\"…, and the broker's token validation settings"
             ),
         })
     }

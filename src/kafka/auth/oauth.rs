@@ -2,13 +2,13 @@
 
 use std::fmt;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hotspare_system::wall_clock_ms;
 use serde_json::Value;
 
-use crate::setting::{Properties, SettingError, flag, read_file, required, text};
+use crate::properties::{Properties, SettingError, flag, read_file, required, text};
 
 mod server;
 #[cfg(test)]
@@ -47,7 +47,7 @@ pub fn token(properties: &Properties) -> Result<Token, SettingError> {
     match text(properties, METHOD).map(str::to_ascii_lowercase).as_deref() {
         Some("oidc") => server::token(properties),
         None | Some("default") if flag(properties, "enable.sasl.oauthbearer.unsecure.jwt", false)? => {
-            unsecured::token(required(properties, unsecured::CONFIG, "an unsecured token")?, now_ms())
+            unsecured::token(required(properties, unsecured::CONFIG, "an unsecured token")?, wall_clock_ms())
         }
         None | Some("default") => Err(SettingError::new(
             METHOD,
@@ -63,12 +63,12 @@ fn from_file(properties: &Properties, path: &str) -> Result<Token, SettingError>
     let bytes = read_file(URL, Path::new(path))?;
     let value = String::from_utf8_lossy(&bytes).trim().to_owned();
     if !is_token(&value) {
-        let repair = "have the token written there alone, by a new file that is renamed to this one";
+        let repair = "write only the token to the file, and replace the file atomically";
         return Err(SettingError::new(URL, "there is no token in this file", repair).with_value(path));
     }
     let claims = Claims::of(&value);
     Ok(Token {
-        expires_ms: claims.expires_ms.unwrap_or_else(|| now_ms() + DEFAULT_LIFETIME_MS),
+        expires_ms: claims.expires_ms.unwrap_or_else(|| wall_clock_ms() + DEFAULT_LIFETIME_MS),
         principal: claims.subject.unwrap_or_else(|| "token".to_owned()),
         extensions: extensions(properties)?,
         value,
@@ -88,7 +88,7 @@ impl Claims {
         let Some(claims) = payload.and_then(|payload| serde_json::from_slice::<Value>(&payload).ok()) else {
             return Claims::default();
         };
-        #[allow(clippy::cast_possible_truncation, reason = "a time far beyond all tokens")]
+        #[allow(clippy::cast_possible_truncation, reason = "real expiry times fit")]
         let expires_ms = claims["exp"].as_f64().map(|seconds| (seconds * 1000.0) as i64);
         Claims { expires_ms, subject: claims["sub"].as_str().map(str::to_owned) }
     }
@@ -118,12 +118,8 @@ fn extension(property: &'static str, pair: &str) -> Result<(String, String), Set
         }
         _ => Err(SettingError::new(
             property,
-            "an extension is no name=value, with a name of letters other than auth",
+            "an extension must be name=value, with an alphabetic name other than auth",
             "write it as name=value",
         )),
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

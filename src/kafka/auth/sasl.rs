@@ -4,15 +4,15 @@ use std::fmt;
 
 use scram::{Hash, Scram};
 
-use crate::oauth;
-use crate::oauth::Token;
-use crate::setting::{Properties, SettingError, required, text};
+use super::oauth;
+use super::oauth::Token;
+use crate::properties::{Properties, SettingError, required, text};
 
 mod scram;
 #[cfg(test)]
 mod tests;
 
-pub(super) struct Login {
+pub(crate) struct Login {
     mechanism: &'static str,
     exchange: Exchange,
     refusal: Option<String>,
@@ -27,15 +27,13 @@ enum Exchange {
 
 /// A SASL failure that is not reported by a Kafka error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum LoginError {
+pub(crate) enum LoginError {
     #[error(
         "the broker refuses the login: {0}. Repair: set sasl.username and sasl.password as they were given to the broker"
     )]
     Refused(String),
     /// The server does not know the password or violates the protocol.
-    #[error(
-        "the broker's answer to the login cannot be right: {0}. Repair: check that bootstrap.servers names your brokers"
-    )]
+    #[error("the broker's SASL response is invalid: {0}. Repair: check that bootstrap.servers names your brokers")]
     InvalidResponse(&'static str),
 }
 
@@ -47,7 +45,7 @@ impl fmt::Debug for Login {
 
 impl Login {
     /// Starts an exchange with the configured mechanism. OAUTHBEARER may block to request a token.
-    pub(super) fn begin(properties: &Properties) -> Result<Login, SettingError> {
+    pub(crate) fn begin(properties: &Properties) -> Result<Login, SettingError> {
         let name = if text(properties, "sasl.mechanism").is_some() { "sasl.mechanism" } else { "sasl.mechanisms" };
         let wanted = text(properties, name).unwrap_or("GSSAPI");
         let by_password = || {
@@ -67,7 +65,7 @@ impl Login {
             "SCRAM-SHA-512" => ("SCRAM-SHA-512", by_scram(Hash::Sha512)?),
             "OAUTHBEARER" => ("OAUTHBEARER", Exchange::Bearer(bearer(&oauth::token(properties)?))),
             other => {
-                let why = "hotspare does not speak this mechanism";
+                let why = "hotspare does not support this mechanism";
                 let repair =
                     "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, which a broker can offer beside others";
                 return Err(SettingError::new(name, why, repair).with_value(other));
@@ -77,12 +75,12 @@ impl Login {
     }
 
     /// The mechanism name for `SaslHandshake`.
-    pub(super) fn mechanism(&self) -> &str {
+    pub(crate) fn mechanism(&self) -> &str {
         self.mechanism
     }
 
     /// Returns the next message to send, or `None` once the client is authenticated. The first call has no challenge.
-    pub(super) fn step(&mut self, challenge: Option<&[u8]>) -> Result<Option<Vec<u8>>, LoginError> {
+    pub(crate) fn step(&mut self, challenge: Option<&[u8]>) -> Result<Option<Vec<u8>>, LoginError> {
         match (&mut self.exchange, challenge) {
             (Exchange::Plain(first) | Exchange::Bearer(first), None) => Ok(Some(std::mem::take(first))),
             (Exchange::Plain(_) | Exchange::Complete, _) => Ok(None),
@@ -106,7 +104,7 @@ impl Login {
     }
 
     /// The broker's reason for rejecting the token, which has more detail than the Kafka error that follows.
-    pub(super) fn refusal(&self) -> Option<&str> {
+    pub(crate) fn refusal(&self) -> Option<&str> {
         self.refusal.as_deref()
     }
 }

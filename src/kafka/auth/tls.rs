@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hotspare_system::sync::Mutex;
 use hotspare_system::tls::provider;
-use own::ClientIdentity;
+use identity::ClientIdentity;
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -15,27 +15,27 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use verifier::{Verifier, public_key};
 
-use crate::setting::{Properties, SettingError, flag, read_file, text};
+use crate::properties::{Properties, SettingError, flag, read_file, text};
 
-pub(super) mod authorities;
+pub(crate) mod authorities;
 mod explain;
-mod own;
+mod identity;
 #[cfg(test)]
 mod tests;
 mod verifier;
 
-pub(super) use explain::explain;
+pub(crate) use explain::explain;
 
 /// Caches the TLS configuration until a property or a file changes.
 #[derive(Debug, Default)]
-pub(super) struct TlsSettings {
+pub(crate) struct TlsSettings {
     /// The configuration and the digest of its inputs.
     cached: Mutex<Option<(u64, Arc<ClientConfig>)>>,
 }
 
 impl TlsSettings {
     /// The configuration for a new connection. Sharing it enables TLS session resumption.
-    pub(super) fn client(&self, properties: &Properties) -> Result<Arc<ClientConfig>, SettingError> {
+    pub(crate) fn client(&self, properties: &Properties) -> Result<Arc<ClientConfig>, SettingError> {
         let now = digest(properties);
         let mut made = self.cached.lock();
         if let Some((then, config)) = &*made
@@ -84,7 +84,7 @@ fn config(properties: &Properties) -> Result<ClientConfig, SettingError> {
         return Err(SettingError::new(
             own.property,
             "the key is not that of the certificate",
-            "put certificate and key of the same request there, both at once",
+            "use a matching certificate and key, and replace both together",
         ));
     }
     // The default resolver of rustls rejects X.509 v1 certificates, which brokers accept.
@@ -119,12 +119,10 @@ fn verifier(properties: &Properties) -> Result<Verifier, SettingError> {
     let webpki = builder.build().map_err(|error| match error {
         rustls::client::VerifierBuilderError::NoRootAnchors => SettingError::new(
             "ssl.ca.location",
-            "no certificate in it can be an authority",
-            "give certificates of authorities as openssl x509 writes them",
+            "none of the certificates is a valid CA certificate",
+            "provide CA certificates in PEM format",
         ),
-        error => {
-            SettingError::new("ssl.crl.location", error.to_string(), "write the list anew, as openssl ca -gencrl does")
-        }
+        error => SettingError::new("ssl.crl.location", error.to_string(), "recreate the list with openssl ca -gencrl"),
     })?;
     Ok(Verifier::new(webpki, if lists { Vec::new() } else { trusted }, checks_name))
 }

@@ -1,25 +1,29 @@
 //! [`Log`] on a real Kafka.
 
+mod factory;
+pub(crate) mod options;
+mod warm;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use factory::ClientFactory;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
-use crate::access::Access;
-use crate::brokers::{Brokers, CoordinatorType, OffsetSpec, topic_metadata};
-use crate::fetcher::{ConsumedOffsets, Fetcher};
-use crate::lines::ProducerConnections;
-use crate::read_back::read_back;
-use crate::setting::ignored_properties;
-use crate::transaction::{TransactionWriter, WRITTEN_TOPICS};
-use crate::warm::{Pool, WarmConnections};
-use crate::{
-    Chunk, ClientKind, FenceResult, KafkaOptions, Log, LogError, LogIdentity, Reader, Topic, Topics, partition_index,
-    warm,
-};
+use crate::client::options::KafkaOptions;
+use crate::client::warm::{Pool, WarmConnections};
+use crate::consumer::read_back::read_back;
+use crate::error::LogError;
+use crate::log::{Chunk, FenceResult, Log, LogIdentity, Reader, Topics};
+use crate::producer::connections::ProducerConnections;
+use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS};
+use crate::properties::{ClientKind, ignored_properties};
+use crate::record::Topic;
+use crate::wire::brokers::{CoordinatorType, OffsetSpec, topic_metadata};
+use crate::wire::partition_index;
 
 /// How often a fence tries to abort a hanging transaction before the promotion fails.
 const ABORT_ATTEMPTS: usize = 5;
@@ -34,69 +38,6 @@ pub struct KafkaLog {
     warming: Arc<Mutex<()>>,
 }
 
-/// Creates readers and writers, which may use different credentials.
-pub(super) struct ClientFactory {
-    options: KafkaOptions,
-    reading: Arc<Brokers>,
-    writing: Arc<Brokers>,
-    progress: ConsumedOffsets,
-}
-
-impl ClientFactory {
-    pub(super) fn new(options: KafkaOptions) -> Result<Self, LogError> {
-        let brokers = |kind| Brokers::new(Access::new(Arc::clone(&options.clients), kind), options.operation_timeout);
-        let (reading, writing) = (brokers(ClientKind::Consumer), brokers(ClientKind::Producer));
-        for brokers in [&reading, &writing] {
-            brokers.access.settings()?.check()?;
-        }
-        options.packer()?;
-        Ok(Self { options, reading, writing, progress: ConsumedOffsets::default() })
-    }
-
-    pub(super) fn reader(&self, topic: Topic) -> Result<Fetcher, LogError> {
-        Ok(Fetcher::new(self.options.fetcher_options(topic, &self.reading, &self.progress)?))
-    }
-
-    /// An input reader that is already connected to the leader.
-    pub(super) fn input_reader(&self, partition: PartitionId) -> Result<Fetcher, LogError> {
-        let mut reader = self.reader(Topic::Input)?;
-        reader.connect(partition)?;
-        Ok(reader)
-    }
-
-    /// Looks up the leaders and ids of the topics that are read back.
-    pub(super) fn refresh_metadata(&self) -> Result<(), LogError> {
-        self.reading.metadata(&WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic)))?;
-        Ok(())
-    }
-
-    pub(super) fn lines(&self, partition: PartitionId) -> ProducerConnections {
-        let topics = WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic));
-        let (id, timeout) = (self.options.transactional_id(partition), self.options.transaction_timeout);
-        ProducerConnections::new(Arc::clone(&self.writing), id, &topics, partition_index(partition), timeout)
-    }
-
-    /// Periodically measures round trips and commits the input offsets. Both serve monitoring only.
-    fn run_monitoring(clients: &Weak<Self>, interval: Duration) {
-        let mut said = false;
-        while let Some(clients) = clients.upgrade() {
-            clients.reading.measure_round_trips();
-            let progress = std::mem::take(&mut *clients.progress.lock());
-            if !progress.is_empty() {
-                let ClientFactory { options, reading, .. } = &*clients;
-                let told = reading.commit_offsets(&options.group_id, &options.topics.input, &progress);
-                if let Err(error) = told
-                    && !std::mem::replace(&mut said, true)
-                {
-                    tracing::info!(%error, "lag tools do not learn how far the input was read");
-                }
-            }
-            drop(clients);
-            std::thread::sleep(interval);
-        }
-    }
-}
-
 fn warn_of_ignored_properties(options: &KafkaOptions) -> Result<(), LogError> {
     let mut names = BTreeSet::new();
     for kind in [ClientKind::Consumer, ClientKind::Producer] {
@@ -107,7 +48,7 @@ fn warn_of_ignored_properties(options: &KafkaOptions) -> Result<(), LogError> {
         let names = Vec::from_iter(names).join(", ");
         tracing::warn!(
             names,
-            "these Kafka properties have no effect on replicas; docs/operate/kafka.md names those that have"
+            "these Kafka properties have no effect on replicas; docs/operate/kafka.md lists the supported ones"
         );
     }
     Ok(())
@@ -171,15 +112,15 @@ impl Log for KafkaLog {
     }
 
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
-        let lines = match self.take_warm(partition, |warm| warm.lines.take()) {
-            Some(lines) => lines,
+        let connections = match self.take_warm(partition, |warm| warm.connections.take()) {
+            Some(connections) => connections,
             None => {
-                let mut lines = self.clients.lines(partition);
-                lines.warm_up()?;
-                lines
+                let mut connections = self.clients.connections(partition);
+                connections.warm_up()?;
+                connections
             }
         };
-        drop(self.prepared.lock().insert(partition, lines));
+        drop(self.prepared.lock().insert(partition, connections));
         Ok(())
     }
 
@@ -189,10 +130,11 @@ impl Log for KafkaLog {
     fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
         let options = &self.clients.options;
         let prepared = self.prepared.lock().remove(&partition);
-        let lines = prepared.or_else(|| self.take_warm(partition, |warm| warm.lines.take()));
-        let lines = lines.unwrap_or_else(|| self.clients.lines(partition));
+        let connections = prepared.or_else(|| self.take_warm(partition, |warm| warm.connections.take()));
+        let connections = connections.unwrap_or_else(|| self.clients.connections(partition));
         let (timeout, within) = (options.transaction_timeout, options.operation_timeout);
-        let (mut writer, mut ends) = TransactionWriter::fence(lines, partition, options.packer()?, timeout, within)?;
+        let (mut writer, mut ends) =
+            TransactionWriter::fence(connections, partition, options.compressor()?, timeout, within)?;
         for _ in 0..ABORT_ATTEMPTS {
             let open: Vec<_> = WRITTEN_TOPICS
                 .iter()
@@ -265,11 +207,11 @@ impl Log for KafkaLog {
     fn identity(&self) -> Result<LogIdentity, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let name = &options.topics.changelog;
-        let answer = reading.metadata(&[name])?;
+        let response = reading.metadata(&[name])?;
         // Brokers before Kafka 2.8 have no topic ids.
-        let id = topic_metadata(&answer, name).map(|found| found.topic_id).filter(|id| !id.is_nil());
+        let id = topic_metadata(&response, name).map(|found| found.topic_id).filter(|id| !id.is_nil());
         Ok(LogIdentity {
-            kafka_cluster_id: answer.cluster_id.as_deref().unwrap_or_default().to_owned(),
+            kafka_cluster_id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
             changelog_topic_id: id.map(|id| id.to_string()).unwrap_or_default(),
         })
     }

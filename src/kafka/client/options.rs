@@ -6,27 +6,19 @@ use std::time::Duration;
 
 use hotspare_types::PartitionId;
 
-use crate::access::first_set;
-use crate::brokers::Brokers;
-use crate::fetcher::{ConsumedOffsets, FetcherOptions};
-use crate::records::BatchCompressor;
-use crate::{LogError, Properties, Topic, TopicNames};
+use crate::auth::access::first_set;
+use crate::consumer::fetcher::{ConsumedOffsets, FetcherOptions};
+use crate::error::LogError;
+use crate::properties::{ClientKind, PropertySource};
+use crate::record::{Topic, TopicNames};
+use crate::wire::batch_builder::BatchCompressor;
+use crate::wire::brokers::Brokers;
 
 /// The default size limits of a fetch response and of each partition in it.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;
 const PARTITION_BYTES: u64 = 1 << 20;
 /// The default `fetch.wait.max.ms`. It delays only empty responses.
 const WAIT_MS: u64 = 100;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClientKind {
-    Consumer,
-    Producer,
-    Admin,
-}
-
-/// Returns the current properties of a client. It is called for each connection, so that rotated secrets take effect.
-pub type PropertySource = Arc<dyn Fn(ClientKind) -> Result<Properties, String> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct KafkaOptions {
@@ -53,11 +45,11 @@ pub struct KafkaOptions {
 }
 
 impl KafkaOptions {
-    pub(super) fn transactional_id(&self, partition: PartitionId) -> String {
+    pub(crate) fn transactional_id(&self, partition: PartitionId) -> String {
         format!("{}-{partition}", self.cluster)
     }
 
-    pub(super) fn fetcher_options(
+    pub(crate) fn fetcher_options(
         &self,
         topic: Topic,
         brokers: &Arc<Brokers>,
@@ -67,14 +59,15 @@ impl KafkaOptions {
         let number = |names: &[&str], default| {
             first_set(&properties, names).and_then(|text| text.parse().ok()).unwrap_or(default)
         };
-        let room = if topic == Topic::Input {
+        let buffer_bytes = if topic == Topic::Input {
             self.input_bytes_max / u64::from(self.input_partitions.load(Ordering::Relaxed).max(1))
         } else {
             self.changelog_bytes_max
         };
-        let room = number(&["queued.max.messages.kbytes"], (room / 1024).max(1)).saturating_mul(1024);
+        let buffer_bytes = number(&["queued.max.messages.kbytes"], (buffer_bytes / 1024).max(1)).saturating_mul(1024);
         // Two responses are in memory at once: one is processed while the next arrives.
-        let bytes = (room / 2).min(number(&["fetch.max.bytes"], RESPONSE_BYTES_MAX)).clamp(1, RESPONSE_BYTES_MAX);
+        let bytes =
+            (buffer_bytes / 2).min(number(&["fetch.max.bytes"], RESPONSE_BYTES_MAX)).clamp(1, RESPONSE_BYTES_MAX);
         let partition_bytes =
             number(&["max.partition.fetch.bytes", "fetch.message.max.bytes"], PARTITION_BYTES).min(bytes);
         let small = |bytes| i32::try_from(bytes).unwrap_or(i32::MAX);
@@ -83,13 +76,13 @@ impl KafkaOptions {
             topic: self.topics.of(topic).to_owned(),
             wait: Duration::from_millis(number(&["fetch.wait.max.ms"], WAIT_MS)),
             bytes: (small(bytes), small(partition_bytes)),
-            patience: self.operation_timeout,
+            timeout: self.operation_timeout,
             rack: first_set(&properties, &["client.rack"]).unwrap_or_default().to_owned(),
             progress: Arc::clone(progress),
         })
     }
 
-    pub(super) fn packer(&self) -> Result<BatchCompressor, LogError> {
+    pub(crate) fn compressor(&self) -> Result<BatchCompressor, LogError> {
         let properties = (self.clients)(ClientKind::Producer).map_err(LogError::Configuration)?;
         let name = first_set(&properties, &["compression.codec", "compression.type"]).unwrap_or("none");
         BatchCompressor::named(name).ok_or_else(|| {
@@ -103,7 +96,7 @@ impl KafkaOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::Access;
+    use crate::auth::access::Access;
 
     #[test]
     fn readers_wait_and_queue_as_configured_unless_their_properties_say_otherwise() {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
 
-use crate::LogError;
-use crate::fetcher::Fetcher;
-use crate::lines::ProducerConnections;
-use crate::log::ClientFactory;
+use super::factory::ClientFactory;
+use crate::consumer::fetcher::Fetcher;
+use crate::error::LogError;
+use crate::producer::connections::ProducerConnections;
 
 const PARALLEL_CONNECTS: usize = 8;
 /// Connections are reopened at this age, because brokers close idle connections, and coordinators and leaders move.
@@ -20,23 +20,23 @@ const UNWANTED_KEPT: Duration = Duration::from_secs(10);
 
 /// The connections for a partition that this node may have to take over.
 #[derive(Default)]
-pub(super) struct WarmConnections {
-    pub(super) lines: Option<ProducerConnections>,
-    pub(super) input: Option<Fetcher>,
-    pub(super) unwanted_since: Option<Instant>,
+pub(crate) struct WarmConnections {
+    pub(crate) connections: Option<ProducerConnections>,
+    pub(crate) input: Option<Fetcher>,
+    pub(crate) unwanted_since: Option<Instant>,
 }
 
 impl WarmConnections {
     fn is_complete(&self) -> bool {
-        self.lines.is_some() && self.input.is_some()
+        self.connections.is_some() && self.input.is_some()
     }
 
     fn is_empty(&self) -> bool {
-        self.lines.is_none() && self.input.is_none()
+        self.connections.is_none() && self.input.is_none()
     }
 }
 
-pub(super) type Pool = Mutex<BTreeMap<PartitionId, WarmConnections>>;
+pub(crate) type Pool = Mutex<BTreeMap<PartitionId, WarmConnections>>;
 
 #[derive(Default)]
 struct PoolChanges {
@@ -66,15 +66,16 @@ fn plan_changes(
     let over: Vec<_> = pool.iter_mut().filter_map(is_over).collect();
     sorted.dropped.extend(over.iter().filter_map(|partition| pool.remove(partition)));
     sorted.missing.extend(wanted.iter().copied().filter(|partition| !pool.contains_key(partition)));
-    let is_aged =
-        |warm: &WarmConnections| warm.lines.as_ref().is_some_and(|lines| lines.opened().elapsed() > CONNECTION_AGE_MAX);
+    let is_aged = |warm: &WarmConnections| {
+        warm.connections.as_ref().is_some_and(|connections| connections.opened().elapsed() > CONNECTION_AGE_MAX)
+    };
     let aged = pool.iter().filter(|(partition, warm)| wanted.contains(partition) && is_aged(warm));
     sorted.aged.extend(aged.map(|(partition, _)| *partition));
     sorted
 }
 
 /// Opens missing connections and closes unwanted ones. Blocks.
-pub(super) fn maintain(clients: &ClientFactory, pool: &Pool, wanted: &[PartitionId]) {
+pub(crate) fn maintain(clients: &ClientFactory, pool: &Pool, wanted: &[PartitionId]) {
     let sorted = plan_changes(&mut pool.lock(), wanted, Instant::now());
     drop(sorted.dropped);
     for_each(&sorted.missing, |partition| {
@@ -83,10 +84,11 @@ pub(super) fn maintain(clients: &ClientFactory, pool: &Pool, wanted: &[Partition
         Ok(())
     });
     for_each(&sorted.aged, |partition| {
-        let anew = warm_up(clients, partition)?;
+        let reopened = warm_up(clients, partition)?;
         let mut pool = pool.lock();
         // Do not replace connections that a promotion has taken in the meantime.
-        let aged = pool.get_mut(&partition).filter(|warm| warm.is_complete()).map(|warm| std::mem::replace(warm, anew));
+        let aged =
+            pool.get_mut(&partition).filter(|warm| warm.is_complete()).map(|warm| std::mem::replace(warm, reopened));
         // Unlock before closing, which is slow, because a promotion may need the pool.
         drop(pool);
         drop(aged);
@@ -95,9 +97,9 @@ pub(super) fn maintain(clients: &ClientFactory, pool: &Pool, wanted: &[Partition
 }
 
 fn warm_up(clients: &ClientFactory, partition: PartitionId) -> Result<WarmConnections, LogError> {
-    let (mut lines, input) = (clients.lines(partition), clients.input_reader(partition)?);
-    lines.warm_up()?;
-    Ok(WarmConnections { lines: Some(lines), input: Some(input), unwanted_since: None })
+    let (mut connections, input) = (clients.connections(partition), clients.input_reader(partition)?);
+    connections.warm_up()?;
+    Ok(WarmConnections { connections: Some(connections), input: Some(input), unwanted_since: None })
 }
 
 /// Warms up several partitions in parallel, because each mostly waits for responses.
@@ -121,7 +123,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::{KafkaOptions, Properties, Topic, TopicNames};
+    use crate::client::options::KafkaOptions;
+    use crate::properties::Properties;
+    use crate::record::{Topic, TopicNames};
 
     const P0: PartitionId = PartitionId(0);
 
@@ -148,7 +152,7 @@ mod tests {
         };
         let clients = ClientFactory::new(options).unwrap();
         WarmConnections {
-            lines: Some(clients.lines(P0)),
+            connections: Some(clients.connections(P0)),
             input: Some(clients.reader(Topic::Input).unwrap()),
             ..WarmConnections::default()
         }
@@ -163,7 +167,7 @@ mod tests {
         assert!(pool.get_mut(&P0).unwrap().input.take().is_some());
         let sorted = plan_changes(&mut pool, &[], begin);
         assert!(sorted.dropped.is_empty() && sorted.missing.is_empty());
-        assert!(pool.get_mut(&P0).unwrap().lines.take().is_some());
+        assert!(pool.get_mut(&P0).unwrap().connections.take().is_some());
         // The entry is removed once all handles are taken.
         assert_eq!(plan_changes(&mut pool, &[], begin).dropped.len(), 1);
         assert!(pool.is_empty());

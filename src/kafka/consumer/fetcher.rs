@@ -12,35 +12,36 @@ use kafka_protocol::error::ResponseError;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use uuid::Uuid;
 
-use crate::batches::Batches;
-use crate::brokers::{Brokers, OffsetSpec};
-use crate::error::{RequestError, is_stale_metadata};
-use crate::fetches::{FetchConnection, FetchOptions, PartitionRequest, PartitionResponse};
-use crate::leader_epochs::LeaderEpochs;
-use crate::{Event, LogError, Reader, partition_index};
+use super::connection::{FetchConnection, FetchOptions, PartitionRequest, PartitionResponse};
+use super::leader_epochs::LeaderEpochs;
+use crate::error::{LogError, RequestError, is_stale_metadata};
+use crate::log::{Event, Reader};
+use crate::wire::batch_reader::Batches;
+use crate::wire::brokers::{Brokers, OffsetSpec};
+use crate::wire::partition_index;
 
 /// The maximum number of events in one poll.
 const EVENTS_MAX: usize = 1024;
-const RETRY_GAP: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How long to fetch from the leader after fetching from a follower has failed.
 const LEADER_ONLY: Duration = Duration::from_secs(10);
 /// How long to poll the open sockets at a time while background threads look up or connect to brokers.
 const SOCKET_POLL_SLICE: Duration = Duration::from_millis(2);
 
 /// The input offsets to commit for lag monitoring, by partition.
-pub(super) type ConsumedOffsets = Arc<Mutex<BTreeMap<i32, i64>>>;
+pub(crate) type ConsumedOffsets = Arc<Mutex<BTreeMap<i32, i64>>>;
 
-pub(super) struct FetcherOptions {
-    pub(super) brokers: Arc<Brokers>,
-    pub(super) topic: String,
+pub(crate) struct FetcherOptions {
+    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) topic: String,
     /// `fetch.wait.max.ms`.
-    pub(super) wait: Duration,
+    pub(crate) wait: Duration,
     /// The size limits of a response and of each partition in it. Up to two responses are in memory at once.
-    pub(super) bytes: (i32, i32),
-    pub(super) patience: Duration,
+    pub(crate) bytes: (i32, i32),
+    pub(crate) timeout: Duration,
     /// `client.rack`. If it is empty, only leaders are read.
-    pub(super) rack: String,
-    pub(super) progress: ConsumedOffsets,
+    pub(crate) rack: String,
+    pub(crate) progress: ConsumedOffsets,
 }
 
 #[derive(Default)]
@@ -77,7 +78,7 @@ enum BackgroundResult {
     Opened(String, Result<Box<FetchConnection>, RequestError>),
 }
 
-pub(super) struct Fetcher {
+pub(crate) struct Fetcher {
     source: Arc<FetcherOptions>,
     positions: BTreeMap<PartitionId, Position>,
     assignments: u64,
@@ -95,14 +96,14 @@ pub(super) struct Fetcher {
     leader_only_until: Option<Instant>,
     /// The number of running background threads.
     pending: usize,
-    news: (Sender<BackgroundResult>, Receiver<BackgroundResult>),
+    background: (Sender<BackgroundResult>, Receiver<BackgroundResult>),
     is_refreshing: bool,
     refresh_at: Instant,
     completed: VecDeque<CompletedFetch>,
 }
 
 impl Fetcher {
-    pub(super) fn new(source: FetcherOptions) -> Self {
+    pub(crate) fn new(source: FetcherOptions) -> Self {
         Self {
             source: Arc::new(source),
             positions: BTreeMap::new(),
@@ -115,7 +116,7 @@ impl Fetcher {
             on_follower: BTreeSet::new(),
             leader_only_until: None,
             pending: 0,
-            news: channel(),
+            background: channel(),
             is_refreshing: false,
             refresh_at: Instant::now(),
             completed: VecDeque::new(),
@@ -123,19 +124,19 @@ impl Fetcher {
     }
 
     /// Connects to the leader of a partition before it is read.
-    pub(super) fn connect(&mut self, partition: PartitionId) -> Result<(), LogError> {
-        let FetcherOptions { brokers, topic, patience, .. } = &*self.source;
+    pub(crate) fn connect(&mut self, partition: PartitionId) -> Result<(), LogError> {
+        let FetcherOptions { brokers, topic, timeout, .. } = &*self.source;
         self.addresses = brokers.leaders(topic, &[partition_index(partition)])?;
         self.topic_id = brokers.topic_id(topic);
         for address in self.addresses.values() {
-            let connection = brokers.open(address, *patience)?;
+            let connection = brokers.open(address, *timeout)?;
             self.links.insert(address.clone(), ConnectionState::Open(Box::new(FetchConnection::new(connection))));
         }
         Ok(())
     }
 
     /// Whether the fetcher reads the topic with this id. Unknown ids match every topic.
-    pub(super) fn matches_topic(&self, topic_id: Uuid) -> bool {
+    pub(crate) fn matches_topic(&self, topic_id: Uuid) -> bool {
         self.topic_id.is_nil() || topic_id.is_nil() || self.topic_id == topic_id
     }
 
@@ -143,7 +144,7 @@ impl Fetcher {
     fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let mut left = EVENTS_MAX;
         while left > 0 {
-            let Some(CompletedFetch { partition, assignment, result: what }) = self.completed.front_mut() else {
+            let Some(CompletedFetch { partition, assignment, result }) = self.completed.front_mut() else {
                 break;
             };
             let partition = *partition;
@@ -152,7 +153,7 @@ impl Fetcher {
                 self.completed.pop_front();
                 continue;
             };
-            match what {
+            match result {
                 Ok((batches, stable, has_undecided)) => {
                     match batches.deliver(left, &mut |record| sink(Event::Record(partition, record))) {
                         Ok(given) if given == left => return true,
@@ -161,7 +162,7 @@ impl Fetcher {
                             // Discard the fetch in flight, which starts after the corrupt batch.
                             self.assignments += 1;
                             (position.assignment, position.next) = (self.assignments, batches.next());
-                            position.paused_until = Some(Instant::now() + self.source.patience);
+                            position.paused_until = Some(Instant::now() + self.source.timeout);
                             let text = format!("reading \"{}\": {error}", self.source.topic);
                             sink(Event::Error(partition, LogError::Unavailable(text)));
                             self.completed.pop_front();
@@ -184,8 +185,10 @@ impl Fetcher {
                 }
                 Err(error) => {
                     left -= 1;
-                    if let (LogError::TopicRecreated { .. }, Some((_, is_told))) = (&*error, &mut self.next_topic_id) {
-                        *is_told = true;
+                    if let (LogError::TopicRecreated { .. }, Some((_, is_reported))) =
+                        (&*error, &mut self.next_topic_id)
+                    {
+                        *is_reported = true;
                     }
                     sink(Event::Error(partition, error.clone()));
                 }
@@ -197,7 +200,7 @@ impl Fetcher {
 
     /// Sends a fetch request to every broker that has none in flight.
     fn send_fetches(&mut self) {
-        let (now, mut unled) = (Instant::now(), false);
+        let (now, mut needs_metadata) = (Instant::now(), false);
         let mut wanted: BTreeMap<String, Vec<PartitionRequest>> = BTreeMap::new();
         for (partition, position) in &self.positions {
             if matches!(position.reported_error, Some(ResponseError::OffsetOutOfRange | ResponseError::UnknownTopicId))
@@ -207,37 +210,37 @@ impl Fetcher {
             }
             let partition = partition_index(*partition);
             let last_epoch = position.epochs.before(position.next);
-            let asked =
+            let requested =
                 PartitionRequest { partition, from: position.next, last_epoch, assignment: position.assignment };
             match self.addresses.get(&partition) {
-                Some(address) => wanted.entry(address.clone()).or_default().push(asked),
-                None => unled = true,
+                Some(address) => wanted.entry(address.clone()).or_default().push(requested),
+                None => needs_metadata = true,
             }
         }
-        let is_near = self.leader_only_until.is_none_or(|until| until <= now);
-        for (address, mut asked) in wanted {
+        let use_follower = self.leader_only_until.is_none_or(|until| until <= now);
+        for (address, mut requested) in wanted {
             let source = Arc::clone(&self.source);
             let lost = match self.links.get_mut(&address) {
                 Some(ConnectionState::Open(fetches)) if fetches.is_busy() => {
-                    unled |= fetches.is_late();
+                    needs_metadata |= fetches.is_late();
                     // If the fetch in flight is obsolete, reconnect instead of waiting for its long poll to end.
-                    let is_in_vain = !fetches.is_fetching_any(&asked);
-                    is_in_vain.then(|| "another place is to be read".to_owned())
+                    let is_obsolete = !fetches.is_fetching_any(&requested);
+                    is_obsolete.then(|| "the assignment has changed".to_owned())
                 }
                 Some(ConnectionState::Open(fetches)) if fetches.is_throttled() => None,
                 Some(ConnectionState::Open(fetches)) => {
                     self.turn = self.turn.wrapping_add(1);
-                    let first = self.turn % asked.len();
-                    asked.rotate_left(first);
+                    let first = self.turn % requested.len();
+                    requested.rotate_left(first);
                     let FetcherOptions { topic, wait, bytes, rack, .. } = &*source;
-                    let wish = FetchOptions {
+                    let options = FetchOptions {
                         topic,
                         topic_id: self.topic_id,
                         wait: *wait,
                         bytes: *bytes,
-                        rack: if is_near { rack } else { "" },
+                        rack: if use_follower { rack } else { "" },
                     };
-                    fetches.send(&wish, asked).err().map(|error| error.to_string())
+                    fetches.send(&options, requested).err().map(|error| error.to_string())
                 }
                 Some(ConnectionState::Connecting) => None,
                 Some(ConnectionState::Failed(until)) if *until > now => None,
@@ -251,34 +254,34 @@ impl Fetcher {
                 self.open(address);
             }
         }
-        if unled && !self.is_refreshing && now >= self.refresh_at {
+        if needs_metadata && !self.is_refreshing && now >= self.refresh_at {
             self.refresh_leaders();
         }
     }
 
     fn disconnect(&mut self, address: &str, why: &dyn std::fmt::Display) {
-        tracing::debug!(topic = self.source.topic, broker = address, %why, "connection for reading is opened anew");
+        tracing::debug!(topic = self.source.topic, broker = address, %why, "reopening the fetch connection");
         self.links.remove(address);
     }
 
     /// Runs slow work on a background thread. The fetcher may be dropped before the work ends.
     fn spawn(&mut self, work: impl FnOnce(&FetcherOptions) -> BackgroundResult + Send + 'static) {
-        let (source, tell) = (Arc::clone(&self.source), self.news.0.clone());
+        let (source, sender) = (Arc::clone(&self.source), self.background.0.clone());
         self.pending += 1;
-        std::thread::spawn(move || drop(tell.send(work(&source))));
+        std::thread::spawn(move || drop(sender.send(work(&source))));
     }
 
     fn open(&mut self, address: String) {
         self.links.insert(address.clone(), ConnectionState::Connecting);
         self.spawn(move |source| {
-            let opened = source.brokers.open(&address, source.patience);
+            let opened = source.brokers.open(&address, source.timeout);
             BackgroundResult::Opened(address, opened.map(|connection| Box::new(FetchConnection::new(connection))))
         });
     }
 
     fn refresh_leaders(&mut self) {
         let partitions: Vec<_> = self.positions.keys().copied().map(partition_index).collect();
-        (self.is_refreshing, self.refresh_at) = (true, Instant::now() + RETRY_GAP);
+        (self.is_refreshing, self.refresh_at) = (true, Instant::now() + RETRY_BACKOFF);
         self.spawn(move |source| {
             let leaders = source.brokers.leaders(&source.topic, &partitions);
             BackgroundResult::Leaders(leaders.map(|leaders| (leaders, source.brokers.topic_id(&source.topic))))
@@ -287,39 +290,39 @@ impl Fetcher {
 
     /// Waits up to `time` for a background result or a response. Returns false if neither arrived.
     fn wait(&mut self, time: Duration) -> bool {
-        let is_asked =
+        let is_fetching =
             self.links.values().any(|link| matches!(link, ConnectionState::Open(fetches) if fetches.is_busy()));
         if self.pending > 0 {
-            match self.news.1.recv_timeout(if is_asked { Duration::ZERO } else { time }) {
-                Ok(news) => {
-                    self.on_background_result(news);
+            match self.background.1.recv_timeout(if is_fetching { Duration::ZERO } else { time }) {
+                Ok(background) => {
+                    self.on_background_result(background);
                     return true;
                 }
-                Err(RecvTimeoutError::Timeout) if !is_asked => return false,
+                Err(RecvTimeoutError::Timeout) if !is_fetching => return false,
                 Err(_) => {}
             }
         }
-        if !is_asked {
-            std::thread::sleep(time.min(RETRY_GAP));
+        if !is_fetching {
+            std::thread::sleep(time.min(RETRY_BACKOFF));
             return !time.is_zero();
         }
-        self.poll_sockets(if self.pending > 0 { time.min(SOCKET_POLL_SLICE) } else { time.min(RETRY_GAP) })
+        self.poll_sockets(if self.pending > 0 { time.min(SOCKET_POLL_SLICE) } else { time.min(RETRY_BACKOFF) })
     }
 
-    fn on_background_result(&mut self, news: BackgroundResult) {
+    fn on_background_result(&mut self, background: BackgroundResult) {
         self.pending -= 1;
-        match news {
+        match background {
             BackgroundResult::Opened(address, Ok(fetches)) => {
                 self.links.insert(address, ConnectionState::Open(fetches));
             }
             BackgroundResult::Opened(address, Err(error)) => {
                 let partitions: Vec<_> = self.partitions_on(&address).collect();
-                self.links.insert(address, ConnectionState::Failed(Instant::now() + RETRY_GAP));
+                self.links.insert(address, ConnectionState::Failed(Instant::now() + RETRY_BACKOFF));
                 // The partitions may have new leaders by now.
                 for partition in partitions {
                     self.addresses.remove(&partition);
                 }
-                tracing::debug!(topic = self.source.topic, %error, "broker cannot be read from");
+                tracing::debug!(topic = self.source.topic, %error, "cannot connect to the broker for fetching");
             }
             BackgroundResult::Leaders(found) => {
                 self.is_refreshing = false;
@@ -353,11 +356,11 @@ impl Fetcher {
         self.next_topic_id.get_or_insert((topic_id, false)).0 = topic_id;
         for (partition, position) in &mut self.positions {
             if position.reported_error.replace(ResponseError::UnknownTopicId) != Some(ResponseError::UnknownTopicId) {
-                let what = Err(LogError::TopicRecreated { topic: self.source.topic.clone() });
+                let result = Err(LogError::TopicRecreated { topic: self.source.topic.clone() });
                 self.completed.push_back(CompletedFetch {
                     partition: *partition,
                     assignment: position.assignment,
-                    result: what,
+                    result,
                 });
             }
         }
@@ -379,7 +382,7 @@ impl Fetcher {
 
     /// Reads the responses that arrive within `time`. Returns false if no socket was readable.
     fn poll_sockets(&mut self, time: Duration) -> bool {
-        let mut asked: Vec<_> = self
+        let mut requested: Vec<_> = self
             .links
             .iter_mut()
             .filter_map(|(address, link)| match link {
@@ -387,22 +390,22 @@ impl Fetcher {
                 _ => None,
             })
             .collect();
-        let mut sockets: Vec<_> = asked.iter().map(|(_, fetches)| PollFd::new(&**fetches, PollFlags::IN)).collect();
+        let mut sockets: Vec<_> = requested.iter().map(|(_, fetches)| PollFd::new(&**fetches, PollFlags::IN)).collect();
         let within = Timespec::try_from(time).ok();
         if poll(&mut sockets, within.as_ref()).is_err() {
             // A signal interrupted the call.
             return false;
         }
         let ready: Vec<_> = sockets.iter().map(|socket| !socket.revents().is_empty()).collect();
-        let (mut answers, mut lost) = (Vec::new(), Vec::new());
-        for ((address, fetches), is_ready) in asked.iter_mut().zip(&ready) {
+        let (mut responses, mut lost) = (Vec::new(), Vec::new());
+        for ((address, fetches), is_ready) in requested.iter_mut().zip(&ready) {
             if *is_ready {
                 match fetches.receive() {
-                    Ok(answer) => answers.extend(answer),
+                    Ok(response) => responses.extend(response),
                     Err(error) => lost.push(((*address).clone(), error.to_string())),
                 }
             } else if fetches.has_timed_out() {
-                lost.push(((*address).clone(), "no answer".to_owned()));
+                lost.push(((*address).clone(), "no response".to_owned()));
             }
         }
         for (address, why) in lost {
@@ -411,19 +414,19 @@ impl Fetcher {
             let partitions: Vec<_> = self.partitions_on(&address).collect();
             partitions.iter().for_each(|partition| drop(self.addresses.remove(partition)));
         }
-        for (asked, what) in answers.into_iter().flatten() {
-            self.on_fetch_result(asked, what);
+        for (requested, result) in responses.into_iter().flatten() {
+            self.on_fetch_result(requested, result);
         }
         ready.contains(&true)
     }
 
-    fn on_fetch_result(&mut self, asked: PartitionRequest, what: Result<PartitionResponse, ResponseError>) {
-        let is_it = |(_, position): &(&PartitionId, &mut Position)| position.assignment == asked.assignment;
-        let Some((&partition, position)) = self.positions.iter_mut().find(is_it) else { return };
+    fn on_fetch_result(&mut self, requested: PartitionRequest, result: Result<PartitionResponse, ResponseError>) {
+        let is_match = |(_, position): &(&PartitionId, &mut Position)| position.assignment == requested.assignment;
+        let Some((&partition, position)) = self.positions.iter_mut().find(is_match) else { return };
         position.has_fetched = true;
-        match what {
+        match result {
             // A follower may only lag, so the leader decides.
-            Ok(PartitionResponse::Diverged(..)) if self.on_follower.contains(&asked.partition) => {
+            Ok(PartitionResponse::Diverged(..)) if self.on_follower.contains(&requested.partition) => {
                 self.on_partition_error(partition, ResponseError::OffsetOutOfRange);
             }
             Ok(PartitionResponse::Diverged(epoch, end)) => {
@@ -440,13 +443,13 @@ impl Fetcher {
                 }
                 position.next = batches.end();
                 position.reported_error = None;
-                let what = Ok((batches, stable, has_undecided));
-                self.completed.push_back(CompletedFetch { partition, assignment: asked.assignment, result: what });
+                let result = Ok((batches, stable, has_undecided));
+                self.completed.push_back(CompletedFetch { partition, assignment: requested.assignment, result });
             }
             Ok(PartitionResponse::PreferredReplica(broker)) => match self.source.brokers.address_of(broker) {
                 Some(address) => {
-                    self.switch_broker(asked.partition, address);
-                    self.on_follower.insert(asked.partition);
+                    self.switch_broker(requested.partition, address);
+                    self.on_follower.insert(requested.partition);
                 }
                 None => self.leader_only_until = Some(Instant::now() + LEADER_ONLY),
             },
@@ -458,19 +461,19 @@ impl Fetcher {
     fn truncated(&mut self, partition: PartitionId, offset: i64) {
         let Some(position) = self.positions.get_mut(&partition) else { return };
         position.reported_error = Some(ResponseError::OffsetOutOfRange);
-        let what = Err(LogError::Truncated { offset });
-        self.completed.push_back(CompletedFetch { partition, assignment: position.assignment, result: what });
+        let result = Err(LogError::Truncated { offset });
+        self.completed.push_back(CompletedFetch { partition, assignment: position.assignment, result });
     }
 
     fn on_partition_error(&mut self, partition: PartitionId, error: ResponseError) {
         self.addresses.remove(&partition_index(partition));
         // A follower may lag, so retry at the leader before reporting the error.
-        let is_near = self.on_follower.remove(&partition_index(partition));
-        if is_near {
+        let use_follower = self.on_follower.remove(&partition_index(partition));
+        if use_follower {
             self.leader_only_until = Some(Instant::now() + LEADER_ONLY);
         }
         let Some(position) = self.positions.get_mut(&partition) else { return };
-        if is_near || is_stale_metadata(error) || position.reported_error.replace(error) == Some(error) {
+        if use_follower || is_stale_metadata(error) || position.reported_error.replace(error) == Some(error) {
             return;
         }
         let error = match error {
@@ -494,7 +497,7 @@ impl Reader for Fetcher {
         }
         self.assignments += 1;
         // Until the recreation has been reported, the caller's offsets belong to the old topic.
-        if let Some((topic_id, _)) = self.next_topic_id.take_if(|(_, is_told)| *is_told) {
+        if let Some((topic_id, _)) = self.next_topic_id.take_if(|(_, is_reported)| *is_reported) {
             self.topic_id = topic_id;
         }
         let mut position = Position { assignment: self.assignments, next: next.0, ..Position::default() };
@@ -531,8 +534,8 @@ impl Reader for Fetcher {
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let edges = [OffsetSpec::Start, OffsetSpec::Stable];
-        let [start, stable] = self.source.brokers.bounds(&self.source.topic, partition_index(partition), edges)?;
+        let specs = [OffsetSpec::Start, OffsetSpec::Stable];
+        let [start, stable] = self.source.brokers.bounds(&self.source.topic, partition_index(partition), specs)?;
         Ok((Offset(start), Offset(stable)))
     }
 

@@ -5,7 +5,7 @@ const EPOCHS_MAX: usize = 64;
 
 /// The leader epochs of one partition.
 #[derive(Debug, Default)]
-pub(super) struct LeaderEpochs {
+pub(crate) struct LeaderEpochs {
     /// The first fetched offset of each epoch, oldest first.
     starts: Vec<(i64, i32)>,
     /// The offset at which reading resumes, and the epoch of the batch before that offset.
@@ -14,12 +14,12 @@ pub(super) struct LeaderEpochs {
 
 impl LeaderEpochs {
     /// Records that an earlier reader consumed the log up to `next`, and that its last batch had this epoch.
-    pub(super) fn resume(&mut self, next: i64, epoch: Option<i32>) {
+    pub(crate) fn resume(&mut self, next: i64, epoch: Option<i32>) {
         self.resumed = epoch.map(|epoch| (next, epoch));
     }
 
     /// Records a fetched batch. Returns false if the batch has replaced one that the earlier reader consumed.
-    pub(super) fn push(&mut self, first: i64, epoch: i32) -> bool {
+    pub(crate) fn push(&mut self, first: i64, epoch: i32) -> bool {
         if self.resumed.is_some_and(|(next, consumed)| first < next && epoch > consumed) {
             return false;
         }
@@ -33,14 +33,14 @@ impl LeaderEpochs {
     }
 
     /// The epoch of the batch before this offset.
-    pub(super) fn before(&self, next: i64) -> Option<i32> {
+    pub(crate) fn before(&self, next: i64) -> Option<i32> {
         let resumed = self.resumed.filter(|(offset, _)| *offset == next);
         let found = resumed.or_else(|| self.starts.iter().copied().rfind(|(first, _)| *first < next));
         found.map(|(_, epoch)| epoch).filter(|epoch| *epoch >= 0)
     }
 
     /// The offset at which the logs diverge, given the last common epoch and its end offset on the leader.
-    pub(super) fn divergence(&self, epoch: i32, end: i64) -> i64 {
+    pub(crate) fn divergence(&self, epoch: i32, end: i64) -> i64 {
         self.starts.iter().find(|(_, own)| *own > epoch).map_or(end, |(first, _)| end.min(*first))
     }
 }

@@ -9,73 +9,16 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use crate::batches::Batches;
-use crate::brokers::{Brokers, OffsetSpec, topic_name};
-use crate::error::{RequestError, check};
-use crate::{LogError, Message, Topic};
+use crate::error::{LogError, RequestError, check};
+use crate::log::Chunk;
+use crate::wire::batch_reader::Batches;
+use crate::wire::brokers::{Brokers, OffsetSpec, topic_name};
 
 /// Max bytes of one partition in a response. The broker always returns the first batch of the first partition whole.
 const CHUNK_BYTES: i32 = 1 << 20;
 
-/// Consecutive entries of a partition, and the bounds of the partition when they were read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Chunk {
-    /// The topic id; empty if the broker reports none.
-    pub topic_id: String,
-    /// The log start offset.
-    pub start: Offset,
-    /// The last stable offset.
-    pub stable: Offset,
-    /// The high watermark.
-    pub end: Offset,
-    /// The offset from which to read the next chunk.
-    pub next: Offset,
-    /// The client lacks the `Read` permission, so there are no entries.
-    pub is_denied: bool,
-    /// Records and markers in offset order.
-    pub entries: Vec<LogEntry>,
-}
-
-/// A record or a transaction marker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LogEntry {
-    /// A record, whether committed, aborted or undecided.
-    Record {
-        /// The producer id; `None` if the record is not transactional.
-        producer_id: Option<i64>,
-        /// The record's timestamp in milliseconds since 1970.
-        timestamp_ms: i64,
-        record: OwnedRecord,
-    },
-    /// A marker. It decides all undecided records of its producer id, of whichever transaction or producer epoch.
-    Marker { producer_id: i64, is_commit: bool },
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OwnedRecord {
-    pub key: Option<Vec<u8>>,
-    /// The value; `None` is a tombstone.
-    pub value: Option<Vec<u8>>,
-    /// Header names and values, in order.
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
-}
-
-impl OwnedRecord {
-    /// The message that writes this record to a topic.
-    #[must_use]
-    pub fn message(&self, topic: Topic) -> Message<'_> {
-        Message { topic, key: self.key.as_deref(), value: self.value.as_deref(), headers: &self.headers }
-    }
-}
-
-impl From<&Message<'_>> for OwnedRecord {
-    fn from(message: &Message<'_>) -> Self {
-        Self { key: message.key.map(Vec::from), value: message.value.map(Vec::from), headers: message.headers.to_vec() }
-    }
-}
-
 /// Reads one chunk of each topic, with one request to each leader.
-pub(super) fn read_back(
+pub(crate) fn read_back(
     brokers: &Arc<Brokers>,
     partition: i32,
     wanted: &[(&str, Offset)],

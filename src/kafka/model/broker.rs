@@ -255,9 +255,9 @@ impl Kafka {
         partition: u32,
         from: i64,
         isolation: Isolation,
-        most: usize,
+        max: usize,
     ) -> Result<(Vec<&Entry>, i64), Code> {
-        self.partition(topic, partition)?.fetch(from, isolation, most)
+        self.partition(topic, partition)?.fetch(from, isolation, max)
     }
 
     /// All entries of a partition, including control records.

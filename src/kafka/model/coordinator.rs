@@ -109,7 +109,7 @@ impl Coordinator {
         &mut self,
         transactional_id: &str,
         producer: Producer,
-        place: TopicPartition,
+        partition: TopicPartition,
         now_ms: i64,
     ) -> Result<(), Code> {
         let transaction = self.owned(transactional_id, producer)?;
@@ -118,7 +118,7 @@ impl Coordinator {
             State::Ongoing { .. } => {}
             State::Empty | State::Complete { .. } => transaction.state = State::Ongoing { since_ms: now_ms },
         }
-        transaction.partitions.insert(place);
+        transaction.partitions.insert(partition);
         Ok(())
     }
 
@@ -127,11 +127,11 @@ impl Coordinator {
         &mut self,
         transactional_id: &str,
         producer: Producer,
-        place: &TopicPartition,
+        partition: &TopicPartition,
     ) -> Result<(), Code> {
         let transaction = self.owned(transactional_id, producer)?;
         match transaction.state {
-            State::Ongoing { .. } if transaction.partitions.contains(place) => Ok(()),
+            State::Ongoing { .. } if transaction.partitions.contains(partition) => Ok(()),
             State::Prepared { .. } => Err(Code::ConcurrentTransactions),
             _ => Err(Code::InvalidTxnState),
         }
@@ -179,9 +179,9 @@ impl Coordinator {
         let mut markers = Vec::new();
         for (id, transaction) in &self.transactions {
             let State::Prepared { commit } = transaction.state else { continue };
-            let marker = |place: &TopicPartition| Marker {
+            let marker = |partition: &TopicPartition| Marker {
                 transactional_id: id.clone(),
-                partition: place.clone(),
+                partition: partition.clone(),
                 producer: transaction.producer,
                 commit,
             };

@@ -6,9 +6,9 @@ use std::time::Duration;
 use hotspare_system::sync::Mutex;
 
 use super::{Choice, Code, Kafka, World};
-use crate::LogError;
+use crate::error::LogError;
 
-const RETRY_GAP: Duration = Duration::from_millis(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Max events of one poll, as with the real reader.
 const BATCH_EVENTS: usize = 1024;
@@ -16,7 +16,7 @@ const BATCH_EVENTS: usize = 1024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Failure {
     /// The request may or may not have taken effect.
-    #[error("no answer")]
+    #[error("no response")]
     NoResponse,
     #[error("broker refused with {0}")]
     Refused(#[from] Code),
@@ -41,9 +41,9 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
         self.world.travel();
-        let answer = self.handle(request);
+        let response = self.handle(request);
         self.world.travel();
-        answer
+        response
     }
 
     fn handle<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
@@ -75,7 +75,7 @@ impl Link {
                     if u128::try_from(self.world.now_ms() - begin_ms).is_ok_and(|waited| waited > within.as_millis()) {
                         return Err(failure);
                     }
-                    self.world.wait(RETRY_GAP);
+                    self.world.wait(RETRY_BACKOFF);
                 }
                 result => return result,
             }

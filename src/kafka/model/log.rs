@@ -10,10 +10,9 @@ use super::link::Link;
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
 use super::{Bounds, Code, Content, Entry, Kafka, World};
-use crate::{
-    Chunk, FenceResult, Log, LogEntry, LogError, LogIdentity, OwnedRecord, Reader, Topic, TopicNames, Topics,
-    Writer as _,
-};
+use crate::error::LogError;
+use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, Reader, Topics, Writer as _};
+use crate::record::{OwnedRecord, Topic, TopicNames};
 
 /// The subset of [`KafkaOptions`](crate::KafkaOptions) that the model uses.
 #[derive(Debug, Clone)]

@@ -353,7 +353,7 @@ impl Partition {
     }
 
     /// Returns up to `max` records and the next fetch offset, which skips markers, aborted records and compacted gaps.
-    pub(super) fn fetch(&self, from: i64, isolation: Isolation, most: usize) -> Result<(Vec<&Entry>, i64), Code> {
+    pub(super) fn fetch(&self, from: i64, isolation: Isolation, max: usize) -> Result<(Vec<&Entry>, i64), Code> {
         if from < self.start || from > self.end {
             return Err(Code::OffsetOutOfRange);
         }
@@ -361,9 +361,9 @@ impl Partition {
         let sees =
             |entry: &&Entry| entry.data().is_some() && (isolation == Isolation::Uncommitted || !self.is_aborted(entry));
         let in_range = |entry: &&Entry| entry.offset < end;
-        let found: Vec<_> = self.entries_from(from).take_while(in_range).filter(sees).take(most).collect();
+        let found: Vec<_> = self.entries_from(from).take_while(in_range).filter(sees).take(max).collect();
         let next = match found.last() {
-            Some(last) if found.len() == most => last.offset + 1,
+            Some(last) if found.len() == max => last.offset + 1,
             _ => end.max(from),
         };
         Ok((found, next))

@@ -8,8 +8,10 @@ use uuid::Uuid;
 
 use super::link::{Failure, Link};
 use super::{Bounds, Choice, Code, Entry, Isolation, Kafka};
-use crate::leader_epochs::LeaderEpochs;
-use crate::{Event, Headers, LogError, Producer, Reader, Record};
+use crate::consumer::leader_epochs::LeaderEpochs;
+use crate::error::LogError;
+use crate::log::{Event, Reader};
+use crate::record::{Headers, Producer, Record};
 
 #[derive(Debug, Default)]
 struct Position {
@@ -64,7 +66,7 @@ fn fetch(
     topic: &str,
     partition: PartitionId,
     position: &Position,
-    most: usize,
+    max: usize,
 ) -> Result<Response, Code> {
     let (log, from) = (kafka.partition(topic, partition.0)?, position.next);
     let last_epoch = if position.has_fetched { position.epochs.before(from) } else { position.first_epoch };
@@ -74,7 +76,7 @@ fn fetch(
             return Ok(Response::Diverged(common, end));
         }
     }
-    let (found, next) = log.fetch(from, Isolation::Committed, most)?;
+    let (found, next) = log.fetch(from, Isolation::Committed, max)?;
     let fetched = log.entries_from(from).take_while(|entry| entry.offset < next);
     let epochs = fetched.map(|entry| (entry.offset, entry.leader_epoch)).collect();
     let bounds = kafka.bounds(topic, partition.0)?;
@@ -99,29 +101,29 @@ impl ModelReader {
     fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let partitions: Vec<_> = self.positions.keys().copied().collect();
         let first = self.link.world.choose(Choice::Partition, partitions.len());
-        let most = self.link.response_size();
-        let mut left = most;
+        let max = self.link.response_size();
+        let mut left = max;
         for partition in partitions.iter().cycle().skip(first).take(partitions.len()) {
             if left > 0 {
                 left -= self.deliver_partition(*partition, left, sink);
             }
         }
-        left < most
+        left < max
     }
 
-    fn deliver_partition(&mut self, partition: PartitionId, most: usize, sink: &mut dyn FnMut(Event<'_>)) -> usize {
+    fn deliver_partition(&mut self, partition: PartitionId, max: usize, sink: &mut dyn FnMut(Event<'_>)) -> usize {
         let Some(position) = self.positions.get_mut(&partition) else { return 0 };
         if matches!(position.reported_error, Some(Code::OffsetOutOfRange | Code::UnknownTopicId)) {
             return 0;
         }
-        let answer = self.link.call(|kafka| {
+        let response = self.link.call(|kafka| {
             let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
             if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
                 return Err(Code::UnknownTopicId);
             }
-            fetch(kafka, &self.topic, partition, position, most)
+            fetch(kafka, &self.topic, partition, position, max)
         });
-        let (found, next, Bounds { stable, end, .. }) = match answer {
+        let (found, next, Bounds { stable, end, .. }) = match response {
             Ok(response) => {
                 if let Some(offset) = position.check_epochs(&response) {
                     position.reported_error = Some(Code::OffsetOutOfRange);
@@ -150,14 +152,14 @@ impl ModelReader {
         position.reported_error = None;
         let mut events = found.len();
         found.iter().filter_map(record).for_each(|record| sink(Event::Record(partition, record)));
-        if next == stable && events < most && position.reported_end != Some(stable) {
+        if next == stable && events < max && position.reported_end != Some(stable) {
             position.reported_end = Some(stable);
             events += 1;
             sink(Event::End(partition, Offset(stable)));
         }
         if end > stable
             && position.reported_end == Some(stable)
-            && events < most
+            && events < max
             && position.reported_undecided != Some(stable)
         {
             position.reported_undecided = Some(stable);
@@ -177,7 +179,7 @@ fn record(entry: &Entry) -> Option<Record<'_>> {
         value: data.value.as_deref(),
         later_key: None,
         producer: Producer::default(),
-        headers: Headers::Model(&data.headers),
+        headers: Headers::Decoded(&data.headers),
     })
 }
 

@@ -7,8 +7,10 @@ use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
 use super::{Bounds, Code, ModelOptions, NewRecord, Producer};
-use crate::transaction::WRITTEN_TOPICS;
-use crate::{CommitError, CommitResult, LogError, Message, Topic, Writer};
+use crate::error::{CommitError, LogError};
+use crate::log::{CommitResult, Writer};
+use crate::producer::transaction::WRITTEN_TOPICS;
+use crate::record::{Message, Topic};
 
 /// How often a fence aborts what earlier writers left open.
 const ABORTS_MAX: usize = 5;
@@ -109,10 +111,10 @@ impl ModelWriter {
         };
         let records: Vec<_> = batch.iter().map(record).collect();
         let sequence = self.sequences[index_of(topic)];
-        let answer = self.link.retry_until_deadline(self.options.transaction_timeout / 2, |kafka| {
+        let response = self.link.retry_until_deadline(self.options.transaction_timeout / 2, |kafka| {
             kafka.produce(&self.transactional_id, self.producer, name, self.partition.0, (sequence, &records))
         });
-        match answer {
+        match response {
             Ok(first) if first < expected => Err(CommitError::Aborted(format!(
                 "topic \"{name}\" appended at offset {first}, but it had reached {expected}"
             ))),

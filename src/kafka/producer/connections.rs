@@ -14,38 +14,33 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::brokers::{Brokers, CoordinatorType, OffsetSpec, list_offsets_request, offsets_by_topic, topic_name};
-use crate::connection::Connection;
 use crate::error::{RequestError, check};
-use crate::versions::SupportedRequest;
+use crate::record::Producer;
+use crate::wire::brokers::{Brokers, CoordinatorType, OffsetSpec, list_offsets_request, offsets_by_topic, topic_name};
+use crate::wire::connection::Connection;
+use crate::wire::versions::SupportedRequest;
 
 /// The initial and the maximum backoff while the coordinator is busy.
-const RETRY_GAP: Duration = Duration::from_millis(2);
-const RETRY_GAP_MAX: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(2);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(20);
 /// Brokers close connections that are idle for minutes.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ProducerIdAndEpoch {
-    pub(super) id: i64,
-    pub(super) epoch: i16,
-}
-
 #[derive(Debug, Clone, Copy)]
-pub(super) struct EndOffsets {
+pub(crate) struct EndOffsets {
     /// The last stable offset.
-    pub(super) stable: i64,
-    pub(super) high_watermark: i64,
+    pub(crate) stable: i64,
+    pub(crate) high_watermark: i64,
 }
 
 /// Connections to the transaction coordinator of a partition and to the leaders of its topics. Opening them early with
 /// [`Self::warm_up`] takes discovery, connecting and authentication out of a failover. Broken connections are reopened.
-pub(super) struct ProducerConnections {
+pub(crate) struct ProducerConnections {
     brokers: Arc<Brokers>,
     transactional_id: String,
     topics: Vec<String>,
     partition: i32,
-    patience: Duration,
+    timeout: Duration,
     coordinator: Option<Connection>,
     leaders: Option<Vec<Leader>>,
     opened: Instant,
@@ -60,31 +55,31 @@ struct Leader {
 
 impl ProducerConnections {
     /// Connects lazily. `timeout` applies to each request.
-    pub(super) fn new(
+    pub(crate) fn new(
         brokers: Arc<Brokers>,
         transactional_id: String,
         topics: &[&str],
         partition: i32,
-        patience: Duration,
+        timeout: Duration,
     ) -> Self {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         let (coordinator, leaders, now) = (None, None, Instant::now());
-        Self { brokers, transactional_id, topics, partition, patience, coordinator, leaders, opened: now, used: now }
+        Self { brokers, transactional_id, topics, partition, timeout, coordinator, leaders, opened: now, used: now }
     }
 
-    pub(super) fn topic(&self, index: usize) -> &str {
+    pub(crate) fn topic(&self, index: usize) -> &str {
         &self.topics[index]
     }
 
     /// The time of the last warm-up.
-    pub(super) fn opened(&self) -> Instant {
+    pub(crate) fn opened(&self) -> Instant {
         self.opened
     }
 
     /// Looks up the current coordinator and leaders, and connects to them.
-    pub(super) fn warm_up(&mut self) -> Result<(), RequestError> {
+    pub(crate) fn warm_up(&mut self) -> Result<(), RequestError> {
         self.coordinator = match self.brokers.coordinator(CoordinatorType::Transactions, &self.transactional_id)? {
-            Ok(address) => Some(self.brokers.open(&address, self.patience)?),
+            Ok(address) => Some(self.brokers.open(&address, self.timeout)?),
             Err(_) => None,
         };
         self.forget_leaders();
@@ -94,7 +89,7 @@ impl ProducerConnections {
     }
 
     /// Drops connections that have been idle so long that the broker may have closed them.
-    pub(super) fn drop_if_idle(&mut self) {
+    pub(crate) fn drop_if_idle(&mut self) {
         if self.used.elapsed() > IDLE_MAX {
             self.forget_leaders();
             self.coordinator = None;
@@ -109,26 +104,26 @@ impl ProducerConnections {
     /// Fences every earlier producer of the transactional id and waits until its open transaction is aborted. Only one
     /// request is in flight, so that retries cannot fence each other. With `before`, only bumps that producer's epoch,
     /// and fails if a newer producer exists.
-    pub(super) fn fence(
+    pub(crate) fn fence(
         &mut self,
-        before: Option<ProducerIdAndEpoch>,
+        before: Option<Producer>,
         transaction_timeout: Duration,
         within: Duration,
-    ) -> Result<ProducerIdAndEpoch, RequestError> {
-        let ProducerIdAndEpoch { id, epoch } = before.unwrap_or(ProducerIdAndEpoch { id: -1, epoch: -1 });
+    ) -> Result<Producer, RequestError> {
+        let Producer { id, epoch } = before.unwrap_or(Producer { id: -1, epoch: -1 });
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id()))
             .with_transaction_timeout_ms(i32::try_from(transaction_timeout.as_millis()).unwrap_or(i32::MAX))
             .with_producer_id(id.into())
             .with_producer_epoch(epoch);
-        let answer = self.call_coordinator(within, &request, |answer| answer.error_code)?;
-        Ok(ProducerIdAndEpoch { id: answer.producer_id.0, epoch: answer.producer_epoch })
+        let response = self.call_coordinator(within, &request, |response| response.error_code)?;
+        Ok(Producer { id: response.producer_id.0, epoch: response.producer_epoch })
     }
 
     /// Adds the topics with these indexes to the transaction.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
-        owner: ProducerIdAndEpoch,
+        producer: Producer,
         topics: impl Iterator<Item = usize>,
         within: Duration,
     ) -> Result<(), RequestError> {
@@ -140,18 +135,18 @@ impl ProducerConnections {
         };
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(self.id())
-            .with_v3_and_below_producer_id(owner.id.into())
-            .with_v3_and_below_producer_epoch(owner.epoch)
+            .with_v3_and_below_producer_id(producer.id.into())
+            .with_v3_and_below_producer_epoch(producer.epoch)
             .with_v3_and_below_topics(topics.map(topic).collect());
-        let answer = self.call_coordinator(within, &request, |answer| {
-            let results = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+        let response = self.call_coordinator(within, &request, |response| {
+            let results = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
             let codes: Vec<_> = results.map(|result| result.partition_error_code).collect();
             // Authorization errors are reported below, with the topic name.
             let of_topics =
                 [0, ResponseError::OperationNotAttempted.code(), ResponseError::TopicAuthorizationFailed.code()];
             codes.into_iter().find(|code| !of_topics.contains(code)).unwrap_or(0)
         })?;
-        for topic in &answer.results_by_topic_v3_and_below {
+        for topic in &response.results_by_topic_v3_and_below {
             for result in &topic.results_by_partition {
                 if result.partition_error_code == ResponseError::TopicAuthorizationFailed.code() {
                     check("AddPartitionsToTxn", &topic.name, result.partition_error_code)?;
@@ -162,18 +157,13 @@ impl ProducerConnections {
     }
 
     /// Commits or aborts the transaction. The request is idempotent.
-    pub(super) fn end(
-        &mut self,
-        owner: ProducerIdAndEpoch,
-        committed: bool,
-        within: Duration,
-    ) -> Result<(), RequestError> {
+    pub(crate) fn end(&mut self, producer: Producer, committed: bool, within: Duration) -> Result<(), RequestError> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id())
-            .with_producer_id(owner.id.into())
-            .with_producer_epoch(owner.epoch)
+            .with_producer_id(producer.id.into())
+            .with_producer_epoch(producer.epoch)
             .with_committed(committed);
-        self.call_coordinator(within, &request, |answer| answer.error_code)?;
+        self.call_coordinator(within, &request, |response| response.error_code)?;
         Ok(())
     }
 
@@ -189,7 +179,7 @@ impl ProducerConnections {
             let found = match self.coordinator.take() {
                 Some(kept) => Ok((kept, true)),
                 None => match self.brokers.coordinator(CoordinatorType::Transactions, &self.transactional_id)? {
-                    Ok(address) => Ok((self.brokers.open(&address, self.patience)?, false)),
+                    Ok(address) => Ok((self.brokers.open(&address, self.timeout)?, false)),
                     Err(error) => Err(error),
                 },
             };
@@ -199,23 +189,23 @@ impl ProducerConnections {
                     let (brokers, id, address) =
                         (Arc::clone(&self.brokers), &self.transactional_id, connection.address().to_owned());
                     // Stop waiting if another broker has become the coordinator: this one may be dead.
-                    let mut is_it = || !matches!(brokers.coordinator(CoordinatorType::Transactions, id), Ok(Ok(now)) if now != address);
-                    let answer = match connection.call_while(request, &mut is_it) {
-                        Ok(answer) => answer,
+                    let mut is_match = || !matches!(brokers.coordinator(CoordinatorType::Transactions, id), Ok(Ok(now)) if now != address);
+                    let response = match connection.call_while(request, &mut is_match) {
+                        Ok(response) => response,
                         Err(error)
                             if was_kept || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within) =>
                         {
-                            tracing::debug!(%error, "coordinator is found anew");
+                            tracing::debug!(%error, "looking up the coordinator again");
                             continue;
                         }
                         Err(error) => return Err(error),
                     };
-                    match ResponseError::try_from_code(code(&answer)) {
+                    match ResponseError::try_from_code(code(&response)) {
                         Some(error @ (ResponseError::NotCoordinator | ResponseError::CoordinatorNotAvailable)) => error,
                         error => {
                             self.coordinator = Some(connection);
                             match error {
-                                None => return Ok(answer),
+                                None => return Ok(response),
                                 Some(
                                     error @ (ResponseError::ConcurrentTransactions
                                     | ResponseError::CoordinatorLoadInProgress),
@@ -234,24 +224,24 @@ impl ProducerConnections {
                 return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
             }
             // Back off, because frequent retries slow a busy coordinator down further.
-            std::thread::sleep((waited / 4).clamp(RETRY_GAP, RETRY_GAP_MAX));
+            std::thread::sleep((waited / 4).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX));
         }
     }
 
     /// Closes the leader connections, so that the next request looks the leaders up again.
-    pub(super) fn forget_leaders(&mut self) {
+    pub(crate) fn forget_leaders(&mut self) {
         self.leaders = None;
     }
 
     /// Fetches the end offsets of each topic from its leader.
-    pub(super) fn ends(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
+    pub(crate) fn ends(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
         if let Some(mut leaders) = self.leaders.take() {
             match self.ends_of(&mut leaders) {
                 Ok(ends) => {
                     self.leaders = Some(leaders);
                     return Ok(ends);
                 }
-                Err(error) => tracing::debug!(%error, "leaders are found anew"),
+                Err(error) => tracing::debug!(%error, "looking up the leaders again"),
             }
         }
         let mut leaders = self.find_leaders()?;
@@ -263,15 +253,15 @@ impl ProducerConnections {
     fn ends_of(&self, leaders: &mut [Leader]) -> Result<Vec<EndOffsets>, RequestError> {
         for Leader { connection, topics } in &mut *leaders {
             let topics: Vec<_> = topics.iter().map(|topic| self.topics[*topic].as_str()).collect();
-            for edge in [OffsetSpec::End, OffsetSpec::Stable] {
-                connection.send(&list_offsets_request(&topics, self.partition, edge))?;
+            for spec in [OffsetSpec::End, OffsetSpec::Stable] {
+                connection.send(&list_offsets_request(&topics, self.partition, spec))?;
             }
         }
         let (mut all, mut stable) = (BTreeMap::new(), BTreeMap::new());
         for Leader { connection, topics } in leaders {
             for found in [&mut all, &mut stable] {
-                let answer = self.await_response::<ListOffsetsRequest>(connection, topics)?;
-                found.append(&mut offsets_by_topic(answer, self.partition)?);
+                let response = self.await_response::<ListOffsetsRequest>(connection, topics)?;
+                found.append(&mut offsets_by_topic(response, self.partition)?);
             }
         }
         let end = |topic: &String| match (all.get(topic), stable.get(topic)) {
@@ -300,11 +290,11 @@ impl ProducerConnections {
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
         self.brokers.metadata(&topics)?;
         let mut by_address: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        for (place, topic) in self.topics.iter().enumerate() {
-            by_address.entry(self.brokers.leader(topic, self.partition)?).or_default().push(place);
+        for (index, topic) in self.topics.iter().enumerate() {
+            by_address.entry(self.brokers.leader(topic, self.partition)?).or_default().push(index);
         }
         let open = |(address, topics): (String, _)| {
-            Ok(Leader { connection: self.brokers.open(&address, self.patience)?, topics })
+            Ok(Leader { connection: self.brokers.open(&address, self.timeout)?, topics })
         };
         by_address.into_iter().map(open).collect()
     }
@@ -322,7 +312,7 @@ impl ProducerConnections {
 
     /// Sends one batch for each topic index, with one request for each leader. Returns the topic indexes of each
     /// request.
-    pub(super) fn send(&mut self, mut batches: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
+    pub(crate) fn send(&mut self, mut batches: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
         let mut requests = Vec::new();
         while let Some(&(first, _)) = batches.first() {
             let led = self.leader(first)?.topics.clone();
@@ -336,7 +326,7 @@ impl ProducerConnections {
             let request = ProduceRequest::default()
                 .with_transactional_id(Some(self.id()))
                 .with_acks(-1)
-                .with_timeout_ms(i32::try_from(self.patience.as_millis()).unwrap_or(i32::MAX))
+                .with_timeout_ms(i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX))
                 .with_topic_data(together.into_iter().map(data).collect());
             self.leader(first)?.connection.send(&request)?;
         }
@@ -344,17 +334,17 @@ impl ProducerConnections {
     }
 
     /// Waits for the response to the oldest produce request for these topics. Returns the base offset of each batch.
-    pub(super) fn await_produce(&mut self, topics: &[usize]) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
+    pub(crate) fn await_produce(&mut self, topics: &[usize]) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
         let Some(&first) = topics.first() else { return Ok(Vec::new()) };
         let mut leaders = self.leaders.take().unwrap_or_default();
         let Some(leader) = leaders.iter_mut().find(|leader| leader.topics.contains(&first)) else {
             return Err(self.no_leader(&self.topics[first]));
         };
-        let answer = self.await_response::<ProduceRequest>(&mut leader.connection, topics)?;
+        let response = self.await_response::<ProduceRequest>(&mut leader.connection, topics)?;
         self.leaders = Some(leaders);
         let base = |topic: &usize| {
             let name = &self.topics[*topic];
-            let result = answer.responses.iter().find(|found| **found.name == **name);
+            let result = response.responses.iter().find(|found| **found.name == **name);
             let result = result.and_then(|found| found.partition_responses.first());
             let result = result.ok_or_else(|| self.no_leader(name))?;
             check("Produce", name, result.error_code)?;

@@ -9,25 +9,26 @@ use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 
-use crate::error::RequestError;
-use crate::lines::{EndOffsets, ProducerConnections, ProducerIdAndEpoch};
-use crate::records::{BatchBuilder, BatchCompressor};
-use crate::{CommitError, CommitResult, Message, Topic, Writer};
+use super::connections::{EndOffsets, ProducerConnections};
+use crate::error::{CommitError, RequestError};
+use crate::log::{CommitResult, Writer};
+use crate::record::{Message, Producer, Topic};
+use crate::wire::batch_builder::{BatchBuilder, BatchCompressor};
 
 /// The topics that a writer produces to. A topic index refers to this array.
-pub(super) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
+pub(crate) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
 
 /// Stays below Kafka's default `max.message.bytes` of 1 MB.
 const BATCH_BYTES_MAX: usize = 900_000;
 const IN_FLIGHT_MAX: usize = 4;
-const RETRY_GAP: Duration = Duration::from_millis(5);
-const RETRY_GAP_MAX: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(5);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(100);
 
-pub(super) struct TransactionWriter {
-    lines: ProducerConnections,
-    owner: ProducerIdAndEpoch,
+pub(crate) struct TransactionWriter {
+    connections: ProducerConnections,
+    producer: Producer,
     partition: PartitionId,
-    packer: BatchCompressor,
+    compressor: BatchCompressor,
     transaction_timeout: Duration,
     /// The open batch of each topic.
     batches: [BatchBuilder; WRITTEN_TOPICS.len()],
@@ -88,23 +89,23 @@ fn topic_index(topic: Topic) -> usize {
 impl TransactionWriter {
     /// Fences every earlier writer of the partition. Also returns the end offsets, which only this writer can now
     /// advance.
-    pub(super) fn fence(
-        mut lines: ProducerConnections,
+    pub(crate) fn fence(
+        mut connections: ProducerConnections,
         partition: PartitionId,
-        packer: BatchCompressor,
+        compressor: BatchCompressor,
         transaction_timeout: Duration,
         within: Duration,
     ) -> Result<(Self, Vec<EndOffsets>), RequestError> {
         let begin = Instant::now();
-        let owner = lines.fence(None, transaction_timeout, within)?;
+        let producer = connections.fence(None, transaction_timeout, within)?;
         let request_us = begin.elapsed().as_micros();
-        let ends = lines.ends()?;
+        let ends = connections.ends()?;
         tracing::debug!(%partition, request_us, ends_us = begin.elapsed().as_micros() - request_us, "fenced");
         let writer = Self {
-            lines,
-            owner,
+            connections,
+            producer,
             partition,
-            packer,
+            compressor,
             transaction_timeout,
             batches: std::array::from_fn(|_| BatchBuilder::new()),
             sequences: [0; WRITTEN_TOPICS.len()],
@@ -118,7 +119,7 @@ impl TransactionWriter {
 
     /// Aborts a fenced writer's hanging transaction in these topics and returns the new end offsets. It aborts a dummy
     /// record in each topic, because an abort marker covers all open records of the producer id.
-    pub(super) fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<EndOffsets>, CommitError> {
+    pub(crate) fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<EndOffsets>, CommitError> {
         let messages: Vec<_> = topics.iter().map(|topic| Message::to_abort(*topic)).collect();
         let sent = self.send_all(&messages);
         let ends = self.abort()?;
@@ -148,7 +149,7 @@ impl TransactionWriter {
             }
             self.lost_response = false;
         }
-        let ends = self.lines.ends()?;
+        let ends = self.connections.ends()?;
         self.ends = std::array::from_fn(|topic| ends[topic].high_watermark);
         Ok(ends)
     }
@@ -157,20 +158,21 @@ impl TransactionWriter {
     fn await_responses(&mut self) {
         while let Some(request) = self.in_flight.pop_front() {
             let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-            self.lost_response |= self.lines.await_produce(&topics).is_err();
+            self.lost_response |= self.connections.await_produce(&topics).is_err();
         }
-        self.lines.forget_leaders();
+        self.connections.forget_leaders();
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
     fn end_aborted(&mut self) -> Result<(), CommitError> {
-        let (owner, timeout) = (self.owner, self.transaction_timeout);
-        self.retry_until_resolved("abort", |lines| match lines.end(owner, false, timeout) {
+        let (producer, timeout) = (self.producer, self.transaction_timeout);
+        self.retry_until_resolved("abort", |connections| match connections.end(producer, false, timeout) {
             // The coordinator never saw the transaction.
             Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
             ended => ended,
         })?;
-        self.owner = self.retry_until_resolved("new epoch", |lines| lines.fence(Some(owner), timeout, timeout))?;
+        self.producer =
+            self.retry_until_resolved("new epoch", |connections| connections.fence(Some(producer), timeout, timeout))?;
         self.sequences = [0; WRITTEN_TOPICS.len()];
         Ok(())
     }
@@ -184,7 +186,7 @@ impl TransactionWriter {
     ) -> Result<T, CommitError> {
         let (begin, mut said) = (Instant::now(), false);
         loop {
-            let error = match ask(&mut self.lines) {
+            let error = match ask(&mut self.connections) {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
@@ -202,7 +204,7 @@ impl TransactionWriter {
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(partition = %self.partition, %error, "{what} not answered, asking again");
             }
-            std::thread::sleep(RETRY_GAP);
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
 
@@ -210,28 +212,28 @@ impl TransactionWriter {
     /// fencing. If no other writer has written since, this writer registers the id again.
     fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
         let timeout = self.transaction_timeout;
-        let begun = self.lines.begin(self.owner, topics.iter().copied(), timeout);
+        let begun = self.connections.begin(self.producer, topics.iter().copied(), timeout);
         let is_forgotten = |error: &RequestError| {
             matches!(error, RequestError::Refused { error: ResponseError::InvalidProducerIdMapping, .. })
         };
         match begun {
             Err(error) if is_forgotten(&error) => {
                 let end = self.ends[topic_index(Topic::Changelog)];
-                let has_moved = |lines: &mut ProducerConnections| {
-                    Ok::<_, RequestError>(lines.ends()?.first().is_none_or(|now| now.high_watermark != end))
+                let has_moved = |connections: &mut ProducerConnections| {
+                    Ok::<_, RequestError>(connections.ends()?.first().is_none_or(|now| now.high_watermark != end))
                 };
                 // Check for other writers before the fence, to avoid disturbing a successor, and again after it, to
                 // close the race.
-                if has_moved(&mut self.lines)? {
+                if has_moved(&mut self.connections)? {
                     return Err(error.into());
                 }
-                let owner = self.lines.fence(None, timeout, timeout)?;
-                if has_moved(&mut self.lines)? {
+                let producer = self.connections.fence(None, timeout, timeout)?;
+                if has_moved(&mut self.connections)? {
                     return Err(error.into());
                 }
-                tracing::info!(partition = %self.partition, "kafka had forgotten the transactional id, it is taken anew");
-                (self.owner, self.sequences) = (owner, [0; WRITTEN_TOPICS.len()]);
-                Ok(self.lines.begin(owner, topics.iter().copied(), timeout)?)
+                tracing::info!(partition = %self.partition, "the transactional id had expired and was registered again");
+                (self.producer, self.sequences) = (producer, [0; WRITTEN_TOPICS.len()]);
+                Ok(self.connections.begin(producer, topics.iter().copied(), timeout)?)
             }
             begun => Ok(begun?),
         }
@@ -239,7 +241,7 @@ impl TransactionWriter {
 
     /// Writes all messages into a transaction that stays open; returns the offset after the last one in each topic.
     fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; WRITTEN_TOPICS.len()], SendError> {
-        self.lines.drop_if_idle();
+        self.connections.drop_if_idle();
         let topics = (0..WRITTEN_TOPICS.len())
             .filter(|topic| messages.iter().any(|message| topic_index(message.topic) == *topic));
         self.begin(&topics.collect::<Vec<_>>())?;
@@ -248,9 +250,10 @@ impl TransactionWriter {
             SendState { begin: Instant::now(), first: [0; WRITTEN_TOPICS.len()], next: [None; WRITTEN_TOPICS.len()] };
         for (index, message) in messages.iter().enumerate() {
             let topic = topic_index(message.topic);
-            let most = self.batch_limit.filter(|(careful, _)| *careful == topic).map_or(usize::MAX, |(_, most)| most);
+            let max =
+                self.batch_limit.filter(|(batch_limit, _)| *batch_limit == topic).map_or(usize::MAX, |(_, max)| max);
             let batch = &self.batches[topic];
-            if batch.len() >= most || batch.bytes() + message.bytes() > BATCH_BYTES_MAX {
+            if batch.len() >= max || batch.bytes() + message.bytes() > BATCH_BYTES_MAX {
                 self.send(&mut sending, [topic])?;
                 while self.in_flight.len() > IN_FLIGHT_MAX {
                     self.await_response(&mut sending, messages)?;
@@ -283,7 +286,7 @@ impl TransactionWriter {
             // Sequence numbers wrap around to 0.
             let next = (i64::from(sequence) + i64::try_from(count).unwrap_or(0)) % (i64::from(i32::MAX) + 1);
             self.sequences[topic] = i32::try_from(next).unwrap_or(0);
-            let batch = batch.finish(self.owner, sequence, wall_clock_ms(), &mut self.packer);
+            let batch = batch.finish(self.producer, sequence, wall_clock_ms(), &mut self.compressor);
             sent.push(InFlightBatch { topic, batch, first: sending.first[topic], count });
         }
         match self.transmit(&mut sent) {
@@ -302,7 +305,7 @@ impl TransactionWriter {
         if sent.is_empty() {
             return Ok(());
         }
-        let requests = self.lines.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect())?;
+        let requests = self.connections.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect())?;
         for together in requests {
             let request = sent.extract_if(.., |sent| together.contains(&sent.topic)).collect();
             self.in_flight.push_back(request);
@@ -321,10 +324,11 @@ impl TransactionWriter {
             lost.extend(self.in_flight.drain(..).flatten());
             // The original requests may still reach the broker.
             self.lost_response = true;
-            self.lines.forget_leaders();
-            std::thread::sleep((sending.begin.elapsed() / 4).clamp(RETRY_GAP, RETRY_GAP_MAX));
-            let sent: Result<(), _> =
-                lost.iter().try_for_each(|sent| self.lines.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
+            self.connections.forget_leaders();
+            std::thread::sleep((sending.begin.elapsed() / 4).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX));
+            let sent: Result<(), _> = lost
+                .iter()
+                .try_for_each(|sent| self.connections.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
             match sent {
                 Ok(()) => {
                     self.in_flight.extend(lost.into_iter().map(|sent| vec![sent]));
@@ -340,7 +344,7 @@ impl TransactionWriter {
     fn await_response(&mut self, sending: &mut SendState, messages: &[Message<'_>]) -> Result<(), SendError> {
         let Some(request) = self.in_flight.pop_front() else { return Ok(()) };
         let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-        let results = match self.lines.await_produce(&topics) {
+        let results = match self.connections.await_produce(&topics) {
             Ok(results) => results,
             Err(error) => {
                 self.in_flight.push_front(request);
@@ -353,7 +357,7 @@ impl TransactionWriter {
             let expected = sending.next[topic].unwrap_or(self.ends[topic]);
             match result {
                 Ok(base) if base < expected => {
-                    let name = self.lines.topic(topic);
+                    let name = self.connections.topic(topic);
                     let error = format!("topic \"{name}\" appended at offset {base}, but it had reached {expected}");
                     return Err(CommitError::Aborted(error).into());
                 }
@@ -383,8 +387,8 @@ impl TransactionWriter {
     fn write(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, SendError> {
         let next = self.send_all(messages)?;
         fail_point!("before_commit");
-        let (owner, timeout) = (self.owner, self.transaction_timeout);
-        self.retry_until_resolved("commit", |lines| lines.end(owner, true, timeout))?;
+        let (producer, timeout) = (self.producer, self.transaction_timeout);
+        self.retry_until_resolved("commit", |connections| connections.end(producer, true, timeout))?;
         // The commit marker follows the last record.
         self.ends = std::array::from_fn(|topic| next[topic].map_or(self.ends[topic], |next| next + 1));
         fail_point!("after_commit");
@@ -397,16 +401,19 @@ impl Writer for TransactionWriter {
         loop {
             let (error, may_retry) = match self.write(messages) {
                 Ok(committed) => {
-                    self.batch_limit = self.batch_limit.map(|(topic, most)| (topic, most.saturating_mul(2)));
+                    self.batch_limit = self.batch_limit.map(|(topic, max)| (topic, max.saturating_mul(2)));
                     return Ok(committed);
                 }
-                Err(SendError::BatchTooLarge(topic, most)) => {
-                    self.batch_limit = Some((topic, most));
+                Err(SendError::BatchTooLarge(topic, max)) => {
+                    self.batch_limit = Some((topic, max));
                     // A retry without reading back is safe only if no marker is missing, before and after the abort.
                     self.await_responses();
                     let is_stable =
                         |ends: Vec<EndOffsets>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
-                    (CommitError::Aborted("a batch is too large".to_owned()), self.lines.ends().is_ok_and(is_stable))
+                    (
+                        CommitError::Aborted("a batch is too large".to_owned()),
+                        self.connections.ends().is_ok_and(is_stable),
+                    )
                 }
                 Err(SendError::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
                 Err(SendError::Error(error)) => (error, false),
@@ -426,6 +433,6 @@ impl Writer for TransactionWriter {
     }
 
     fn producer_id(&self) -> i64 {
-        self.owner.id
+        self.producer.id
     }
 }

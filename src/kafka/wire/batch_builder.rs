@@ -6,28 +6,27 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::compression::{Compressor, Gzip, Snappy};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
-use crate::Message;
-use crate::lines::ProducerIdAndEpoch;
+use crate::record::{Message, Producer};
 
-pub(super) const MAGIC: i8 = 2;
+pub(crate) const MAGIC: i8 = 2;
 /// The bits of the batch attributes.
-pub(super) const COMPRESSION: i16 = 0x07;
-pub(super) const LOG_APPEND_TIME: i16 = 0x08;
-pub(super) const IS_TRANSACTIONAL: i16 = 0x10;
-pub(super) const CONTROL: i16 = 0x20;
-pub(super) const GZIP: i16 = 1;
-pub(super) const SNAPPY: i16 = 2;
-pub(super) const LZ4: i16 = 3;
-pub(super) const ZSTD: i16 = 4;
+pub(crate) const COMPRESSION: i16 = 0x07;
+pub(crate) const LOG_APPEND_TIME: i16 = 0x08;
+pub(crate) const IS_TRANSACTIONAL: i16 = 0x10;
+pub(crate) const CONTROL: i16 = 0x20;
+pub(crate) const GZIP: i16 = 1;
+pub(crate) const SNAPPY: i16 = 2;
+pub(crate) const LZ4: i16 = 3;
+pub(crate) const ZSTD: i16 = 4;
 /// Byte positions in the batch header.
 const LENGTH_AT: usize = 8;
-pub(super) const LENGTH_END: usize = 12;
+pub(crate) const LENGTH_END: usize = 12;
 /// The magic byte has the same position in all formats.
-pub(super) const MAGIC_AT: usize = 16;
-pub(super) const CHECKSUM_END: usize = 21;
-pub(super) const HEADER_BYTES: usize = 61;
+pub(crate) const MAGIC_AT: usize = 16;
+pub(crate) const CHECKSUM_END: usize = 21;
+pub(crate) const HEADER_BYTES: usize = 61;
 
-pub(super) enum BatchCompressor {
+pub(crate) enum BatchCompressor {
     None,
     Gzip,
     Snappy,
@@ -38,7 +37,7 @@ pub(super) enum BatchCompressor {
 
 impl BatchCompressor {
     /// Parses a value of `compression.type`.
-    pub(super) fn named(compression: &str) -> Option<Self> {
+    pub(crate) fn named(compression: &str) -> Option<Self> {
         Some(match compression {
             "none" => Self::None,
             "gzip" => Self::Gzip,
@@ -59,12 +58,12 @@ impl BatchCompressor {
         where
             C::BufMut: BufMut,
         {
-            let mut packed = BytesMut::zeroed(HEADER_BYTES);
-            C::compress(&mut packed, |into| {
+            let mut compressed = BytesMut::zeroed(HEADER_BYTES);
+            C::compress(&mut compressed, |into| {
                 into.put_slice(records);
                 Ok(())
             })?;
-            Ok(packed)
+            Ok(compressed)
         }
         let records = &batch[HEADER_BYTES..];
         Ok(Some(match self {
@@ -72,17 +71,17 @@ impl BatchCompressor {
             Self::Gzip => (GZIP, whole::<Gzip>(records)?),
             Self::Snappy => (SNAPPY, whole::<Snappy>(records)?),
             Self::Lz4(encoder) => {
-                let mut packed = vec![0; HEADER_BYTES];
-                packed.reserve(batch.len() / 2);
-                *encoder.get_mut() = packed;
+                let mut compressed = vec![0; HEADER_BYTES];
+                compressed.reserve(batch.len() / 2);
+                *encoder.get_mut() = compressed;
                 encoder.write_all(records)?;
                 encoder.try_finish()?;
                 (LZ4, Bytes::from(std::mem::take(encoder.get_mut())).into())
             }
             Self::Zstd => {
-                let mut packed = BytesMut::zeroed(HEADER_BYTES).writer();
-                zstd::stream::copy_encode(records, &mut packed, zstd::DEFAULT_COMPRESSION_LEVEL)?;
-                (ZSTD, packed.into_inner())
+                let mut compressed = BytesMut::zeroed(HEADER_BYTES).writer();
+                zstd::stream::copy_encode(records, &mut compressed, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+                (ZSTD, compressed.into_inner())
             }
         }))
     }
@@ -141,15 +140,15 @@ impl BatchBuilder {
     /// Returns the encoded batch with this base sequence, and clears the builder.
     pub(crate) fn finish(
         &mut self,
-        owner: ProducerIdAndEpoch,
+        producer: Producer,
         sequence: i32,
         now_ms: i64,
-        packer: &mut BatchCompressor,
+        compressor: &mut BatchCompressor,
     ) -> Bytes {
         let count = self.count;
         // Compressing into memory should not fail. If it does, send the batch uncompressed.
-        let packed = packer.compress(&self.bytes).ok().flatten();
-        let (compression, mut batch) = packed.unwrap_or_else(|| (0, self.bytes.split()));
+        let compressed = compressor.compress(&self.bytes).ok().flatten();
+        let (compression, mut batch) = compressed.unwrap_or_else(|| (0, self.bytes.split()));
         let attributes = IS_TRANSACTIONAL | compression;
         self.clear();
         let length = i32::try_from(batch.len() - LENGTH_END).unwrap_or(i32::MAX);
@@ -159,8 +158,8 @@ impl BatchBuilder {
         header.extend_from_slice(&(count - 1).to_be_bytes());
         header.extend_from_slice(&now_ms.to_be_bytes());
         header.extend_from_slice(&now_ms.to_be_bytes());
-        header.extend_from_slice(&owner.id.to_be_bytes());
-        header.extend_from_slice(&owner.epoch.to_be_bytes());
+        header.extend_from_slice(&producer.id.to_be_bytes());
+        header.extend_from_slice(&producer.epoch.to_be_bytes());
         header.extend_from_slice(&sequence.to_be_bytes());
         header.extend_from_slice(&count.to_be_bytes());
         batch[CHECKSUM_END..HEADER_BYTES].copy_from_slice(&header);
@@ -216,7 +215,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Topic;
+    use crate::record::Topic;
 
     fn field() -> impl Strategy<Value = Field> {
         proptest::option::of(vec(any::<u8>(), 0..300))
@@ -238,13 +237,13 @@ mod tests {
             let (mut batch, messages) = (BatchBuilder::new(), given.iter().map(message).collect::<Vec<_>>());
             messages.iter().for_each(|message| batch.push(message));
             prop_assert_eq!(batch.len(), messages.len());
-            let mut bytes = batch.finish(ProducerIdAndEpoch { id: 7, epoch: 3 }, 40, 1_700_000_000_000, &mut BatchCompressor::None);
+            let mut bytes = batch.finish(Producer { id: 7, epoch: 3 }, 40, 1_700_000_000_000, &mut BatchCompressor::None);
             prop_assert_eq!(batch.len(), 0);
             let found = RecordBatchDecoder::decode(&mut bytes).unwrap().records;
             prop_assert_eq!(found.len(), messages.len());
-            for ((record, message), place) in found.iter().zip(&messages).zip(0..) {
+            for ((record, message), index) in found.iter().zip(&messages).zip(0..) {
                 prop_assert_eq!((record.key.as_deref(), record.value.as_deref()), (message.key, message.value));
-                prop_assert_eq!((record.offset, record.sequence), (i64::from(place), 40 + place));
+                prop_assert_eq!((record.offset, record.sequence), (i64::from(index), 40 + index));
                 prop_assert_eq!((record.producer_id, record.producer_epoch, record.transactional), (7, 3, true));
                 prop_assert_eq!(record.timestamp, 1_700_000_000_000);
             }
@@ -262,18 +261,18 @@ mod tests {
     fn a_compressed_batch_holds_the_same_records() {
         let message = Message { topic: Topic::Changelog, key: Some(b"key"), value: Some(&[b'x'; 1000]), headers: &[] };
         let mut batch = BatchBuilder::new();
-        let mut write = |packer: &mut BatchCompressor| {
+        let mut write = |compressor: &mut BatchCompressor| {
             (0..2000).for_each(|_| batch.push(&message));
-            batch.finish(ProducerIdAndEpoch { id: 7, epoch: 3 }, 0, 1, packer)
+            batch.finish(Producer { id: 7, epoch: 3 }, 0, 1, compressor)
         };
         let plain = write(&mut BatchCompressor::None);
         for (name, number) in [("gzip", GZIP), ("snappy", SNAPPY), ("lz4", LZ4), ("zstd", ZSTD)] {
-            let mut packer = BatchCompressor::named(name).unwrap();
-            let (smaller, again) = (write(&mut packer), write(&mut packer));
+            let mut compressor = BatchCompressor::named(name).unwrap();
+            let (smaller, again) = (write(&mut compressor), write(&mut compressor));
             assert_eq!(smaller, again, "{name}");
             assert!(smaller.len() < plain.len() / 10, "{name}");
             assert_eq!(smaller[CHECKSUM_END..CHECKSUM_END + 2], (IS_TRANSACTIONAL | number).to_be_bytes());
-            let mut batches = crate::batches::Batches::new(smaller, 0, Vec::new());
+            let mut batches = crate::wire::batch_reader::Batches::new(smaller, 0, Vec::new());
             let given = batches.deliver(usize::MAX, &mut |record| {
                 assert_eq!((record.key, record.value), (message.key, message.value), "{name}");
             });

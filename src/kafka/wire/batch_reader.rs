@@ -1,6 +1,5 @@
 //! Decodes fetched record batches without copying. A record borrows from the response, or from its decompressed batch.
 
-use std::borrow::Cow;
 use std::io::Read as _;
 
 use bytes::{Buf, Bytes};
@@ -9,11 +8,13 @@ use hotspare_types::bytes::Reader;
 use kafka_protocol::compression::{Decompressor, Gzip, Snappy};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
-use crate::records::{
+use super::batch_builder::{
     CHECKSUM_END, COMPRESSION, CONTROL, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LENGTH_END, LOG_APPEND_TIME, LZ4, MAGIC,
     MAGIC_AT, SNAPPY, ZSTD,
 };
-use crate::{LogEntry, OwnedRecord, PREFETCH_DISTANCE, Producer, Record, messages};
+use super::legacy_messages;
+use crate::log::LogEntry;
+use crate::record::{Headers, OwnedRecord, PREFETCH_DISTANCE, Producer, Record, read_field};
 
 /// The key of a control record ends with the marker type.
 const COMMIT: [u8; 2] = [0, 1];
@@ -21,7 +22,7 @@ const ABORT: [u8; 2] = [0, 0];
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct BatchError(String);
+pub(crate) struct BatchError(String);
 
 #[derive(Debug)]
 struct Header {
@@ -78,7 +79,7 @@ impl Header {
     fn read_message(bytes: &[u8]) -> Option<Self> {
         let mut message = Reader::new(bytes);
         let (offset, length) = (message.i64()?, i32::from_be_bytes(message.array()?));
-        let whole = (LENGTH_END + usize::try_from(length).unwrap_or(0)).max(messages::CHECKED_AT + 2);
+        let whole = (LENGTH_END + usize::try_from(length).unwrap_or(0)).max(legacy_messages::CHECKED_AT + 2);
         let checksum = u32::from_be_bytes(message.array()?);
         let magic = i8::from_be_bytes(message.array()?);
         (whole <= bytes.len()).then_some(Self {
@@ -113,7 +114,7 @@ struct OpenBatch {
 
 /// The fetched batches of one partition. Aborted records are skipped.
 #[derive(Debug)]
-pub(super) struct Batches {
+pub(crate) struct Batches {
     rest: Bytes,
     opened: Option<OpenBatch>,
     /// The offset of the next record to deliver. A batch may start before this offset.
@@ -125,22 +126,22 @@ pub(super) struct Batches {
 }
 
 impl Batches {
-    pub(super) fn new(rest: Bytes, next: i64, mut aborted: Vec<AbortedTransaction>) -> Self {
+    pub(crate) fn new(rest: Bytes, next: i64, mut aborted: Vec<AbortedTransaction>) -> Self {
         aborted.sort_unstable_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { rest, opened: None, next, aborted, aborting: Vec::new() }
     }
 
-    pub(super) fn next(&self) -> i64 {
+    pub(crate) fn next(&self) -> i64 {
         self.next
     }
 
     /// The offset after the last complete batch.
-    pub(super) fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.headers().fold(self.next, |end, header| end.max(header.last + 1))
     }
 
     /// The first offset and the leader epoch of each batch.
-    pub(super) fn leader_epochs(&self) -> impl Iterator<Item = (i64, i32)> {
+    pub(crate) fn leader_epochs(&self) -> impl Iterator<Item = (i64, i32)> {
         self.headers().map(|header| (header.first, header.leader_epoch))
     }
 
@@ -150,7 +151,7 @@ impl Batches {
     }
 
     /// Decodes all records and markers from offset `next` on. Also returns the offset after them.
-    pub(super) fn read_uncommitted(mut rest: Bytes, mut next: i64) -> Result<(Vec<LogEntry>, i64), BatchError> {
+    pub(crate) fn read_uncommitted(mut rest: Bytes, mut next: i64) -> Result<(Vec<LogEntry>, i64), BatchError> {
         let mut entries = Vec::new();
         while let Some(Header { bytes, attributes, producer, .. }) = Header::read(&rest) {
             let batch = rest.split_to(bytes);
@@ -174,9 +175,9 @@ impl Batches {
     }
 
     /// Passes up to `max` records to the sink and returns their number. A lower number means that none are left.
-    pub(super) fn deliver(&mut self, most: usize, sink: &mut dyn FnMut(Record<'_>)) -> Result<usize, BatchError> {
+    pub(crate) fn deliver(&mut self, max: usize, sink: &mut dyn FnMut(Record<'_>)) -> Result<usize, BatchError> {
         let mut given = 0;
-        while given < most {
+        while given < max {
             let Some(opened) = &mut self.opened else {
                 if self.open()? {
                     continue;
@@ -186,7 +187,7 @@ impl Batches {
             let mut reader = Reader::new(&opened.records);
             let mut later = Reader::new(&opened.records);
             (0..PREFETCH_DISTANCE).for_each(|_| _ = read_key(&mut later));
-            while opened.left > 0 && given < most {
+            while opened.left > 0 && given < max {
                 let later_key = read_key(&mut later);
                 let Some(record) = read_record(&mut reader, opened, later_key) else {
                     return Err(BatchError(format!("a record after offset {} cannot be read", self.next)));
@@ -212,19 +213,22 @@ impl Batches {
     /// Opens the next batch that has records to deliver. Returns false if there is none.
     fn open(&mut self) -> Result<bool, BatchError> {
         while let Some(header) = Header::read(&self.rest) {
-            let wrong = |what: String| Err(BatchError(format!("the batch at offset {} {what}", header.first)));
+            let invalid = |what: String| Err(BatchError(format!("the batch at offset {} {what}", header.first)));
             if header.magic > MAGIC {
-                return wrong(format!("has the format {}, which is not known. Repair: a newer hotspare", header.magic));
+                return invalid(format!(
+                    "has the format {}, which is not known. Repair: a newer hotspare",
+                    header.magic
+                ));
             }
             let mut batch = self.rest.split_to(header.bytes);
             let is_old = header.magic < MAGIC;
             let checksum = if is_old {
-                crc32fast::hash(&batch[messages::CHECKED_AT..])
+                crc32fast::hash(&batch[legacy_messages::CHECKED_AT..])
             } else {
                 crc32c::crc32c(&batch[CHECKSUM_END..])
             };
             if checksum != header.checksum {
-                return wrong("does not have its checksum".to_owned());
+                return invalid("has a wrong checksum".to_owned());
             }
             let begun = |transaction: &mut AbortedTransaction| transaction.first_offset <= header.last;
             while let Some(transaction) = self.aborted.pop_if(begun) {
@@ -235,15 +239,15 @@ impl Batches {
                 (header.attributes & CONTROL != 0, header.attributes & IS_TRANSACTIONAL != 0);
             if is_control || (is_transactional && aborting.is_some()) || header.last < self.next {
                 // The marker that ends a transaction.
-                if let Some(place) = aborting.filter(|_| is_control) {
-                    self.aborting.swap_remove(place);
+                if let Some(index) = aborting.filter(|_| is_control) {
+                    self.aborting.swap_remove(index);
                 }
                 self.next = self.next.max(header.last + 1);
                 continue;
             }
             let Header { mut count, mut first, last, first_ms, producer, .. } = header;
             let records = if is_old {
-                messages::records(&batch, decompress).map(|(records, number)| {
+                legacy_messages::records(&batch, decompress).map(|(records, number)| {
                     (count, first) = (number, 0);
                     records
                 })
@@ -253,7 +257,7 @@ impl Batches {
             };
             let records = match records {
                 Ok(records) => records,
-                Err(error) => return wrong(format!("cannot be unpacked: {error}")),
+                Err(error) => return invalid(format!("cannot be decompressed: {error}")),
             };
             let appended_ms = (header.attributes & LOG_APPEND_TIME != 0).then_some(header.last_ms);
             self.opened = Some(OpenBatch { records, left: count, first, last, first_ms, appended_ms, producer });
@@ -279,48 +283,25 @@ fn read_record<'a>(reader: &mut Reader<'a>, batch: &OpenBatch, later_key: Option
     let offset = Offset(batch.first.checked_add(record.signed()?)?);
     let (key, value) = (read_field(&mut record)?, read_field(&mut record)?);
     let count = usize::try_from(record.signed()?).ok()?;
-    let headers = crate::Headers::Batch(Headers { bytes: record.rest(), count });
+    let headers = Headers::Encoded { bytes: record.rest(), count };
     let timestamp_ms = batch.appended_ms.unwrap_or(timestamp_ms);
     Some(Record { offset, timestamp_ms, key, value, later_key, producer: batch.producer, headers })
 }
 
-/// Reads length-prefixed bytes. A negative length means null.
-fn read_field<'a>(reader: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
-    match usize::try_from(reader.signed()?) {
-        Ok(length) => reader.take(length).map(Some),
-        Err(_) => Some(None),
-    }
-}
-
-/// The headers of a record, decoded on demand.
-#[derive(Debug)]
-pub(super) struct Headers<'a> {
-    bytes: &'a [u8],
-    count: usize,
-}
-
-impl<'a> Headers<'a> {
-    pub(super) fn to_vec(&self) -> Vec<(Cow<'a, str>, Option<&'a [u8]>)> {
-        let mut reader = Reader::new(self.bytes);
-        let mut header = || Some((String::from_utf8_lossy(read_field(&mut reader)??), read_field(&mut reader)?));
-        (0..self.count).map_while(|_| header()).collect()
-    }
-}
-
-fn decompress(compression: i16, mut packed: Bytes) -> anyhow::Result<Bytes> {
-    fn whole(unpacked: &mut impl Buf) -> anyhow::Result<Bytes> {
-        Ok(unpacked.copy_to_bytes(unpacked.remaining()))
+fn decompress(compression: i16, mut compressed: Bytes) -> anyhow::Result<Bytes> {
+    fn whole(decompressed: &mut impl Buf) -> anyhow::Result<Bytes> {
+        Ok(decompressed.copy_to_bytes(decompressed.remaining()))
     }
     match compression {
-        0 => Ok(packed),
-        GZIP => Gzip::decompress(&mut packed, whole),
-        SNAPPY => Snappy::decompress(&mut packed, whole),
+        0 => Ok(compressed),
+        GZIP => Gzip::decompress(&mut compressed, whole),
+        SNAPPY => Snappy::decompress(&mut compressed, whole),
         LZ4 => {
-            let mut unpacked = Vec::with_capacity(packed.len() * 4);
-            lz4_flex::frame::FrameDecoder::new(&packed[..]).read_to_end(&mut unpacked)?;
-            Ok(unpacked.into())
+            let mut decompressed = Vec::with_capacity(compressed.len() * 4);
+            lz4_flex::frame::FrameDecoder::new(&compressed[..]).read_to_end(&mut decompressed)?;
+            Ok(decompressed.into())
         }
-        ZSTD => Ok(zstd::stream::decode_all(&packed[..])?.into()),
+        ZSTD => Ok(zstd::stream::decode_all(&compressed[..])?.into()),
         other => anyhow::bail!("compression {other} is not known"),
     }
 }
@@ -334,7 +315,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::messages::tests::message;
+    use crate::wire::legacy_messages::tests::message;
 
     type Text = Option<Vec<u8>>;
     /// Offset, time, key, value, headers.
@@ -368,20 +349,20 @@ mod tests {
     }
 
     /// Returns all delivered records and the end offset, reading `max` records at a time.
-    fn read(bytes: Vec<u8>, from: i64, aborted: &[(i64, i64)], most: usize) -> Result<(Vec<Read>, i64), BatchError> {
+    fn read(bytes: Vec<u8>, from: i64, aborted: &[(i64, i64)], max: usize) -> Result<(Vec<Read>, i64), BatchError> {
         let aborted = aborted.iter().map(|(producer, first)| {
             AbortedTransaction::default().with_producer_id((*producer).into()).with_first_offset(*first)
         });
         let (mut batches, mut found) = (Batches::new(bytes.into(), from, aborted.collect()), Vec::new());
         let end = batches.end();
         loop {
-            let given = batches.deliver(most, &mut |record| {
+            let given = batches.deliver(max, &mut |record| {
                 let text = |part: Option<&[u8]>| part.map(<[u8]>::to_vec);
                 let headers =
                     record.headers().into_iter().map(|(name, value)| (name.into_owned(), text(value))).collect();
                 found.push((record.offset.0, record.timestamp_ms, text(record.key), text(record.value), headers));
             })?;
-            if given < most {
+            if given < max {
                 assert_eq!(batches.next(), end);
                 return Ok((found, end));
             }
@@ -403,7 +384,7 @@ mod tests {
             given in proptest::collection::vec((1i64..4, 0i64..1 << 41, text(), text(), proptest::collection::btree_map("[a-zé]{0,9}", text(), 0..3)), 1..60),
             compression in prop::sample::select(vec![Compression::None, Compression::Gzip, Compression::Snappy]),
             left_out in 0usize..60,
-            most in 1usize..100,
+            max in 1usize..100,
         ) {
             let mut offset = 100;
             let given: Vec<Read> = given.into_iter().map(|(gap, time, key, value, headers)| {
@@ -417,7 +398,7 @@ mod tests {
             }
             let from = given.get(left_out).map_or(101, |record| record.0);
             let wanted: Vec<_> = given.iter().filter(|record| record.0 >= from).cloned().collect();
-            prop_assert_eq!(read(bytes, from, &[], most).unwrap(), (wanted, offset + 1));
+            prop_assert_eq!(read(bytes, from, &[], max).unwrap(), (wanted, offset + 1));
         }
 
         #[test]
@@ -468,10 +449,10 @@ mod tests {
         let given: Vec<Read> =
             (0..).zip(&keys).map(|(at, key)| (at, at, Some(key.clone()), None, Vec::new())).collect();
         let mut batches = Batches::new(batch(Compression::None, None, false, &given).into(), 0, Vec::new());
-        let mut told = Vec::new();
-        while batches.deliver(7, &mut |record| told.push(record.later_key.map(<[u8]>::to_vec))).unwrap() == 7 {}
+        let mut seen = Vec::new();
+        while batches.deliver(7, &mut |record| seen.push(record.later_key.map(<[u8]>::to_vec))).unwrap() == 7 {}
         let later = (0..keys.len()).map(|at| keys.get(at + PREFETCH_DISTANCE).cloned());
-        assert_eq!(told, later.collect::<Vec<_>>());
+        assert_eq!(seen, later.collect::<Vec<_>>());
     }
 
     #[test]
@@ -496,7 +477,7 @@ mod tests {
     #[test]
     fn legacy_messages_are_read_between_record_batches() {
         let inner = |magic, offsets: [i64; 2]| {
-            messages::tests::gzip(&offsets.map(|offset| message(magic, 0, offset, b"k", b"v")).concat())
+            legacy_messages::tests::gzip(&offsets.map(|offset| message(magic, 0, offset, b"k", b"v")).concat())
         };
         let mut bytes = [
             message(0, 0, 4, b"k", b"v"),
@@ -508,8 +489,8 @@ mod tests {
         ]
         .concat();
         let (found, end) = read(bytes.clone(), 7, &[], 2).unwrap();
-        let told: Vec<_> = found.iter().map(|record| (record.0, record.1)).collect();
-        assert_eq!((told, end), (vec![(7, -1), (8, 1000), (9, 1001), (10, 1010), (11, 1012), (12, 1012)], 13));
+        let seen: Vec<_> = found.iter().map(|record| (record.0, record.1)).collect();
+        assert_eq!((seen, end), (vec![(7, -1), (8, 1000), (9, 1001), (10, 1010), (11, 1012), (12, 1012)], 13));
         assert!(found.iter().all(|record| record.2.as_deref() == Some(b"k")));
         assert_eq!(read(bytes.clone(), 0, &[], 3).unwrap().0.len(), 9);
         let last = bytes.len() - 1;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -17,10 +17,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::access::Access;
-use crate::connection::Connection;
+use super::connection::Connection;
+use super::versions::SupportedRequest;
+use crate::auth::access::Access;
 use crate::error::{RequestError, check};
-use crate::versions::SupportedRequest;
 
 /// How long to wait for a connection before trying the next broker in parallel.
 const CONNECT_STAGGER: Duration = Duration::from_millis(250);
@@ -28,9 +28,9 @@ const CONNECT_STAGGER: Duration = Duration::from_millis(250);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A broker may have closed a connection that has been idle for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-const RETRY_GAP: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-pub(super) const READ_COMMITTED: i8 = 1;
+pub(crate) const READ_COMMITTED: i8 = 1;
 const READ_UNCOMMITTED: i8 = 0;
 
 /// Bits of `topic_authorized_operations`, and its value if the broker does not report permissions.
@@ -39,14 +39,14 @@ const MAY_WRITE: i32 = 1 << 4;
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum CoordinatorType {
+pub(crate) enum CoordinatorType {
     Group = 0,
     Transactions = 1,
 }
 
 /// The offset that a `ListOffsets` request looks up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum OffsetSpec {
+pub(crate) enum OffsetSpec {
     /// The log start offset.
     Start,
     /// The last stable offset.
@@ -57,9 +57,9 @@ pub(super) enum OffsetSpec {
     Since(i64),
 }
 
-pub(super) struct Brokers {
-    pub(super) access: Arc<Access>,
-    patience: Duration,
+pub(crate) struct Brokers {
+    pub(crate) access: Arc<Access>,
+    timeout: Duration,
     cache: Mutex<MetadataCache>,
     idle: Mutex<VecDeque<(Instant, Connection)>>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
@@ -74,32 +74,28 @@ struct MetadataCache {
     topic_ids: BTreeMap<String, Uuid>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
-pub(super) fn topic_name(topic: &str) -> TopicName {
+pub(crate) fn topic_name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
 }
 
 impl Brokers {
-    pub(super) fn new(access: Arc<Access>, patience: Duration) -> Arc<Self> {
-        let (known, idle, round_trips) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(Self { access, patience, cache: known, idle, round_trips })
+    pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
+        let (cache, idle, round_trips) = (Mutex::default(), Mutex::default(), Mutex::default());
+        Arc::new(Self { access, timeout, cache, idle, round_trips })
     }
 
     /// Opens a connection with the given response timeout.
-    pub(super) fn open(&self, address: &str, patience: Duration) -> Result<Connection, RequestError> {
+    pub(crate) fn open(&self, address: &str, timeout: Duration) -> Result<Connection, RequestError> {
         let settings = self.access.settings()?;
-        let opened = Connection::open(address, &settings, self.patience, patience);
-        let mut known = lock(&self.cache);
+        let opened = Connection::open(address, &settings, self.timeout, timeout);
+        let mut cache = self.cache.lock();
         match opened {
             Ok(connection) => {
-                known.failed.remove(address);
+                cache.failed.remove(address);
                 Ok(connection)
             }
             Err(error) => {
-                known.failed.insert(address.to_owned(), Instant::now());
+                cache.failed.insert(address.to_owned(), Instant::now());
                 let is_advertised = !settings.bootstrap()?.iter().any(|server| server == address);
                 Err(if is_advertised { error.advertised() } else { error })
             }
@@ -109,9 +105,9 @@ impl Brokers {
     /// All known addresses: healthy brokers first, then failed brokers, the oldest failure first.
     fn candidates(&self) -> Result<Vec<String>, RequestError> {
         let mut all = self.access.settings()?.bootstrap()?;
-        let known = lock(&self.cache);
-        all.extend(known.by_id.values().cloned());
-        all.sort_by_key(|address| known.failed.get(address).copied());
+        let cache = self.cache.lock();
+        all.extend(cache.by_id.values().cloned());
+        all.sort_by_key(|address| cache.failed.get(address).copied());
         let mut seen = BTreeSet::new();
         all.retain(|address| seen.insert(address.clone()));
         Ok(all)
@@ -119,7 +115,7 @@ impl Brokers {
 
     /// Connects to any broker. Attempts are staggered, so an unresponsive broker causes little delay.
     fn open_any(self: &Arc<Self>) -> Result<Connection, RequestError> {
-        let (tell, told) = channel();
+        let (sender, receiver) = channel();
         let mut first_error = None;
         let mut keep = |error: RequestError| {
             // A configuration error helps the operator more than an unreachable broker.
@@ -128,17 +124,17 @@ impl Brokers {
             }
         };
         for address in self.candidates()? {
-            let (this, tell) = (Arc::clone(self), tell.clone());
+            let (this, sender) = (Arc::clone(self), sender.clone());
             // The send fails if a faster connection has already been returned.
-            std::thread::spawn(move || drop(tell.send(this.open(&address, this.patience))));
-            match told.recv_timeout(CONNECT_STAGGER) {
+            std::thread::spawn(move || drop(sender.send(this.open(&address, this.timeout))));
+            match receiver.recv_timeout(CONNECT_STAGGER) {
                 Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(error)) => keep(error),
                 Err(_) => {}
             }
         }
-        drop(tell);
-        for opened in told {
+        drop(sender);
+        for opened in receiver {
             match opened {
                 Ok(connection) => return Ok(connection),
                 Err(error) => keep(error),
@@ -148,13 +144,13 @@ impl Brokers {
     }
 
     fn take_idle(&self, address: Option<&str>) -> Option<Connection> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         while idle.front().is_some_and(|(since, _)| since.elapsed() > IDLE_MAX) {
             idle.pop_front();
         }
-        let place =
+        let entry =
             idle.iter().rposition(|(_, connection)| address.is_none_or(|address| connection.address() == address));
-        idle.remove(place?).map(|(_, connection)| connection)
+        idle.remove(entry?).map(|(_, connection)| connection)
     }
 
     fn call_on<R: SupportedRequest>(
@@ -163,65 +159,65 @@ impl Brokers {
         request: &R,
     ) -> Result<R::Response, RequestError> {
         let begin = Instant::now();
-        let has_others = lock(&self.cache).by_id.len() > 1;
-        let answer = connection.call_while(request, &mut || !has_others || begin.elapsed() < SHORT_TIMEOUT);
-        match &answer {
-            Ok(_) => lock(&self.idle).push_back((Instant::now(), connection)),
-            Err(_) => drop(lock(&self.cache).failed.insert(connection.address().to_owned(), begin)),
+        let has_others = self.cache.lock().by_id.len() > 1;
+        let response = connection.call_while(request, &mut || !has_others || begin.elapsed() < SHORT_TIMEOUT);
+        match &response {
+            Ok(_) => self.idle.lock().push_back((Instant::now(), connection)),
+            Err(_) => drop(self.cache.lock().failed.insert(connection.address().to_owned(), begin)),
         }
-        answer
+        response
     }
 
     /// Sends a request to one broker and waits for the response.
-    pub(super) fn call<R: SupportedRequest>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
-        if let Some(answer) = self.take_idle(Some(address)).and_then(|idle| self.call_on(idle, request).ok()) {
-            return Ok(answer);
+    pub(crate) fn call<R: SupportedRequest>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
+        if let Some(response) = self.take_idle(Some(address)).and_then(|idle| self.call_on(idle, request).ok()) {
+            return Ok(response);
         }
-        self.call_on(self.open(address, self.patience)?, request)
+        self.call_on(self.open(address, self.timeout)?, request)
     }
 
-    pub(super) fn call_any<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<R::Response, RequestError> {
-        if let Some(answer) = self.take_idle(None).and_then(|idle| self.call_on(idle, request).ok()) {
-            return Ok(answer);
+    pub(crate) fn call_any<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<R::Response, RequestError> {
+        if let Some(response) = self.take_idle(None).and_then(|idle| self.call_on(idle, request).ok()) {
+            return Ok(response);
         }
         // Retry once, because a broker may accept the connection and then hang.
-        let answer = self.call_on(self.open_any()?, request);
-        if answer.is_ok() { answer } else { self.call_on(self.open_any()?, request) }
+        let response = self.call_on(self.open_any()?, request);
+        if response.is_ok() { response } else { self.call_on(self.open_any()?, request) }
     }
 
     /// Fetches the metadata of the topics and updates the cached brokers, leaders and topic ids.
-    pub(super) fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
-        let asked = |topic: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+    pub(crate) fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
+        let requested = |topic: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default()
-            .with_topics(Some(topics.iter().map(asked).collect()))
+            .with_topics(Some(topics.iter().map(requested).collect()))
             .with_include_topic_authorized_operations(true)
             .with_allow_auto_topic_creation(false);
-        let answer = self.call_any(&request)?;
-        let brokers = answer.brokers.iter().map(|broker| (broker.node_id.0, address(&broker.host, broker.port)));
-        let mut known = lock(&self.cache);
-        known.by_id = brokers.collect();
+        let response = self.call_any(&request)?;
+        let brokers = response.brokers.iter().map(|broker| (broker.node_id.0, address(&broker.host, broker.port)));
+        let mut cache = self.cache.lock();
+        cache.by_id = brokers.collect();
         for topic in topics {
-            known.leaders.retain(|(name, _), _| name != topic);
-            if let Some(found) = topic_metadata(&answer, topic).filter(|found| found.error_code == 0) {
-                known.topic_ids.insert((*topic).to_owned(), found.topic_id);
+            cache.leaders.retain(|(name, _), _| name != topic);
+            if let Some(found) = topic_metadata(&response, topic).filter(|found| found.error_code == 0) {
+                cache.topic_ids.insert((*topic).to_owned(), found.topic_id);
             }
-            let partitions = topic_metadata(&answer, topic).into_iter().flat_map(|found| &found.partitions);
+            let partitions = topic_metadata(&response, topic).into_iter().flat_map(|found| &found.partitions);
             let led: Vec<_> = partitions
                 .filter_map(|partition| {
-                    let leader = known.by_id.get(&partition.leader_id.0)?.clone();
+                    let leader = cache.by_id.get(&partition.leader_id.0)?.clone();
                     Some((((*topic).to_owned(), partition.partition_index), leader))
                 })
                 .collect();
-            known.leaders.extend(led);
+            cache.leaders.extend(led);
         }
-        drop(known);
-        Ok(answer)
+        drop(cache);
+        Ok(response)
     }
 
     /// The partition count, or `None` if the topic does not exist.
-    pub(super) fn partitions(self: &Arc<Self>, topic: &str) -> Result<Option<u32>, RequestError> {
-        let answer = self.metadata(&[topic])?;
-        let Some(found) = topic_metadata(&answer, topic) else { return Ok(None) };
+    pub(crate) fn partitions(self: &Arc<Self>, topic: &str) -> Result<Option<u32>, RequestError> {
+        let response = self.metadata(&[topic])?;
+        let Some(found) = topic_metadata(&response, topic) else { return Ok(None) };
         if found.error_code == ResponseError::UnknownTopicOrPartition.code() {
             return Ok(None);
         }
@@ -230,10 +226,10 @@ impl Brokers {
     }
 
     /// Checks that this client may read or write the topics that exist, and can reach their leaders.
-    pub(super) fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
+    pub(crate) fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
         let (operation, what) = if is_writing { (MAY_WRITE, "Produce") } else { (MAY_READ, "Fetch") };
-        let answer = self.metadata(topics)?;
-        for found in &answer.topics {
+        let response = self.metadata(topics)?;
+        for found in &response.topics {
             let name = found.name.as_ref().map_or("", |name| &**name);
             match ResponseError::try_from_code(found.error_code) {
                 Some(ResponseError::UnknownTopicOrPartition) => continue,
@@ -244,28 +240,28 @@ impl Brokers {
                 check(what, name, ResponseError::TopicAuthorizationFailed.code())?;
             }
         }
-        let leaders: BTreeSet<_> = lock(&self.cache).leaders.values().cloned().collect();
+        let leaders: BTreeSet<_> = self.cache.lock().leaders.values().cloned().collect();
         leaders.iter().try_for_each(|leader| self.call(leader, &ping_request()).map(drop))
     }
 
     /// Looks up the current leader addresses. Partitions without a leader are left out.
-    pub(super) fn leaders(
+    pub(crate) fn leaders(
         self: &Arc<Self>,
         topic: &str,
         partitions: &[i32],
     ) -> Result<BTreeMap<i32, String>, RequestError> {
-        let answer = self.metadata(&[topic])?;
-        if let Some(found) = topic_metadata(&answer, topic) {
+        let response = self.metadata(&[topic])?;
+        if let Some(found) = topic_metadata(&response, topic) {
             check("Metadata", topic, found.error_code)?;
         }
-        let known = lock(&self.cache);
-        let leader = |partition: &i32| Some((*partition, known.leaders.get(&(topic.to_owned(), *partition))?.clone()));
+        let cache = self.cache.lock();
+        let leader = |partition: &i32| Some((*partition, cache.leaders.get(&(topic.to_owned(), *partition))?.clone()));
         Ok(partitions.iter().filter_map(leader).collect())
     }
 
     /// The cached leader address. Fetches metadata on a cache miss.
-    pub(super) fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
-        if let Some(leader) = lock(&self.cache).leaders.get(&(topic.to_owned(), partition)) {
+    pub(crate) fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
+        if let Some(leader) = self.cache.lock().leaders.get(&(topic.to_owned(), partition)) {
             return Ok(leader.clone());
         }
         let leader = self.leaders(topic, &[partition])?.remove(&partition);
@@ -273,53 +269,55 @@ impl Brokers {
     }
 
     /// The cached topic id; nil if it is unknown or the broker has no topic ids.
-    pub(super) fn topic_id(&self, topic: &str) -> Uuid {
-        lock(&self.cache).topic_ids.get(topic).copied().unwrap_or_default()
+    pub(crate) fn topic_id(&self, topic: &str) -> Uuid {
+        self.cache.lock().topic_ids.get(topic).copied().unwrap_or_default()
     }
 
-    pub(super) fn forget_leaders(&self) {
-        lock(&self.cache).leaders.clear();
+    pub(crate) fn forget_leaders(&self) {
+        self.cache.lock().leaders.clear();
     }
 
-    pub(super) fn address_of(&self, id: i32) -> Option<String> {
-        lock(&self.cache).by_id.get(&id).cloned()
+    pub(crate) fn address_of(&self, id: i32) -> Option<String> {
+        self.cache.lock().by_id.get(&id).cloned()
     }
 
     /// Finds the coordinator of a group or transactional id. The inner error means that the coordinator is not ready
     /// yet.
-    pub(super) fn coordinator(
+    pub(crate) fn coordinator(
         self: &Arc<Self>,
         of: CoordinatorType,
         key: &str,
     ) -> Result<Result<String, ResponseError>, RequestError> {
         let request =
             FindCoordinatorRequest::default().with_key(StrBytes::from_string(key.to_owned())).with_key_type(of as i8);
-        let answer = self.call_any(&request)?;
-        match ResponseError::try_from_code(answer.error_code) {
+        let response = self.call_any(&request)?;
+        match ResponseError::try_from_code(response.error_code) {
             Some(error @ (ResponseError::CoordinatorLoadInProgress | ResponseError::CoordinatorNotAvailable)) => {
                 Ok(Err(error))
             }
-            _ => check("FindCoordinator", key, answer.error_code).map(|()| Ok(address(&answer.host, answer.port))),
+            _ => {
+                check("FindCoordinator", key, response.error_code).map(|()| Ok(address(&response.host, response.port)))
+            }
         }
     }
 
     /// Looks up offsets at the partition leader, and retries until the timeout.
-    pub(super) fn bounds<const N: usize>(
+    pub(crate) fn bounds<const N: usize>(
         self: &Arc<Self>,
         topic: &str,
         partition: i32,
         wanted: [OffsetSpec; N],
     ) -> Result<[i64; N], RequestError> {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.timeout;
         loop {
-            let edge = |edge| {
+            let spec = |spec| {
                 let leader = self.leader(topic, partition)?;
-                let answer = self.call(&leader, &list_offsets_request(&[topic], partition, edge))?;
-                let found = offsets_by_topic(answer, partition)?.remove(topic);
+                let response = self.call(&leader, &list_offsets_request(&[topic], partition, spec))?;
+                let found = offsets_by_topic(response, partition)?.remove(topic);
                 found.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
             };
             let mut bounds = [0; N];
-            let error = match (0..N).try_for_each(|index| edge(wanted[index]).map(|offset| bounds[index] = offset)) {
+            let error = match (0..N).try_for_each(|index| spec(wanted[index]).map(|offset| bounds[index] = offset)) {
                 Ok(()) => return Ok(bounds),
                 Err(error) => error,
             };
@@ -327,58 +325,58 @@ impl Brokers {
             if !error.is_retriable() || Instant::now() > until {
                 return Err(error);
             }
-            std::thread::sleep(RETRY_GAP);
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
 
-    pub(super) fn commit_offsets(
+    pub(crate) fn commit_offsets(
         self: &Arc<Self>,
         group: &str,
         topic: &str,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<(), RequestError> {
         let Ok(coordinator) = self.coordinator(CoordinatorType::Group, group)? else { return Ok(()) };
-        let place = |(partition, offset): (&i32, &i64)| {
+        let entry = |(partition, offset): (&i32, &i64)| {
             OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
         };
         let topic = OffsetCommitRequestTopic::default()
             .with_name(topic_name(topic))
-            .with_partitions(offsets.iter().map(place).collect());
+            .with_partitions(offsets.iter().map(entry).collect());
         let request = OffsetCommitRequest::default()
             .with_group_id(StrBytes::from_string(group.to_owned()).into())
             .with_topics(vec![topic]);
-        let answer = self.call(&coordinator, &request)?;
-        let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
+        let response = self.call(&coordinator, &request)?;
+        let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
         check("OffsetCommit", group, codes.find(|code| *code != 0).unwrap_or(0))
     }
 
     /// Measures the round-trip time to each broker. Blocks.
-    pub(super) fn measure_round_trips(&self) {
-        let brokers = lock(&self.cache).by_id.clone();
-        lock(&self.round_trips).retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
+    pub(crate) fn measure_round_trips(&self) {
+        let brokers = self.cache.lock().by_id.clone();
+        self.round_trips.lock().retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
         for (id, address) in brokers {
             let mut connection =
                 match self.take_idle(Some(&address)).map_or_else(|| self.open(&address, SHORT_TIMEOUT), Ok) {
                     Ok(connection) => connection,
                     Err(_) => {
-                        lock(&self.round_trips).remove(&id.to_string());
+                        self.round_trips.lock().remove(&id.to_string());
                         continue;
                     }
                 };
             let begin = Instant::now();
             if connection.call_while(&ping_request(), &mut || begin.elapsed() < SHORT_TIMEOUT).is_ok() {
-                lock(&self.round_trips).insert(id.to_string(), begin.elapsed());
-                lock(&self.idle).push_back((Instant::now(), connection));
+                self.round_trips.lock().insert(id.to_string(), begin.elapsed());
+                self.idle.lock().push_back((Instant::now(), connection));
             } else {
-                lock(&self.round_trips).remove(&id.to_string());
-                lock(&self.cache).failed.insert(address, begin);
+                self.round_trips.lock().remove(&id.to_string());
+                self.cache.lock().failed.insert(address, begin);
             }
         }
     }
 
     /// The last measured round-trip times, by broker id.
-    pub(super) fn round_trips(&self) -> BTreeMap<String, Duration> {
-        lock(&self.round_trips).clone()
+    pub(crate) fn round_trips(&self) -> BTreeMap<String, Duration> {
+        self.round_trips.lock().clone()
     }
 }
 
@@ -391,37 +389,37 @@ fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-pub(super) fn topic_metadata<'a>(answer: &'a MetadataResponse, topic: &str) -> Option<&'a MetadataResponseTopic> {
-    answer.topics.iter().find(|found| found.name.as_ref().is_some_and(|name| &**name == topic))
+pub(crate) fn topic_metadata<'a>(response: &'a MetadataResponse, topic: &str) -> Option<&'a MetadataResponseTopic> {
+    response.topics.iter().find(|found| found.name.as_ref().is_some_and(|name| &**name == topic))
 }
 
-pub(super) fn list_offsets_request(topics: &[&str], partition: i32, edge: OffsetSpec) -> ListOffsetsRequest {
+pub(crate) fn list_offsets_request(topics: &[&str], partition: i32, spec: OffsetSpec) -> ListOffsetsRequest {
     const EARLIEST: i64 = -2;
     const LATEST: i64 = -1;
-    let timestamp = match edge {
+    let timestamp = match spec {
         OffsetSpec::Start => EARLIEST,
         OffsetSpec::Stable | OffsetSpec::End => LATEST,
         OffsetSpec::Since(time_ms) => time_ms.max(0),
     };
-    let place = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
-    let asked =
-        |topic: &&str| ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![place.clone()]);
+    let entry = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
+    let requested =
+        |topic: &&str| ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![entry.clone()]);
     ListOffsetsRequest::default()
         .with_replica_id((-1).into())
-        .with_isolation_level(if edge == OffsetSpec::Stable { READ_COMMITTED } else { READ_UNCOMMITTED })
-        .with_topics(topics.iter().map(asked).collect())
+        .with_isolation_level(if spec == OffsetSpec::Stable { READ_COMMITTED } else { READ_UNCOMMITTED })
+        .with_topics(topics.iter().map(requested).collect())
 }
 
-pub(super) fn offsets_by_topic(
-    answer: <ListOffsetsRequest as kafka_protocol::protocol::Request>::Response,
+pub(crate) fn offsets_by_topic(
+    response: <ListOffsetsRequest as kafka_protocol::protocol::Request>::Response,
     partition: i32,
 ) -> Result<BTreeMap<String, i64>, RequestError> {
-    let mut edges = BTreeMap::new();
-    for topic in answer.topics {
+    let mut offsets = BTreeMap::new();
+    for topic in response.topics {
         for found in topic.partitions.iter().filter(|found| found.partition_index == partition) {
             check("ListOffsets", &topic.name, found.error_code)?;
-            edges.insert(topic.name.to_string(), found.offset);
+            offsets.insert(topic.name.to_string(), found.offset);
         }
     }
-    Ok(edges)
+    Ok(offsets)
 }

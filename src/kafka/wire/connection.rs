@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange};
 
-use crate::access::Settings;
-use crate::cut;
+use super::cut;
+use super::stream::Stream;
+use super::versions::SupportedRequest;
+use crate::auth::access::Settings;
 use crate::error::{RequestError, check};
-use crate::setting::text;
-use crate::stream::Stream;
-use crate::versions::SupportedRequest;
+use crate::properties::text;
 
 /// Larger than any valid response, and smaller than ASCII text or a TLS alert misread as a length prefix.
 const FRAME_BYTES_MAX: usize = 256 << 20;
@@ -27,10 +27,10 @@ const HEADER_BYTES: usize = 64;
 /// Larger request and response buffers are not reused.
 const REUSED_BUFFER_BYTES_MAX: usize = 4 << 20;
 /// How often a caller that waits for a response checks whether to give up.
-pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Requests can be pipelined: responses arrive in request order.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     address: String,
     stream: Stream,
     client_id: StrBytes,
@@ -38,7 +38,7 @@ pub(super) struct Connection {
     /// The correlation id of the last response, and the versions of the requests in flight.
     last_correlation_id: i32,
     in_flight: VecDeque<i16>,
-    patience: Duration,
+    timeout: Duration,
     throttled_until: Option<Instant>,
     settings: Settings,
     /// When to re-authenticate (KIP-368).
@@ -52,7 +52,7 @@ pub(super) struct Connection {
     last: Bytes,
 }
 
-pub(super) enum ReadOutcome<T> {
+pub(crate) enum ReadOutcome<T> {
     Response(T),
     Partial,
     /// No bytes arrived within [`READ_TIMEOUT`].
@@ -61,11 +61,11 @@ pub(super) enum ReadOutcome<T> {
 
 impl Connection {
     /// Connects and authenticates in the time `within`. `timeout` applies to later responses.
-    pub(super) fn open(
+    pub(crate) fn open(
         address: &str,
         settings: &Settings,
         within: Duration,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, RequestError> {
         let stream = Stream::connect(address, settings, within)?;
         let client_id = text(&settings.properties, "client.id").unwrap_or("hotspare").to_owned();
@@ -76,7 +76,7 @@ impl Connection {
             versions: BTreeMap::new(),
             last_correlation_id: 0,
             in_flight: VecDeque::new(),
-            patience: within,
+            timeout: within,
             throttled_until: None,
             settings: settings.clone(),
             login_until: None,
@@ -88,26 +88,26 @@ impl Connection {
         };
         connection.fetch_api_versions().map_err(|error| settings.explain_first_response_error(address, error))?;
         connection.log_in()?;
-        connection.stream.set_timeouts(READ_TIMEOUT, patience).map_err(|error| connection.io_error(error))?;
-        connection.patience = patience;
+        connection.stream.set_timeouts(READ_TIMEOUT, timeout).map_err(|error| connection.io_error(error))?;
+        connection.timeout = timeout;
         Ok(connection)
     }
 
-    pub(super) fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    pub(super) fn throttled_until(&self) -> Option<Instant> {
+    pub(crate) fn throttled_until(&self) -> Option<Instant> {
         self.throttled_until.filter(|until| *until > Instant::now())
     }
 
     fn fetch_api_versions(&mut self) -> Result<(), RequestError> {
-        let answer: ApiVersionsResponse = self.call_version(0, &ApiVersionsRequest::default())?;
-        check("ApiVersions", &self.address, answer.error_code)?;
+        let response: ApiVersionsResponse = self.call_version(0, &ApiVersionsRequest::default())?;
+        check("ApiVersions", &self.address, response.error_code)?;
         let known = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, VersionRange { min: api.min_version, max: api.max_version })
         };
-        self.versions = answer.api_keys.iter().map(known).collect();
+        self.versions = response.api_keys.iter().map(known).collect();
         Ok(())
     }
 
@@ -115,43 +115,44 @@ impl Connection {
         let Some(mut login) = self.settings.login()? else { return Ok(()) };
         let wanted = login.mechanism().to_owned();
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_string(wanted.clone()));
-        let answer = self.call_version(1, &request)?;
-        let offered: Vec<_> = answer.mechanisms.iter().map(|mechanism| &**mechanism).collect();
-        self.settings.check_mechanism(&self.address, &wanted, answer.error_code, &offered)?;
-        let (mut said, begin) = (None, Instant::now());
-        while let Some(message) =
-            login.step(said.as_deref()).map_err(|error| self.settings.login_error(&self.address, &error.to_string()))?
+        let response = self.call_version(1, &request)?;
+        let offered: Vec<_> = response.mechanisms.iter().map(|mechanism| &**mechanism).collect();
+        self.settings.check_mechanism(&self.address, &wanted, response.error_code, &offered)?;
+        let (mut challenge, begin) = (None, Instant::now());
+        while let Some(message) = login
+            .step(challenge.as_deref())
+            .map_err(|error| self.settings.login_error(&self.address, &error.to_string()))?
         {
-            let answer = self.call_version(1, &SaslAuthenticateRequest::default().with_auth_bytes(message.into()))?;
-            if answer.error_code != 0 {
-                let text = login.refusal().or(answer.error_message.as_deref()).unwrap_or_default();
+            let response = self.call_version(1, &SaslAuthenticateRequest::default().with_auth_bytes(message.into()))?;
+            if response.error_code != 0 {
+                let text = login.refusal().or(response.error_message.as_deref()).unwrap_or_default();
                 return Err(self.settings.login_error(&self.address, text));
             }
-            if let Ok(lifetime @ 1..) = u64::try_from(answer.session_lifetime_ms) {
+            if let Ok(lifetime @ 1..) = u64::try_from(response.session_lifetime_ms) {
                 // Re-authenticate at 80 % of the session lifetime, so that a slow request still completes.
                 self.login_until = Some(begin + Duration::from_millis(lifetime) * 8 / 10);
             }
-            said = Some(answer.auth_bytes);
+            challenge = Some(response.auth_bytes);
         }
         Ok(())
     }
 
     /// Sends a request and waits for the response while `keep_waiting` returns true.
-    pub(super) fn call_while<R: SupportedRequest>(
+    pub(crate) fn call_while<R: SupportedRequest>(
         &mut self,
         request: &R,
-        still: &mut dyn FnMut() -> bool,
+        keep_waiting: &mut dyn FnMut() -> bool,
     ) -> Result<R::Response, RequestError> {
         self.send(request)?;
-        self.receive_while::<R>(still)
+        self.receive_while::<R>(keep_waiting)
     }
 
     fn call_version<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, RequestError> {
         self.send_version(version, request)?;
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.timeout;
         loop {
             match self.receive_any::<R>()? {
-                ReadOutcome::Response(answer) => return Ok(answer),
+                ReadOutcome::Response(response) => return Ok(response),
                 ReadOutcome::Partial | ReadOutcome::TimedOut if Instant::now() < until => {}
                 _ => return Err(RequestError::TimedOut(self.address.clone())),
             }
@@ -159,12 +160,12 @@ impl Connection {
     }
 
     /// Sends a request in the newest version that both sides support.
-    pub(super) fn send<R: SupportedRequest>(&mut self, request: &R) -> Result<(), RequestError> {
+    pub(crate) fn send<R: SupportedRequest>(&mut self, request: &R) -> Result<(), RequestError> {
         self.send_up_to(i16::MAX, request)
     }
 
     /// Caps the request version, for callers that lack a field that newer versions require.
-    pub(super) fn send_up_to<R: SupportedRequest>(&mut self, newest: i16, request: &R) -> Result<(), RequestError> {
+    pub(crate) fn send_up_to<R: SupportedRequest>(&mut self, newest: i16, request: &R) -> Result<(), RequestError> {
         if let Some(until) = self.throttled_until.take() {
             std::thread::sleep(until.saturating_duration_since(Instant::now()));
         }
@@ -176,17 +177,18 @@ impl Connection {
     }
 
     /// The newest version of a request that both sides support.
-    pub(super) fn version<R: SupportedRequest>(&self) -> Result<i16, RequestError> {
+    pub(crate) fn version<R: SupportedRequest>(&self) -> Result<i16, RequestError> {
         R::version(&self.address, self.versions.get(&R::KEY))
     }
 
     fn send_version<R: Request>(&mut self, version: i16, request: &R) -> Result<(), RequestError> {
         let api = ApiKey::try_from(R::KEY).map_err(|()| self.protocol_error(format!("unknown api key {}", R::KEY)))?;
-        let number = self.last_correlation_id.wrapping_add(i32::try_from(self.in_flight.len() + 1).unwrap_or(i32::MAX));
+        let correlation_id =
+            self.last_correlation_id.wrapping_add(i32::try_from(self.in_flight.len() + 1).unwrap_or(i32::MAX));
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(number)
+            .with_correlation_id(correlation_id)
             .with_client_id(Some(self.client_id.clone()));
         let mut frame = std::mem::take(&mut self.send_buffer);
         frame.clear();
@@ -217,16 +219,16 @@ impl Connection {
     }
 
     /// Waits for the response to the oldest request in flight while `keep_waiting` returns true.
-    pub(super) fn receive_while<R: SupportedRequest>(
+    pub(crate) fn receive_while<R: SupportedRequest>(
         &mut self,
-        still: &mut dyn FnMut() -> bool,
+        keep_waiting: &mut dyn FnMut() -> bool,
     ) -> Result<R::Response, RequestError> {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.timeout;
         loop {
             match self.poll_response::<R>()? {
-                ReadOutcome::Response(answer) => return Ok(answer),
+                ReadOutcome::Response(response) => return Ok(response),
                 ReadOutcome::Partial => {}
-                ReadOutcome::TimedOut if Instant::now() >= until || !still() => {
+                ReadOutcome::TimedOut if Instant::now() >= until || !keep_waiting() => {
                     return Err(RequestError::TimedOut(self.address.clone()));
                 }
                 ReadOutcome::TimedOut => {}
@@ -235,15 +237,15 @@ impl Connection {
     }
 
     /// Reads the available bytes of the next response. Blocks only if no bytes are available.
-    pub(super) fn poll_response<R: SupportedRequest>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
-        let piece = self.receive_any::<R>()?;
-        if let ReadOutcome::Response(answer) = &piece
-            && let Ok(pause @ 1..) = u64::try_from(R::throttle_ms(answer))
+    pub(crate) fn poll_response<R: SupportedRequest>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
+        let outcome = self.receive_any::<R>()?;
+        if let ReadOutcome::Response(response) = &outcome
+            && let Ok(pause @ 1..) = u64::try_from(R::throttle_ms(response))
         {
             self.throttled_until = Some(Instant::now() + Duration::from_millis(pause));
             self.settings.record_throttle(&self.address, Duration::from_millis(pause));
         }
-        Ok(piece)
+        Ok(outcome)
     }
 
     fn receive_any<R: Request>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
@@ -274,28 +276,27 @@ impl Connection {
             if self.received_bytes == LENGTH_BYTES {
                 let length = u32::from_be_bytes(self.receive_buffer[..].try_into().unwrap_or_default()) as usize;
                 if length == 0 || length > FRAME_BYTES_MAX {
-                    return Err(self.protocol_error(format!("an answer of {length} bytes")));
+                    return Err(self.protocol_error(format!("a length of {length} bytes")));
                 }
                 self.receive_buffer.resize(LENGTH_BYTES + length, 0);
                 continue;
             }
-            let answer = std::mem::take(&mut self.receive_buffer).freeze();
-            if answer.len() <= REUSED_BUFFER_BYTES_MAX {
-                self.last = answer.clone();
+            let response = std::mem::take(&mut self.receive_buffer).freeze();
+            if response.len() <= REUSED_BUFFER_BYTES_MAX {
+                self.last = response.clone();
             }
-            return self.decode_response::<R>(answer.slice(LENGTH_BYTES..)).map(ReadOutcome::Response);
+            return self.decode_response::<R>(response.slice(LENGTH_BYTES..)).map(ReadOutcome::Response);
         }
     }
 
-    fn decode_response<R: Request>(&mut self, mut answer: Bytes) -> Result<R::Response, RequestError> {
-        let version =
-            self.in_flight.pop_front().ok_or_else(|| self.protocol_error("an answer that nobody asked for"))?;
-        let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version));
+    fn decode_response<R: Request>(&mut self, mut response: Bytes) -> Result<R::Response, RequestError> {
+        let version = self.in_flight.pop_front().ok_or_else(|| self.protocol_error("no request is in flight"))?;
+        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version));
         self.last_correlation_id = self.last_correlation_id.wrapping_add(1);
         if header.map_err(|error| self.protocol_error(error))?.correlation_id != self.last_correlation_id {
-            return Err(self.protocol_error("an answer to another request"));
+            return Err(self.protocol_error("the correlation id does not match"));
         }
-        R::Response::decode(&mut answer, version).map_err(|error| self.protocol_error(error))
+        R::Response::decode(&mut response, version).map_err(|error| self.protocol_error(error))
     }
 
     fn closed_error(&self, source: io::Error) -> RequestError {

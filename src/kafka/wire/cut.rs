@@ -12,32 +12,32 @@ static IS_CUT: AtomicBool = AtomicBool::new(false);
 static UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Blocks all Kafka traffic for this long. A zero duration ends the current cut.
-pub fn cut(lasts: Duration) {
-    *UNTIL.lock() = Some(Instant::now() + lasts);
+pub fn cut(duration: Duration) {
+    *UNTIL.lock() = Some(Instant::now() + duration);
     IS_CUT.store(true, Ordering::Release);
 }
 
 /// Costs one atomic load while no drill is running.
-pub(super) fn is_cut() -> bool {
+pub(crate) fn is_cut() -> bool {
     if !IS_CUT.load(Ordering::Acquire) {
         return false;
     }
     let until = *UNTIL.lock();
-    let lasts = until.is_some_and(|until| until > Instant::now());
-    IS_CUT.store(lasts, Ordering::Release);
-    lasts
+    let is_cut = until.is_some_and(|until| until > Instant::now());
+    IS_CUT.store(is_cut, Ordering::Release);
+    is_cut
 }
 
 /// Waits up to `max` for the cut to end, and fails if it does not.
-pub(super) fn wait(most: Duration) -> io::Result<()> {
+pub(crate) fn wait(max: Duration) -> io::Result<()> {
     let begin = Instant::now();
     loop {
         if !is_cut() {
             return Ok(());
         }
-        if begin.elapsed() >= most {
+        if begin.elapsed() >= max {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        std::thread::sleep(POLL_INTERVAL.min(most));
+        std::thread::sleep(POLL_INTERVAL.min(max));
     }
 }

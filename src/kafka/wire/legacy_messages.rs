@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use hotspare_types::bytes::{Reader, write_signed};
 
-use crate::records::{COMPRESSION, LOG_APPEND_TIME};
+use super::batch_builder::{COMPRESSION, LOG_APPEND_TIME};
 
 /// The position of the first byte that the checksum covers.
-pub(super) const CHECKED_AT: usize = 16;
+pub(crate) const CHECKED_AT: usize = 16;
 
 struct Message<'a> {
     offset: i64,
@@ -49,19 +49,20 @@ impl<'a> Message<'a> {
 
 /// Returns the records of a message, with absolute offsets and timestamps, and their count. A compressed message wraps
 /// several messages.
-pub(super) fn records(
+pub(crate) fn records(
     message: &[u8],
-    unpack: impl Fn(i16, Bytes) -> anyhow::Result<Bytes>,
+    decompress: impl Fn(i16, Bytes) -> anyhow::Result<Bytes>,
 ) -> anyhow::Result<(Bytes, usize)> {
-    let cut_off = || anyhow::anyhow!("it is shorter than it says");
+    let cut_off = || anyhow::anyhow!("the message is truncated");
     let outer = Message::read(&mut Reader::new(message)).ok_or_else(cut_off)?;
     let mut records = Vec::new();
     if outer.attributes & COMPRESSION == 0 {
         outer.write(&mut records);
         return Ok((records.into(), 1));
     }
-    let unpacked = unpack(outer.attributes & COMPRESSION, Bytes::copy_from_slice(outer.value.unwrap_or_default()))?;
-    let (mut rest, mut inner) = (Reader::new(&unpacked), Vec::new());
+    let decompressed =
+        decompress(outer.attributes & COMPRESSION, Bytes::copy_from_slice(outer.value.unwrap_or_default()))?;
+    let (mut rest, mut inner) = (Reader::new(&decompressed), Vec::new());
     while !rest.is_at_end() {
         inner.push(Message::read(&mut rest).ok_or_else(cut_off)?);
     }
@@ -79,7 +80,7 @@ pub(super) fn records(
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::io::Write as _;
 
     /// Encodes a legacy message.

@@ -9,26 +9,26 @@ use std::time::{Duration, Instant};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
-use crate::access::Settings;
-use crate::cut;
+use super::cut;
+use crate::auth::access::Settings;
 use crate::error::RequestError;
 
 /// Without a buffer, rustls reads only 4 KiB for each system call.
 const BUFFER_BYTES: usize = 256 << 10;
 
-pub(super) enum Stream {
+pub(crate) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream>),
 }
 
-pub(super) struct TlsStream {
+pub(crate) struct TlsStream {
     session: ClientConnection,
     socket: BufReader<TcpStream>,
 }
 
 impl Stream {
     /// Connects to `host:port` and completes the TLS handshake, if any.
-    pub(super) fn connect(address: &str, settings: &Settings, within: Duration) -> Result<Self, RequestError> {
+    pub(crate) fn connect(address: &str, settings: &Settings, within: Duration) -> Result<Self, RequestError> {
         let until = Instant::now() + within;
         let socket = cut::wait(within)
             .and_then(|()| connect(address, settings, until))
@@ -41,7 +41,7 @@ impl Stream {
         }
     }
 
-    pub(super) fn set_timeouts(&self, reading: Duration, writing: Duration) -> io::Result<()> {
+    pub(crate) fn set_timeouts(&self, reading: Duration, writing: Duration) -> io::Result<()> {
         self.socket().set_read_timeout(Some(reading))?;
         self.socket().set_write_timeout(Some(writing))
     }
@@ -53,7 +53,7 @@ impl Stream {
         }
     }
 
-    pub(super) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.write_all(bytes),
             Self::Tls(tls) => tls.write_all(bytes),
@@ -61,7 +61,7 @@ impl Stream {
     }
 
     /// Reads the available bytes, and blocks only if `may_wait` is set. `None` means that no bytes are available yet.
-    pub(super) fn read(&mut self, into: &mut [u8], may_wait: bool) -> io::Result<Option<usize>> {
+    pub(crate) fn read(&mut self, into: &mut [u8], may_wait: bool) -> io::Result<Option<usize>> {
         let read = match self {
             Self::Plain(_) if !may_wait => return Ok(None),
             Self::Plain(socket) => socket.read(into).map(Some),

@@ -10,12 +10,12 @@ use kafka_protocol::protocol::{Request, VersionRange};
 
 use crate::error::RequestError;
 
-pub(super) trait SupportedRequest: Request {
+pub(crate) trait SupportedRequest: Request {
     const NAME: &'static str;
     /// From the oldest version with the required fields to the newest version with the same semantics.
     const RANGE: VersionRange;
 
-    fn throttle_ms(answer: &Self::Response) -> i32;
+    fn throttle_ms(response: &Self::Response) -> i32;
 
     /// The newest version that both sides support.
     fn version(address: &str, theirs: Option<&VersionRange>) -> Result<i16, RequestError> {
@@ -31,20 +31,20 @@ pub(super) trait SupportedRequest: Request {
     }
 }
 
-macro_rules! spoken {
+macro_rules! supported {
     ($($request:ident $name:literal $min:literal..$max:literal;)*) => {
         $(impl SupportedRequest for $request {
             const NAME: &'static str = $name;
             const RANGE: VersionRange = VersionRange { min: $min, max: $max };
 
-            fn throttle_ms(answer: &Self::Response) -> i32 {
-                answer.throttle_time_ms
+            fn throttle_ms(response: &Self::Response) -> i32 {
+                response.throttle_time_ms
             }
         })*
     };
 }
 
-spoken! {
+supported! {
     // v4 adds `read_committed`, v11 the preferred read replica, and v13 topic ids.
     FetchRequest "Fetch" 4..13;
     // v3 adds transactions. From v12, the broker adds partitions to a transaction implicitly.

@@ -63,9 +63,9 @@ impl Dice {
     }
 
     /// A duration in `min..max`.
-    pub fn time(&mut self, least: Duration, most: Duration) -> Duration {
-        let range_ms = u64::try_from(most.saturating_sub(least).as_millis()).unwrap_or(u64::MAX);
-        least + Duration::from_millis(self.below(range_ms))
+    pub fn time(&mut self, min: Duration, max: Duration) -> Duration {
+        let range_ms = u64::try_from(max.saturating_sub(min).as_millis()).unwrap_or(u64::MAX);
+        min + Duration::from_millis(self.below(range_ms))
     }
 
     /// Panics if `items` is empty.

@@ -66,23 +66,23 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> E
     }));
     // std seeds the hash maps of a thread on first use. The scenario needs a fresh thread, so that this seed comes from
     // the simulation.
-    let course = std::thread::scope(|scope| {
+    let result = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
         thread.spawn_scoped(scope, || scenario(seed)).map(|thread| thread.join())
     });
-    let mut course = match course {
-        Ok(Ok(course)) => course,
+    let mut result = match result {
+        Ok(Ok(result)) => result,
         // The panic hook has already recorded the failure.
         Ok(Err(_)) => SeedResult { trace: 0, failure: None },
         Err(error) => SeedResult { trace: 0, failure: Some(format!("no thread: {error}")) },
     };
     let panics = PANICS.lock();
     if !panics.is_empty() {
-        course.failure = Some(course.failure.into_iter().chain(panics.iter().cloned()).collect::<Vec<_>>().join("; "));
+        result.failure = Some(result.failure.into_iter().chain(panics.iter().cloned()).collect::<Vec<_>>().join("; "));
     }
-    let failure = course.failure.as_deref().unwrap_or_default();
-    say(&format!("{MARK}{:016x} {}", course.trace, failure.replace('\n', " | ")));
-    if course.failure.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    let failure = result.failure.as_deref().unwrap_or_default();
+    say(&format!("{MARK}{:016x} {}", result.trace, failure.replace('\n', " | ")));
+    if result.failure.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 /// Runs one seed in a child process. `bug` overrides the planted bug of the arguments.
@@ -188,14 +188,14 @@ pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
 }
 
 fn check_seed(seed: u64, arguments: &Arguments, twice: bool) -> Option<String> {
-    let course = run_in_child(seed, arguments, None);
+    let result = run_in_child(seed, arguments, None);
     if twice {
         let again = run_in_child(seed, arguments, None);
-        if again != course {
-            return Some(format!("runs differently the second time: {course:?}, then {again:?}"));
+        if again != result {
+            return Some(format!("runs differently the second time: {result:?}, then {again:?}"));
         }
     }
-    course.failure
+    result.failure
 }
 
 #[expect(clippy::print_stdout, reason = "this is a program's output")]

@@ -10,9 +10,9 @@ use hotspare_system::tls::provider;
 use serde_json::Value;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::super::setting::{Properties, SettingError, required, text};
 use super::super::tls::authorities::{HTTPS, authorities};
-use super::{Claims, DEFAULT_LIFETIME_MS, Token, URL, extensions, is_token, now_ms};
+use super::{Claims, DEFAULT_LIFETIME_MS, Token, URL, extensions, is_token, wall_clock_ms};
+use crate::properties::{Properties, SettingError, required, text};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a failure is cached, so that not every connection waits for a dead endpoint.
@@ -31,35 +31,38 @@ pub(super) struct CachedToken {
 pub(super) fn token(properties: &Properties) -> Result<Token, SettingError> {
     let mut relevant = properties.clone();
     relevant.retain(|name, _| name.starts_with("sasl.oauthbearer.") || name.starts_with("https."));
-    let mut known = CACHE.lock();
-    let before = known.iter().position(|known| known.properties == relevant).map(|at| known.swap_remove(at));
+    let mut cache = CACHE.lock();
+    let before = cache.iter().position(|cache| cache.properties == relevant).map(|at| cache.swap_remove(at));
     let (outcome, good_until) = match before {
         Some(before) if Instant::now() < before.refresh_at => (before.outcome, before.refresh_at),
         before => match request_token(properties) {
             Ok(token) => {
-                let life_ms = u64::try_from(token.expires_ms.saturating_sub(now_ms())).unwrap_or(0);
+                let life_ms = u64::try_from(token.expires_ms.saturating_sub(wall_clock_ms())).unwrap_or(0);
                 (Ok(token), Instant::now() + Duration::from_millis(life_ms / 5 * 4))
             }
             Err(error) => {
-                let old = before.and_then(|before| before.outcome.ok()).filter(|token| token.expires_ms > now_ms());
+                let old =
+                    before.and_then(|before| before.outcome.ok()).filter(|token| token.expires_ms > wall_clock_ms());
                 (old.ok_or(error), Instant::now() + FAILURE_BACKOFF)
             }
         },
     };
-    known.push(CachedToken { properties: relevant, outcome: outcome.clone(), refresh_at: good_until });
+    cache.push(CachedToken { properties: relevant, outcome: outcome.clone(), refresh_at: good_until });
     outcome
 }
 
 fn request_token(properties: &Properties) -> Result<Token, SettingError> {
     const NEEDED_BY: &str = "sasl.oauthbearer.method=oidc";
-    for (name, spoken) in [
+    for (name, supported) in [
         ("sasl.oauthbearer.grant.type", "client_credentials"),
         ("sasl.oauthbearer.metadata.authentication.type", "none"),
     ] {
-        if let Some(other) = text(properties, name).filter(|value| *value != spoken) {
+        if let Some(other) = text(properties, name).filter(|value| *value != supported) {
             let repair =
                 "remove it; or have another program write tokens to a file, and name that in token.endpoint.url";
-            return Err(SettingError::new(name, format!("hotspare speaks only {spoken}"), repair).with_value(other));
+            return Err(
+                SettingError::new(name, format!("hotspare supports only {supported}"), repair).with_value(other)
+            );
         }
     }
     let url = required(properties, URL, NEEDED_BY)?;
@@ -68,35 +71,38 @@ fn request_token(properties: &Properties) -> Result<Token, SettingError> {
         credential(properties, "sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret")?;
     // The user info and the query of the URL may hold secrets.
     let shown = url.split('?').next().filter(|url| !url.contains('@')).unwrap_or("<url>");
-    let wrong = |why: String, repair: &str| SettingError::new(URL, why, repair).with_value(shown);
+    let invalid = |why: String, repair: &str| SettingError::new(URL, why, repair).with_value(shown);
 
     let form = [("grant_type", "client_credentials")].into_iter();
     let form = form.chain(text(properties, "sasl.oauthbearer.scope").map(|scope| ("scope", scope)));
     let unreachable = |error: ureq::Error| {
         let repair =
             "check the URL and that this machine reaches it; https.ca.location names the authority of its certificate";
-        wrong(format!("no token came: {error}"), repair)
+        invalid(format!("the token request failed: {error}"), repair)
     };
-    let mut answer = agent(properties, url)?
+    let mut response = agent(properties, url)?
         .post(url)
         .header("authorization", format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))))
         .header("accept", "application/json")
         .send_form(form)
         .map_err(unreachable)?;
-    let body = answer.body_mut().read_to_string().map_err(unreachable)?;
+    let body = response.body_mut().read_to_string().map_err(unreachable)?;
     let body: Value = serde_json::from_str(&body).unwrap_or_default();
-    let Some(value) = body["access_token"].as_str().filter(|value| answer.status().is_success() && is_token(value))
+    let Some(value) = body["access_token"].as_str().filter(|value| response.status().is_success() && is_token(value))
     else {
-        let said = [&body["error"], &body["error_description"]].into_iter().filter_map(Value::as_str);
-        let said = said.fold(String::new(), |all, part| format!("{all}: {part}"));
-        let repair = "check the URL, client.id, client.secret and scope with who runs that server";
-        return Err(wrong(format!("it gives no token, but status {}{said}", answer.status().as_u16()), repair));
+        let reason = [&body["error"], &body["error_description"]].into_iter().filter_map(Value::as_str);
+        let reason = reason.fold(String::new(), |all, part| format!("{all}: {part}"));
+        let repair = "check the URL, client.id, client.secret and scope with the administrator of the token endpoint";
+        return Err(invalid(
+            format!("the endpoint returned no token, but status {}{reason}", response.status().as_u16()),
+            repair,
+        ));
     };
     let claims = Claims::of(value);
     let life_ms = body["expires_in"].as_i64().map_or(DEFAULT_LIFETIME_MS, |seconds| seconds.saturating_mul(1000));
     Ok(Token {
         value: value.to_owned(),
-        expires_ms: claims.expires_ms.unwrap_or_else(|| now_ms().saturating_add(life_ms)),
+        expires_ms: claims.expires_ms.unwrap_or_else(|| wall_clock_ms().saturating_add(life_ms)),
         principal: claims.subject.unwrap_or_else(|| id.to_owned()),
         extensions: extensions(properties)?,
     })

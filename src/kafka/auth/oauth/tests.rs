@@ -17,19 +17,19 @@ fn jwt(claims: &Value) -> String {
 }
 
 /// Starts a token endpoint that sends these responses in order. Returns its URL and the requests it receives.
-fn endpoint(answers: Vec<(&'static str, String)>) -> (String, Receiver<String>) {
+fn endpoint(responses: Vec<(&'static str, String)>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/token?key=hunter2", listener.local_addr().unwrap());
-    let (asked, requests) = channel();
+    let (requested, requests) = channel();
     thread::spawn(move || {
-        for (status, body) in answers {
+        for (status, body) in responses {
             let (mut connection, _) = listener.accept().unwrap();
             let (mut request, mut buffer) = (String::new(), [0; 4096]);
             while !request.contains("grant_type=") {
                 let length = connection.read(&mut buffer).unwrap();
                 request.push_str(std::str::from_utf8(&buffer[..length]).unwrap());
             }
-            asked.send(request).unwrap();
+            requested.send(request).unwrap();
             let length = body.len();
             write!(connection, "HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}")
                 .unwrap();
@@ -90,14 +90,17 @@ fn a_server_that_refuses_or_is_silent_is_named_without_secrets() {
     let refusal = json!({ "error": "invalid_client", "error_description": "no such client" }).to_string();
     let (url, _requests) = endpoint(vec![("401 Unauthorized", refusal)]);
     let text = token(&oidc(&url)).unwrap_err().to_string();
-    assert!(text.contains("it gives no token, but status 401: invalid_client: no such client. Repair: "), "{text}");
+    assert!(
+        text.contains("the endpoint returned no token, but status 401: invalid_client: no such client. Repair: "),
+        "{text}"
+    );
     assert!(text.contains("/token\"") && !text.contains("hunter2"), "{text}");
 
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url_of_silent = format!("http://{}/", silent.local_addr().unwrap());
     thread::spawn(move || silent.incoming().for_each(drop));
     let text = token(&oidc(&url_of_silent)).unwrap_err().to_string();
-    assert!(text.contains("no token came: ") && text.contains(". Repair: check the URL"), "{text}");
+    assert!(text.contains("the token request failed: ") && text.contains(". Repair: check the URL"), "{text}");
 
     let mut properties = oidc(&url);
     properties.remove("sasl.oauthbearer.client.secret");
@@ -133,9 +136,9 @@ fn an_unsecured_token_says_what_its_configuration_says() {
     assert_eq!(claims, json!({ "azp": "fubar", "roles": ["role1", "role2"], "iat": 1, "exp": 61 }));
     for (config, why) in [
         ("scope=a", "it has no principal"),
-        ("principal=", "a part of it is no name=value"),
-        ("principal=a b=c", "a name in it is unknown"),
-        ("principal=a lifeSeconds=x", "lifeSeconds is no whole number"),
+        ("principal=", "each entry must have the form name=value"),
+        ("principal=a b=c", "the value has an unknown key"),
+        ("principal=a lifeSeconds=x", "lifeSeconds must be an integer"),
         ("principal=a extension_auth=x", "an extension is no name=value"),
     ] {
         assert!(unsecured::token(config, 0).unwrap_err().to_string().contains(why));

@@ -75,18 +75,18 @@ impl Hash {
 impl KeyInput {
     fn keys(self) -> Keys {
         // Hold the lock during derivation, so that concurrent connections derive the keys only once.
-        let mut known = KEYS.lock();
-        if let Some(keys) = known.get(&self) {
+        let mut cache = KEYS.lock();
+        if let Some(keys) = cache.get(&self) {
             return keys.clone();
         }
         let mut salted = vec![0; self.hash.hmac().digest_algorithm().output_len()];
         pbkdf2::derive(self.hash.pbkdf2(), self.rounds, &self.salt, self.password.as_bytes(), &mut salted);
         let keys =
             Keys { client: self.hash.sign(&salted, b"Client Key"), server: self.hash.sign(&salted, b"Server Key") };
-        if known.len() >= CACHED_KEYS_MAX {
-            known.clear();
+        if cache.len() >= CACHED_KEYS_MAX {
+            cache.clear();
         }
-        known.insert(self, keys.clone());
+        cache.insert(self, keys.clone());
         keys
     }
 }
@@ -98,13 +98,13 @@ pub(super) fn nonce() -> String {
 impl Scram {
     pub(super) fn new(hash: Hash, user: &str, password: &str, nonce: String) -> Self {
         let user = user.replace('=', "=3D").replace(',', "=2C");
-        let said = format!("n={user},r={nonce}");
-        Self { hash, password: password.to_owned(), nonce, auth_message: said, stage: Stage::Start }
+        let auth_message = format!("n={user},r={nonce}");
+        Self { hash, password: password.to_owned(), nonce, auth_message, stage: Stage::Start }
     }
 
     pub(super) fn step(&mut self, challenge: Option<&[u8]>) -> Result<Option<Vec<u8>>, LoginError> {
         let challenge = std::str::from_utf8(challenge.unwrap_or_default());
-        let challenge = challenge.map_err(|_| LoginError::InvalidResponse("it is no text"))?;
+        let challenge = challenge.map_err(|_| LoginError::InvalidResponse("the message is not UTF-8"))?;
         match &self.stage {
             Stage::Start => {
                 self.stage = Stage::Salt;
@@ -134,12 +134,12 @@ impl Scram {
         }
         let nonce =
             field(challenge, "r=").filter(|nonce| nonce.len() > self.nonce.len() && nonce.starts_with(&self.nonce));
-        let nonce = nonce.ok_or(LoginError::InvalidResponse("it answers another login"))?;
+        let nonce = nonce.ok_or(LoginError::InvalidResponse("the nonce does not match"))?;
         let salt = field(challenge, "s=").and_then(|salt| STANDARD.decode(salt).ok());
         let salt = salt.ok_or(LoginError::InvalidResponse("it has no salt"))?;
         let rounds = field(challenge, "i=").and_then(|rounds| rounds.parse().ok());
         let rounds = rounds.filter(|rounds: &NonZeroU32| rounds.get() <= ITERATIONS_MAX);
-        let rounds = rounds.ok_or(LoginError::InvalidResponse("it has no number of rounds that can be done"))?;
+        let rounds = rounds.ok_or(LoginError::InvalidResponse("the iteration count is missing or too large"))?;
         let keys = KeyInput { hash: self.hash, password: self.password.clone(), salt, rounds }.keys();
 
         // "biws" is the GS2 header "n,," in base64.

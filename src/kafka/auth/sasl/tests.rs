@@ -61,11 +61,11 @@ fn a_server_that_does_not_know_the_password_is_no_broker() {
     scram.step(Some(SALT.as_bytes())).unwrap();
     assert_eq!(scram.step(Some(b"e=invalid-proof")), Err(LoginError::Refused("invalid-proof".to_owned())));
     for (first, why) in [
-        ("r=rOprNGfwEbeRWgbNEkqO,s=AAAA,i=4096", "it answers another login"),
-        ("r=another,s=AAAA,i=4096", "it answers another login"),
+        ("r=rOprNGfwEbeRWgbNEkqO,s=AAAA,i=4096", "the nonce does not match"),
+        ("r=another,s=AAAA,i=4096", "the nonce does not match"),
         ("r=rOprNGfwEbeRWgbNEkqOx,i=4096", "it has no salt"),
-        ("r=rOprNGfwEbeRWgbNEkqOx,s=AAAA,i=0", "it has no number of rounds that can be done"),
-        ("r=rOprNGfwEbeRWgbNEkqOx,s=AAAA,i=4000000000", "it has no number of rounds that can be done"),
+        ("r=rOprNGfwEbeRWgbNEkqOx,s=AAAA,i=0", "the iteration count is missing or too large"),
+        ("r=rOprNGfwEbeRWgbNEkqOx,s=AAAA,i=4000000000", "the iteration count is missing or too large"),
     ] {
         assert_eq!(example().step(Some(first.as_bytes())), Err(LoginError::InvalidResponse(why)));
     }
@@ -94,8 +94,8 @@ fn scram_by_sha_512_agrees_with_another_implementation() {
     let proof = openssl::base64::decode_block(proof).unwrap();
     let key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
     assert_eq!(*hash(sha, &key).unwrap(), *stored);
-    let answer = openssl::base64::encode_block(&sign(&sign(&salted, b"Server Key"), signed.as_bytes()));
-    assert_eq!(login.step(Some(format!("v={answer}").as_bytes())), Ok(None));
+    let response = openssl::base64::encode_block(&sign(&sign(&salted, b"Server Key"), signed.as_bytes()));
+    assert_eq!(login.step(Some(format!("v={response}").as_bytes())), Ok(None));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn missing_sasl_properties_are_named() {
     for (properties, why) in [
         (
             of(&[]),
-            "\"sasl.mechanisms\" \"GSSAPI\": hotspare does not speak this mechanism. Repair: use PLAIN, SCRAM-SHA-256",
+            "\"sasl.mechanisms\" \"GSSAPI\": hotspare does not support this mechanism. Repair: use PLAIN, SCRAM-SHA-256",
         ),
         (of(&[("sasl.mechanism", "PLAIN")]), "\"sasl.username\": it is not set, but PLAIN needs it. Repair: set it in"),
         (of(&[("sasl.mechanism", "OAUTHBEARER")]), "OAUTHBEARER has no source of tokens. Repair: write oidc"),

@@ -7,24 +7,24 @@ use std::sync::LazyLock;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::super::setting::{Properties, SettingError, read_file, text, unreadable};
+use crate::properties::{Properties, SettingError, read_file, text, unreadable};
 
 /// The system trust store. Loading takes milliseconds, so it happens only once in a process.
 static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> =
     LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
 
 #[derive(Clone, Copy)]
-pub(in super::super) struct CaProperties {
+pub(crate) struct CaProperties {
     location: &'static str,
     pem: &'static str,
 }
 
 pub(super) const BROKERS: CaProperties = CaProperties { location: "ssl.ca.location", pem: "ssl.ca.pem" };
 /// For OAuth token endpoints.
-pub(in super::super) const HTTPS: CaProperties = CaProperties { location: "https.ca.location", pem: "https.ca.pem" };
+pub(crate) const HTTPS: CaProperties = CaProperties { location: "https.ca.location", pem: "https.ca.pem" };
 
 /// The configured CA certificates, or else those of the system.
-pub(in super::super) fn authorities(
+pub(crate) fn authorities(
     properties: &Properties,
     names: CaProperties,
 ) -> Result<Vec<CertificateDer<'static>>, SettingError> {
@@ -77,11 +77,7 @@ fn load_path(property: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
 /// All certificates of a text in PEM form, in their order.
 pub(super) fn certificates(property: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, SettingError> {
     CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| {
-        SettingError::new(
-            property,
-            format!("it is not in PEM form: {error}"),
-            "write the certificates anew, in PEM form",
-        )
+        SettingError::new(property, format!("it is not in PEM form: {error}"), "export the certificates in PEM format")
     })
 }
 

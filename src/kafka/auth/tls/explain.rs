@@ -5,7 +5,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 
 /// Returns the cause and the repair, or `None` if there is nothing to add to the rustls message.
-pub(in super::super) fn explain(error: &Error, host: &str) -> Option<String> {
+pub(crate) fn explain(error: &Error, host: &str) -> Option<String> {
     let (why, repair) = match error {
         Error::InvalidCertificate(error) => {
             let (why, repair) = certificate(error, host)?;
@@ -34,11 +34,11 @@ fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static
         ),
         CertificateError::ExpiredContext { not_after, .. } => (
             format!("has expired on {}", date(*not_after)),
-            "renew it; if the date is to come, set this machine's clock",
+            "renew the certificate; if that date is in the future, set this machine's clock",
         ),
         CertificateError::NotValidYetContext { not_before, .. } => (
             format!("is not valid yet, only from {}", date(*not_before)),
-            "set this machine's clock; if it is right, make the certificate anew",
+            "set this machine's clock; if it is right, reissue the certificate",
         ),
         CertificateError::NotValidForNameContext { presented, .. } => {
             let names: Vec<&str> = presented.iter().map(|name| plain(name)).collect();
@@ -52,11 +52,11 @@ fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static
         }
         CertificateError::Revoked => ("is revoked".to_owned(), "give the broker a new one"),
         CertificateError::UnknownRevocationStatus => (
-            "is of an authority whose list of revoked certificates is not at hand".to_owned(),
+            "was issued by a CA whose revocation list is missing".to_owned(),
             "put the list of that authority into the file of ssl.crl.location",
         ),
         CertificateError::ExpiredRevocationListContext { next_update, .. } => (
-            format!("cannot be checked: the list of revoked ones is only good until {}", date(*next_update)),
+            format!("cannot be checked: the revocation list expired on {}", date(*next_update)),
             "put a new list into the file of ssl.crl.location",
         ),
         _ => return None,
@@ -93,7 +93,7 @@ fn explain_alert(alert: AlertDescription, host: &str) -> Option<(String, &'stati
 
 fn date(time: UnixTime) -> String {
     let time = i64::try_from(time.as_secs()).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    time.map_or_else(|| "a day beyond all calendars".to_owned(), |time| time.to_string())
+    time.map_or_else(|| "an invalid date".to_owned(), |time| time.to_string())
 }
 
 /// webpki writes `DnsName("kafka.example")` and `IpAddress(10.0.0.1)`.

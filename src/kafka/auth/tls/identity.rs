@@ -7,8 +7,8 @@ use openssl::pkcs12::Pkcs12;
 use openssl::pkey::{PKey, Private};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::super::setting::{Properties, SettingError, read_file, text};
 use super::authorities::{certificates, no_certificate_error};
+use crate::properties::{Properties, SettingError, read_file, text};
 
 /// A certificate chain, leaf first, and its private key.
 pub(super) struct ClientIdentity {
@@ -77,16 +77,16 @@ impl<'a> Pem<'a> {
     }
 
     fn private_key(&self, password: Option<&str>) -> Result<PKey<Private>, SettingError> {
-        let mut asked = false;
+        let mut requested = false;
         // Without a callback, OpenSSL would prompt on the terminal.
         let key = PKey::private_key_from_pem_callback(&self.bytes, |buffer| {
-            asked = true;
+            requested = true;
             let password = password.unwrap_or_default().as_bytes();
             let length = password.len().min(buffer.len());
             buffer[..length].copy_from_slice(&password[..length]);
             Ok(length)
         });
-        key.map_err(|_| match (asked, password) {
+        key.map_err(|_| match (requested, password) {
             (true, None) => self.error("the key is encrypted", "set ssl.key.password"),
             (true, Some(_)) => self.error("ssl.key.password does not open the key", "set the password of this key"),
             (false, _) => self.error(
@@ -99,27 +99,27 @@ impl<'a> Pem<'a> {
 
 fn keystore(path: &str, password: Option<&str>) -> Result<ClientIdentity, SettingError> {
     const PROPERTY: &str = "ssl.keystore.location";
-    let wrong = |why: &str, repair: &str| SettingError::new(PROPERTY, why, repair).with_value(path);
+    let invalid = |why: &str, repair: &str| SettingError::new(PROPERTY, why, repair).with_value(path);
     let bytes = read_file(PROPERTY, Path::new(path))?;
     let store = Pkcs12::from_der(&bytes).map_err(|_| {
-        let repair = "make one of a Java keystore by keytool -importkeystore -deststoretype PKCS12";
-        wrong("it is no keystore in PKCS#12 form", repair)
+        let repair = "convert a Java keystore with keytool -importkeystore -deststoretype PKCS12";
+        invalid("the file is not a PKCS#12 keystore", repair)
     })?;
     // The `openssl` crate panics on a NUL byte, which no valid keystore password contains.
     let password = password.unwrap_or_default().split('\0').next().unwrap_or_default();
     let parsed = store.parse2(password).map_err(|error| {
         if error.errors().iter().any(|error| error.reason().is_some_and(|reason| reason.contains("unsupported"))) {
-            let repair = "write it anew with a newer keytool or openssl pkcs12 -export, which encrypt by AES";
-            return wrong("it is encrypted in a way that OpenSSL takes no longer", repair);
+            let repair = "recreate it with a newer keytool or openssl pkcs12 -export, which use AES";
+            return invalid("the keystore uses a cipher that OpenSSL no longer supports", repair);
         }
-        wrong("ssl.keystore.password does not open it", "set the password of this keystore")
+        invalid("ssl.keystore.password does not open it", "set the password of this keystore")
     })?;
     let (Some(key), Some(certificate)) = (parsed.pkey, parsed.cert) else {
-        return Err(wrong("there is no private key with its certificate in it", "export both into one keystore"));
+        return Err(invalid("there is no private key with its certificate in it", "export both into one keystore"));
     };
     let others = parsed.ca.iter().flatten().map(|other| other.to_der());
     let chain: Result<Vec<_>, _> = std::iter::once(certificate.to_der()).chain(others).collect();
-    let chain = chain.map_err(|_| wrong("its certificates cannot be read", "write it anew"))?;
+    let chain = chain.map_err(|_| invalid("its certificates cannot be read", "recreate the keystore"))?;
     Ok(ClientIdentity {
         chain: chain.into_iter().map(CertificateDer::from).collect(),
         key: pkcs8(PROPERTY, &key)?,

@@ -388,7 +388,7 @@ fn invalid_properties_are_named_with_a_repair_and_without_secrets() {
             "ssl.key.password does not open the key",
         ),
         (&[("ssl.certificate.pem", &certificate), ("ssl.key.pem", other)], "the key is not that of the certificate"),
-        (&[("ssl.keystore.location", text_file)], "it is no keystore in PKCS#12 form"),
+        (&[("ssl.keystore.location", text_file)], "the file is not a PKCS#12 keystore"),
         (
             &[("ssl.keystore.location", &store), ("ssl.keystore.password", "hunter2")],
             "ssl.keystore.password does not open it",

@@ -139,10 +139,10 @@ impl Run {
                 self.produce(who, topic, key, tombstone);
             }
             Step::End { commit, .. } if self.clients[who].is_open => {
-                let answer = self.kafka.end_transaction(&id, producer, commit);
+                let response = self.kafka.end_transaction(&id, producer, commit);
                 let written = std::mem::take(&mut self.clients[who].written);
                 self.clients[who].is_open = false;
-                match answer {
+                match response {
                     Ok(()) => {
                         self.check_owner(who);
                         if commit {
@@ -226,9 +226,9 @@ impl Run {
             Some(value) => drop(values.insert(key.clone(), value.clone())),
             None => drop(values.remove(key)),
         };
-        let (news, next) = self.seen(topic, self.followers[topic].next);
+        let (background, next) = self.seen(topic, self.followers[topic].next);
         let follower = &mut self.followers[topic];
-        news.values().for_each(|written| apply(&mut follower.values, written));
+        background.values().for_each(|written| apply(&mut follower.values, written));
         follower.next = next;
         let (mut afresh, mut expected) = (BTreeMap::new(), BTreeMap::new());
         self.seen(topic, 0).0.values().for_each(|written| apply(&mut afresh, written));

@@ -9,7 +9,9 @@ use hotspare_types::{Offset, PartitionId};
 use proptest::prelude::*;
 
 use super::super::{Kafka, ModelLog, ModelOptions, SeededWorld, TopicConfig};
-use crate::{CommitError, Event, Log, Message, Reader, Topic, TopicNames, Topics as _, Writer};
+use crate::error::CommitError;
+use crate::log::{Event, Log, Reader, Topics as _, Writer};
+use crate::record::{Message, Topic, TopicNames};
 
 const P0: PartitionId = PartitionId(0);
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -83,21 +85,21 @@ fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3]
     let kafka = broker();
     let nodes = [node(&kafka, seed, trouble_permille), node(&kafka, seed + 1, trouble_permille)];
     let mut writers: [Option<Box<dyn Writer>>; 2] = [None, None];
-    let (mut owner, mut outcomes) = (None, BTreeMap::new());
+    let (mut producer, mut outcomes) = (None, BTreeMap::new());
     for (number, (who, fences)) in turns.iter().enumerate() {
         if *fences || writers[*who].is_none() {
             // A failed fence may not have taken effect, so the previous writer may still commit.
             writers[*who] = None;
             if let Ok(fenced) = nodes[*who].fence(P0) {
                 writers[*who] = Some(fenced.writer);
-                owner = Some(*who);
+                producer = Some(*who);
             }
         }
         let Some(writer) = &mut writers[*who] else { continue };
         let name = number.to_string();
         let outcome = match writer.transact(&OURS.map(|topic| message(topic, &name))) {
             Ok(_) => {
-                assert_eq!(owner, Some(*who), "a fenced writer has committed");
+                assert_eq!(producer, Some(*who), "a fenced writer has committed");
                 Outcome::Committed
             }
             Err(CommitError::Aborted(_) | CommitError::TooLarge { .. }) => Outcome::NotCommitted,

@@ -1,0 +1,6 @@
+//! Encryption and authentication of broker connections.
+
+pub(crate) mod access;
+pub(crate) mod oauth;
+mod sasl;
+mod tls;

@@ -1,0 +1,186 @@
+//! The traits through which replicas use Kafka.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hotspare_types::{Offset, PartitionId};
+
+use crate::error::{CommitError, LogError};
+use crate::record::{Message, OwnedRecord, Record, Topic};
+
+#[derive(Debug)]
+pub enum Event<'a> {
+    Record(PartitionId, Record<'a>),
+    /// The reader has reached this last stable offset.
+    End(PartitionId, Offset),
+    /// An open transaction has records after this last stable offset. Reported once, after [`Event::End`].
+    Undecided(PartitionId, Offset),
+    /// A partition cannot be read. The client keeps retrying.
+    Error(PartitionId, LogError),
+}
+
+/// Reads partitions of one topic at offsets that the caller gives (no consumer group membership), committed records only.
+pub trait Reader: Send {
+    /// Starts reading a partition at an offset.
+    fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError>;
+
+    /// Continues after an earlier reader whose last batch before `next` had this leader epoch. If the log has diverged from what was
+    /// read, now or later, the reader reports [`LogError::Truncated`] and stops until the next assignment.
+    ///
+    /// A reader that is assigned to an earlier offset and was not polled yet may keep its position; the caller skips those records.
+    fn resume(&mut self, partition: PartitionId, next: Offset, _leader_epoch: Option<i32>) -> Result<(), LogError> {
+        self.assign(partition, next)
+    }
+
+    /// The leader epoch of the batch before `next`, as this reader fetched it or as [`Reader::resume`] named it.
+    fn leader_epoch(&self, _partition: PartitionId, _next: Offset) -> Option<i32> {
+        None
+    }
+
+    fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError>;
+
+    /// Passes a bounded number of events to the sink. Waits up to `timeout` for the first one.
+    fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>));
+
+    /// The log start offset and the last stable offset.
+    fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+
+    /// Stores an offset to commit for lag monitoring. Replicas never resume from committed group offsets.
+    fn note_progress(&mut self, partition: PartitionId, next: Offset);
+
+    /// The id of the topic that is being read; empty if unknown. If the topic is recreated, the reader reports
+    /// [`LogError::TopicRecreated`] and reads the new topic only after the next [`Reader::assign`].
+    fn topic_id(&self) -> String {
+        String::new()
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CommitResult {
+    /// The changelog offset after the last record of the transaction.
+    pub changelog_next: Offset,
+}
+
+/// Writes transactions of one partition; only the newest writer of a partition can commit.
+pub trait Writer: Send {
+    /// Writes all messages in one transaction. `Ok` means that the coordinator has acknowledged the commit.
+    ///
+    /// If a batch is appended below [`Writer::end`], the log has lost a marker or its tail, and the transaction is aborted. After any
+    /// abort the caller reads back before it writes again, because an abort marker also aborts an earlier commit whose marker was lost.
+    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError>;
+
+    /// The lowest offset that the next record in a topic may get: the high watermark after the fence or the last abort, or the
+    /// offset after the marker of the last commit to that topic. Sends no request.
+    fn end(&self, topic: Topic) -> Offset;
+
+    fn producer_id(&self) -> i64;
+}
+
+/// The result of a fence. Earlier writers of the partition can no longer commit.
+pub struct FenceResult {
+    pub writer: Box<dyn Writer>,
+    /// The last stable offset of the changelog partition. Only this writer can advance it.
+    pub changelog_end: Offset,
+    /// The fencing method, as shown in the log.
+    pub method: &'static str,
+}
+
+/// Identifies the Kafka cluster and the changelog topic, so that checkpoints of another one are refused.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LogIdentity {
+    /// Empty if the broker reports no cluster id.
+    pub kafka_cluster_id: String,
+    /// Changes when the topic is recreated. Empty if unknown.
+    pub changelog_topic_id: String,
+}
+
+/// Read access to the topics of one cluster.
+pub trait Topics: Send + Sync {
+    fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError>;
+
+    /// The log start offset and the last stable offset.
+    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+
+    /// The partition count, or `None` if the topic does not exist.
+    fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError>;
+
+    /// An offset before which all records are older than this Unix time in milliseconds. Defaults to the log start
+    /// offset.
+    fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
+        let _ = time_ms;
+        Ok(self.bounds(topic, partition)?.0)
+    }
+}
+
+/// The topics of one cluster as its replicas use them.
+pub trait Log: Topics {
+    /// A reader of the input for one partition, already connected where [`Log::keep_warm`] asked for it.
+    fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
+
+    /// The last stable offset and the high watermark of an input partition.
+    fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+
+    /// Opens the connections for a later [`Log::fence`].
+    fn prepare(&self, partition: PartitionId) -> Result<(), LogError>;
+
+    /// Fences every earlier writer of the partition.
+    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError>;
+
+    /// Reads one chunk of each topic from the given offset, `read_uncommitted` and without waiting. An offset outside the log gives
+    /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
+    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
+
+    /// Keeps connections open for the partitions that this node may have to take over, and closes the others.
+    fn keep_warm(&self, partitions: &[PartitionId]);
+
+    /// Checks connectivity and all ACLs that replicas need. The error names the repair.
+    fn check_access(&self) -> Result<(), LogError> {
+        Ok(())
+    }
+
+    /// The recent quota throttle times, by broker address.
+    fn throttled(&self) -> BTreeMap<String, Duration> {
+        BTreeMap::new()
+    }
+
+    /// The last measured round-trip times, by broker id.
+    fn round_trips(&self) -> BTreeMap<String, Duration> {
+        BTreeMap::new()
+    }
+
+    fn identity(&self) -> Result<LogIdentity, LogError>;
+}
+
+/// Consecutive entries of a partition, and the bounds of the partition when they were read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Chunk {
+    /// The topic id; empty if the broker reports none.
+    pub topic_id: String,
+    /// The log start offset.
+    pub start: Offset,
+    /// The last stable offset.
+    pub stable: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    /// The offset from which to read the next chunk.
+    pub next: Offset,
+    /// The client lacks the `Read` permission, so there are no entries.
+    pub is_denied: bool,
+    /// Records and markers in offset order.
+    pub entries: Vec<LogEntry>,
+}
+
+/// A record or a transaction marker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LogEntry {
+    /// A record, whether committed, aborted or undecided.
+    Record {
+        /// The producer id; `None` if the record is not transactional.
+        producer_id: Option<i64>,
+        /// The record's timestamp in milliseconds since 1970.
+        timestamp_ms: i64,
+        record: OwnedRecord,
+    },
+    /// A marker. It decides all undecided records of its producer id, of whichever transaction or producer epoch.
+    Marker { producer_id: i64, is_commit: bool },
+}

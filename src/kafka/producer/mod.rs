@@ -1,0 +1,4 @@
+//! Fences earlier producers and writes transactions.
+
+pub(crate) mod connections;
+pub(crate) mod transaction;

@@ -1,0 +1,165 @@
+//! Consumed records, messages to produce, and the topics that they belong to.
+
+use std::borrow::Cow;
+
+use hotspare_types::Offset;
+use hotspare_types::bytes::Reader;
+
+/// How many records ahead a reader learns a key, so that it can prefetch the state for that key.
+pub(crate) const PREFETCH_DISTANCE: usize = 5;
+
+/// A producer id and epoch. Each fence gives the next writer of a partition a higher epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Producer {
+    /// Negative for a producer that is not idempotent.
+    pub id: i64,
+    pub epoch: i16,
+}
+
+/// One record of a topic, borrowed from the client that fetched it.
+#[derive(Debug)]
+pub struct Record<'a> {
+    pub offset: Offset,
+    /// Unix time in milliseconds; negative if the record has no timestamp.
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    /// `None` is a tombstone in a compacted topic.
+    pub value: Option<&'a [u8]>,
+    /// The key of a record a few offsets ahead in the same batch, for prefetching.
+    pub later_key: Option<&'a [u8]>,
+    /// The default value if the client does not expose producer ids.
+    pub producer: Producer,
+    pub(crate) headers: Headers<'a>,
+}
+
+impl<'a> Record<'a> {
+    /// Wraps a record that another Kafka client has read.
+    #[must_use]
+    pub fn observed(
+        offset: Offset,
+        timestamp_ms: i64,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: &'a [(String, Option<Vec<u8>>)],
+    ) -> Self {
+        let (producer, headers) = (Producer::default(), Headers::Decoded(headers));
+        Self { offset, timestamp_ms, key, value, later_key: None, producer, headers }
+    }
+
+    /// Decodes the headers on each call, so avoid it in hot paths.
+    #[must_use]
+    pub fn headers(&self) -> Vec<(Cow<'a, str>, Option<&'a [u8]>)> {
+        match &self.headers {
+            Headers::Encoded { bytes, count } => {
+                let mut reader = Reader::new(bytes);
+                let mut header =
+                    || Some((String::from_utf8_lossy(read_field(&mut reader)??), read_field(&mut reader)?));
+                (0..*count).map_while(|_| header()).collect()
+            }
+            Headers::Decoded(all) => {
+                all.iter().map(|(name, value)| (Cow::Borrowed(name.as_str()), value.as_deref())).collect()
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Headers<'a> {
+    Encoded { bytes: &'a [u8], count: usize },
+    Decoded(&'a [(String, Option<Vec<u8>>)]),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Message<'a> {
+    pub topic: Topic,
+    pub key: Option<&'a [u8]>,
+    /// `None` is a tombstone.
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(String, Option<Vec<u8>>)],
+}
+
+impl Message<'_> {
+    /// A dummy record that opens a transaction in a topic, so that an abort writes a marker there.
+    pub(crate) fn to_abort(topic: Topic) -> Self {
+        Self { topic, key: Some(b"\xffaborted"), value: Some(b""), headers: &[] }
+    }
+
+    /// The size of key, value and headers.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value.as_deref())).sum();
+        length(self.key) + length(self.value) + headers
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Topic {
+    Input,
+    Changelog,
+    Output,
+    DeadLetters,
+}
+
+impl std::fmt::Display for Topic {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Input => "input",
+            Self::Changelog => "changelog",
+            Self::Output => "output",
+            Self::DeadLetters => "dead-letter",
+        })
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct TopicNames {
+    pub input: String,
+    pub changelog: String,
+    pub output: String,
+    pub dead_letters: String,
+}
+
+impl TopicNames {
+    #[must_use]
+    pub fn of(&self, topic: Topic) -> &str {
+        match topic {
+            Topic::Input => &self.input,
+            Topic::Changelog => &self.changelog,
+            Topic::Output => &self.output,
+            Topic::DeadLetters => &self.dead_letters,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnedRecord {
+    pub key: Option<Vec<u8>>,
+    /// The value; `None` is a tombstone.
+    pub value: Option<Vec<u8>>,
+    /// Header names and values, in order.
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+}
+
+impl OwnedRecord {
+    /// The message that writes this record to a topic.
+    #[must_use]
+    pub fn message(&self, topic: Topic) -> Message<'_> {
+        Message { topic, key: self.key.as_deref(), value: self.value.as_deref(), headers: &self.headers }
+    }
+}
+
+impl From<&Message<'_>> for OwnedRecord {
+    fn from(message: &Message<'_>) -> Self {
+        Self { key: message.key.map(Vec::from), value: message.value.map(Vec::from), headers: message.headers.to_vec() }
+    }
+}
+
+/// Reads length-prefixed bytes. A negative length means null.
+#[inline]
+pub(crate) fn read_field<'a>(reader: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
+    match usize::try_from(reader.signed()?) {
+        Ok(length) => reader.take(length).map(Some),
+        Err(_) => Some(None),
+    }
+}

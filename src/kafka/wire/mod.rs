@@ -1,0 +1,16 @@
+//! The Kafka wire protocol: connections, cluster metadata and record batches.
+
+pub(crate) mod batch_builder;
+pub(crate) mod batch_reader;
+pub(crate) mod brokers;
+pub(crate) mod connection;
+pub(crate) mod cut;
+mod legacy_messages;
+mod stream;
+pub(crate) mod versions;
+
+use hotspare_types::PartitionId;
+
+pub(crate) fn partition_index(partition: PartitionId) -> i32 {
+    i32::try_from(partition.0).unwrap_or(i32::MAX)
+}
