@@ -105,7 +105,7 @@ pub fn plan_repair(topic: &str, problems: &[TopicProblem]) -> RepairPlan {
     plan
 }
 
-/// Applies a repair: first the settings, then the partition count.
+/// Applies a repair, first the settings and then the partition count, and waits until the broker shows it.
 pub fn repair(config: &Config, plan: &RepairPlan) -> Result<(), TopicsError> {
     let admin = admin(config)?;
     let failed = |error| TopicsError::new(config, error);
@@ -113,7 +113,34 @@ pub fn repair(config: &Config, plan: &RepairPlan) -> Result<(), TopicsError> {
         let settings: Vec<_> = plan.settings.iter().map(|(name, _, wanted)| (name.as_str(), wanted.as_str())).collect();
         admin.set(&plan.topic, &settings).map_err(failed)?;
     }
-    plan.partitions.map_or(Ok(()), |(_, partitions)| admin.grow(&plan.topic, partitions)).map_err(failed)
+    plan.partitions.map_or(Ok(()), |(_, partitions)| admin.grow(&plan.topic, partitions)).map_err(failed)?;
+    let is_repaired = |found: &ClusterDescription| {
+        found.topics.get(&plan.topic).is_some_and(|topic| {
+            plan.partitions.is_none_or(|(_, partitions)| topic.partitions >= partitions)
+                && plan.settings.iter().all(|(name, old, _)| topic.settings.get(name) != Some(old))
+        })
+    };
+    describe_until(config, || admin.find(&[&plan.topic]), is_repaired).map(drop)
+}
+
+/// Polls until `is_visible` holds or `kafka.operation_timeout` has passed, and returns the last description.
+///
+/// The controller acknowledges a change before the brokers have applied it. Until then a broker responds with the old
+/// state, or with a retriable error.
+fn describe_until(
+    config: &Config,
+    describe: impl Fn() -> Result<ClusterDescription, LogError>,
+    is_visible: impl Fn(&ClusterDescription) -> bool,
+) -> Result<ClusterDescription, TopicsError> {
+    let deadline = Instant::now() + config.kafka.operation_timeout.get();
+    loop {
+        let result = describe();
+        let is_final = result.as_ref().map_or_else(|error| !matches!(error, LogError::Unavailable(_)), &is_visible);
+        if is_final || Instant::now() >= deadline {
+            return result.map_err(|error| TopicsError::new(config, error));
+        }
+        sleep(POLL_INTERVAL);
+    }
 }
 
 /// The result of checking the topics.
@@ -144,22 +171,16 @@ pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, Top
     let admin = admin(config)?;
     let names: Vec<String> = wanted(config, None).into_iter().map(|wanted| wanted.name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let find = || admin.find(&names).map_err(|error| TopicsError::new(config, error));
-    let mut found = find()?;
+    let mut found = admin.find(&names).map_err(|error| TopicsError::new(config, error))?;
     let input_partitions =
         |found: &ClusterDescription| found.topics.get(&config.input.topic).map(|topic| topic.partitions);
     let mut all_wanted = wanted(config, input_partitions(&found));
     let mut created = Vec::new();
-    if create_missing {
+    let all_exist = |found: &ClusterDescription| names.iter().all(|name| found.topics.contains_key(*name));
+    if create_missing && input_partitions(&found).is_some() && !all_exist(&found) {
         created = create(config, &all_wanted, &found, false)?;
-        // A new topic reaches the brokers' metadata asynchronously.
-        let begun = Instant::now();
-        let is_visible =
-            |found: &ClusterDescription| created.iter().all(|created| found.topics.contains_key(&created.name));
-        while !is_visible(&found) && begun.elapsed() < config.kafka.operation_timeout.get() {
-            sleep(POLL_INTERVAL);
-            found = find()?;
-        }
+        // Also wait for the topics that another process has just created.
+        found = describe_until(config, || admin.find(&names), all_exist)?;
         all_wanted = wanted(config, input_partitions(&found));
     }
     let problems = problems(&all_wanted, &found);
