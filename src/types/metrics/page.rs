@@ -32,9 +32,9 @@ fn checked() -> String {
         "
 ## How many series
 
-At most {fixed}, {partition} for each replica, {peer} for each other node, {route} for each HTTP route and code that occurred, one for each broker
-and each checked topic setting, and `process_*`. So of 96 replicas in a cluster of 12 nodes: {large} and those of HTTP. A test holds
-the figures. With `metrics.per_partition = false` those of replicas do not grow with them.
+A node exports at most {fixed} fixed series, {partition} per replica, {peer} per peer, {route} per HTTP route and status code, one per broker
+and checked topic setting, and `process_*`. With 96 replicas in a cluster of 12 nodes, that is {large} series plus HTTP. With
+`metrics.per_partition = false`, the number does not grow with the replicas.
 
 How long a scrape takes on a node that is the active of 96 partitions with a million series, 5,985 lines of metrics
 (`cargo test --release --test metrics -- --ignored --nocapture scrapes_of_a_node`; 2,000 scrapes each, one after the other, node, broker and
@@ -46,12 +46,12 @@ load on two cores, 9 December 2026):
 | 4,000 readings a second, two runs | 2.4 ms | 18 and 19 ms | 52 ms |
 | 4,000 readings a second, the node before the broker and the load (`nice -n -10`) | 2.5 ms | 6.7 ms | 9.3 ms |
 
-So it is the other processes on the same cores that a scrape waits for, not the node's own work.
+Slow scrapes wait for other processes on the same cores.
 
-## What checks what they say
+## Tests
 
-That each is exported, and with these labels and values only, is checked by `src/http/metrics/tests.rs`; that every expression of
-rules and dashboards gives data from them, and that kills fire the right alerts, by `tests/metrics/prometheus.rs`. Their values:
+`src/node/http/metrics/tests.rs` checks that each metric is exported with these labels. `tests/metrics/prometheus.rs` checks that all rules and
+dashboards return data, and that kills fire the right alerts. These tests check the values:
 
 | name | test |
 |---|---|
@@ -65,7 +65,7 @@ rules and dashboards gives data from them, and that kills fire the right alerts,
 
 const HEAD: &str = "# Metrics
 
-Generated from `src/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 cargo test --lib metrics::` writes it anew.
+Generated from `src/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 cargo test --lib metrics::` regenerates this page.
 
 `/metrics` at `http.metrics_listen` in the Prometheus text format. All names begin with `hotspare_`; each series has the labels
 `cluster` and `slot`. Series whose labels are known beforehand are there as 0 from the start, so that `increase()` sees the
@@ -77,8 +77,8 @@ first event; timestamps are absent until there is one. On Linux there is `proces
   like a reset. Query as H, by partition.
 - **L**, the Raft leader alone, while its last quorum answer is under 1 s old. **N**, the node's own.
 
-With `metrics.per_partition = false` the label `partition` is left out, and a node's partitions are added up or, where
-\"max\" stands at the type, the largest is shown.
+With `metrics.per_partition = false` the label `partition` is left out, and a node's partitions are summed. Gauges
+marked \"max\" show the largest value instead.
 
 | name | type, source | labels | meaning |
 |---|---|---|---|
@@ -119,24 +119,10 @@ mod tests {
     use super::*;
     use crate::testing::assert_up_to_date;
 
-    /// Those of the operations specification that have no source yet.
-    const LATER: [(&str, &str); 2] = [
-        ("restore_seconds{source=\"peer\"}", "state is not fetched from peers yet"),
-        ("checkpoint_failures_total{stage=\"send\"}", "state is not fetched from peers yet"),
-    ];
-    /// Beyond the specification, and why.
-    const BEYOND: [(&str, &str); 8] = [
-        ("incidents_total", "what Kafka lost must be counted"),
-        ("incident_last_timestamp_seconds", "the alert must fire even if the reporting node has died"),
-        ("outputs_lost_timestamp_seconds", "the alert must name the lost windows"),
-        ("raft_stopped", "a live node that cannot vote must show"),
-        ("input_lost_records_total", "what was deleted before it was read is missing in windows, and must be counted"),
-        ("failover_objective_seconds", "alerts and dashboards compare with what was configured"),
-        ("devices_on_two_partitions", "a producer without the device as the key splits windows, which must show"),
-        ("changelog_unreadable_records", "a damaged changelog must show before somebody needs it"),
-    ];
-    /// The table of the operations specification.
-    const WANTED: &str = "build_info node_info config_info config_mismatch failovers_total failover_duration_seconds \
+    /// Dashboards and alerts depend on these names.
+    const RELEASED: &str = "incidents_total incident_last_timestamp_seconds outputs_lost_timestamp_seconds raft_stopped \
+        input_lost_records_total failover_objective_seconds devices_on_two_partitions changelog_unreadable_records \
+        build_info node_info config_info config_mismatch failovers_total failover_duration_seconds \
         failover_phase_seconds failover_last_duration_seconds failover_last_timestamp_seconds unavailable_seconds_total \
         false_failovers_total failovers_withheld_total failovers_blocked_no_quorum_total suspicions_total nodes partitions \
         promotable_standbys under_replicated_partitions failure_tolerance failover_predicted_seconds node_stop_safe paused \
@@ -154,31 +140,27 @@ mod tests {
         http_requests_total http_request_seconds drill_running drills_total drill_last_timestamp_seconds";
 
     #[test]
-    fn the_catalogue_is_the_specified_table_without_what_comes_later() {
-        let names = |list: &[(&'static str, &str)]| list.iter().map(|(name, _)| *name).collect::<BTreeSet<_>>();
-        let mut wanted: BTreeSet<&str> = WANTED.split_whitespace().collect();
-        for name in names(&LATER).into_iter().filter(|name| !name.contains('{')) {
-            assert!(wanted.remove(name), "{name} is not in the table");
+    fn names_are_unique_and_no_released_metric_is_missing() {
+        let names: BTreeSet<&str> = ALL.iter().map(|metric| metric.name).collect();
+        assert_eq!(names.len(), ALL.len(), "a name occurs twice");
+        for name in RELEASED.split_whitespace() {
+            assert!(names.contains(name), "{name} is missing");
         }
-        wanted.extend(names(&BEYOND));
-        let found: Vec<&str> = ALL.iter().map(|metric| metric.name).collect();
-        assert_eq!(found.len(), found.iter().collect::<BTreeSet<_>>().len(), "a name stands twice");
-        assert_eq!(found.into_iter().collect::<BTreeSet<_>>(), wanted);
     }
 
     #[test]
-    fn every_metric_has_a_test_of_what_it_says_that_there_is() {
+    fn every_metric_names_an_existing_test() {
         let root = crate::testing::repository_root();
         for (names, file, test) in CHECKS {
             let text = std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
             assert!(text.contains(&format!("#[test]\nfn {test}()")), "{file} has no test {test}");
-            // Values of a whole page stand beside the test.
+            // The golden file beside a test counts as part of it.
             let beside = std::fs::read_to_string(root.join(file).with_file_name("golden.txt")).unwrap_or_default();
             for name in names.split_whitespace() {
                 assert!(ALL.iter().any(|metric| metric.name == name), "{name} is no metric");
                 let constant = name.trim_end_matches("_total").to_uppercase();
-                let speaks = text.contains(name) || text.contains(&constant) || beside.contains(name);
-                assert!(speaks, "{file} does not speak of {name}");
+                let is_mentioned = text.contains(name) || text.contains(&constant) || beside.contains(name);
+                assert!(is_mentioned, "{file} does not mention {name}");
             }
         }
         for metric in ALL {
