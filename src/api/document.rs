@@ -5,11 +5,12 @@ use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
 use hotspare_cluster::{NodeView, Operation, Pause, WithheldView};
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Slot, WallTime};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The cluster's health as seen by the responding node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
     /// There are no problems.
@@ -22,7 +23,7 @@ pub enum HealthState {
 }
 
 /// A node by name and id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
     /// The node's name, or `?` if only the id is known.
     pub slot: Slot,
@@ -31,7 +32,7 @@ pub struct Member {
 }
 
 /// The status of the cluster as seen by one node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StatusDoc {
     /// Name of the cluster.
     pub cluster: String,
@@ -113,7 +114,7 @@ pub struct StatusDoc {
 }
 
 /// A current problem.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// The problem's effect on the cluster's health.
     pub health: HealthState,
@@ -124,7 +125,7 @@ pub struct Finding {
 }
 
 /// The settings needed to interpret the status.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsDoc {
     /// The configured number of standbys per partition.
     pub standbys: u32,
@@ -140,7 +141,7 @@ pub struct SettingsDoc {
 
 /// The typical time, in milliseconds, that replacing the active of the slowest partition would take now. A value is
 /// null if some partition has no standby that could take over.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PredictedDoc {
     /// The active's process dies: from its last sign of life to the report of the successor's first commit.
     pub killed: Option<f64>,
@@ -151,7 +152,7 @@ pub struct PredictedDoc {
 }
 
 /// A node's membership, liveness and latest heartbeat.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeDoc {
     /// The control plane's view of the node.
     #[serde(flatten)]
@@ -205,7 +206,7 @@ impl Deref for NodeDoc {
 }
 
 /// A replica, from its node's latest heartbeat.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaDoc {
     /// The partition.
     pub partition: PartitionId,
@@ -234,7 +235,7 @@ pub struct ReplicaDoc {
 }
 
 /// A partition.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionDoc {
     /// The partition.
     pub partition: PartitionId,
@@ -273,7 +274,7 @@ pub struct PartitionDoc {
 }
 
 /// A standby of a partition.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StandbyDoc {
     /// The node's name.
     pub slot: Slot,
@@ -296,7 +297,7 @@ pub struct StandbyDoc {
 }
 
 /// A replica on the responding node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LocalReplica {
     /// The partition.
     pub partition: PartitionId,
@@ -335,7 +336,7 @@ pub struct LocalReplica {
 }
 
 /// A progress record.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProgressDoc {
     /// Epoch of the active that wrote the record.
     pub epoch: Epoch,
@@ -356,7 +357,7 @@ pub struct ProgressDoc {
 }
 
 /// Exact counters. `consumed` = counted + late + missing + duplicate + rejected + null_record.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CountersDoc {
     /// Records of the input topic.
     pub records: u64,
@@ -381,4 +382,16 @@ pub struct CountersDoc {
     /// Input records that were deleted before they were read.
     #[serde(default)]
     pub lost: u64,
+}
+
+/// The result of one check of a probe.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Check {
+    /// The check's name, as accepted by `?exclude=`.
+    pub name: &'static str,
+    pub ok: bool,
+    /// Why the check failed; empty if it passed.
+    pub detail: String,
+    /// The problem that a failure of this check indicates.
+    pub code: Problem,
 }

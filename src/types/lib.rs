@@ -8,6 +8,7 @@ pub mod metrics;
 mod operation;
 mod piece;
 pub mod prefetch;
+mod problem;
 mod report;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
@@ -20,6 +21,7 @@ pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
 pub use longest::RecentMax;
 pub use operation::{InputPosition, OperationId};
 pub use piece::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
+pub use problem::{Problem, ProblemReport, Severity};
 pub use report::{IncidentKind, IncidentReport, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role};
 pub use wall_time::WallTime;
 

@@ -116,14 +116,13 @@ pub fn records(rules: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_alerts_are_the_specified_ones_and_each_has_a_runbook() {
-    let (rules, runbooks) = (read("prometheus/hotspare.yml"), read("RUNBOOKS.md"));
+fn the_alerts_are_the_specified_ones_and_each_links_to_its_runbook() {
+    let rules = read("prometheus/hotspare.yml");
     let wanted: BTreeSet<String> = WANTED.split_whitespace().map(|name| format!("Hotspare{name}")).collect();
     let found = alerts(&rules);
     assert_eq!(found.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>(), wanted);
     for name in found {
-        assert!(runbooks.contains(&format!("\n## {name}\n")), "{name} has no runbook");
-        assert!(rules.contains(&format!("RUNBOOKS.md#{}\n", name.to_lowercase())), "{name} has no link to it");
+        assert!(rules.contains(&format!("/runbooks#{}\n", name.to_lowercase())), "{name} has no link to it");
         assert!(read("prometheus/hotspare.test.yml").contains(name), "{name} has no test");
     }
 }

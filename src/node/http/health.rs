@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+pub use hotspare_api::document::Check;
 use hotspare_cluster::{Liveness, View};
 use hotspare_replica::status::ReplicaStatus;
 use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::{NodeId, PartitionId};
+use hotspare_types::{NodeId, PartitionId, Problem};
 
 use super::readiness::{Readiness, ReadyLimits, lags};
 
@@ -221,21 +222,9 @@ pub enum Probe {
     Ready,
 }
 
-/// The result of one check of a probe.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-pub struct Check {
-    /// The check's name, as accepted by `?exclude=`.
-    pub name: &'static str,
-    pub ok: bool,
-    /// Why the check failed; empty if it passed.
-    pub detail: String,
-}
-
-impl Check {
-    fn new(name: &'static str, ok: bool, detail_if_not: impl Into<String>) -> Self {
-        let detail = if ok { String::new() } else { detail_if_not.into() };
-        Self { name, ok, detail }
-    }
+fn check(name: &'static str, code: Problem, ok: bool, failure: impl Into<String>) -> Check {
+    let detail = if ok { String::new() } else { failure.into() };
+    Check { name, ok, detail, code }
 }
 
 #[must_use]
@@ -243,39 +232,59 @@ pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
     match probe {
         Probe::Live => {
             let age = facts.tick_age.as_secs_f64();
-            vec![Check::new(
+            vec![check(
                 "runtime",
+                Problem::RuntimeStuck,
                 facts.tick_age <= TICK_AGE_MAX,
                 format!("the async runtime last turned {age:.1} s ago"),
             )]
         }
-        Probe::Startup => vec![Check::new(
+        Probe::Startup => vec![check(
             "started",
+            Problem::Starting,
             facts.started,
             "identity, Raft log or servers are not ready yet; the log names the step",
         )],
         Probe::Ready => vec![
-            Check::new("identity", facts.node_id != NodeId(0), "this node has not joined the cluster yet"),
-            Check::new("leader_seen", facts.leader_seen, "no Raft leader was seen since the start"),
-            Check::new(
+            check(
+                "identity",
+                Problem::Starting,
+                facts.node_id != NodeId(0),
+                "this node has not joined the cluster yet",
+            ),
+            check("leader_seen", Problem::NoLeader, facts.leader_seen, "no Raft leader was seen since the start"),
+            check(
                 "raft",
+                Problem::RaftStopped,
                 facts.raft_failed.is_none(),
                 format!(
                     "Raft has stopped on this node: {}; free space or check the disk",
                     facts.raft_failed.clone().unwrap_or_default()
                 ),
             ),
-            Check::new("not_stopping", !facts.stopping, "this node is shutting down"),
-            Check::new(
+            check("not_stopping", Problem::Stopping, !facts.stopping, "this node is shutting down"),
+            check(
                 "not_removed",
+                Problem::NodeRemoved,
                 !facts.removed,
                 format!("id {} was removed from the cluster; hotspare join --discard-state", facts.node_id),
             ),
             kafka(facts),
-            Check::new("topics", facts.topics.is_none(), facts.topics.clone().unwrap_or_default()),
-            Check::new("replicas", facts.replicas.is_ok(), facts.replicas.clone().err().unwrap_or_default()),
-            Check::new(
+            check(
+                "topics",
+                Problem::TopicSettingWrong,
+                facts.topics.is_none(),
+                facts.topics.clone().unwrap_or_default(),
+            ),
+            check(
+                "replicas",
+                Problem::ReplicaLagging,
+                facts.replicas.is_ok(),
+                facts.replicas.clone().err().unwrap_or_default(),
+            ),
+            check(
                 "state_bytes",
+                Problem::StateTooLarge,
                 facts.state_bytes_max == 0 || facts.state_bytes <= facts.state_bytes_max,
                 format!(
                     "the states take {} bytes, node.state_bytes_max is {}",
@@ -296,7 +305,7 @@ fn kafka(facts: &ProbeFacts) -> Check {
     };
     // If all nodes lose Kafka, those that had contact stay ready, so that the status API remains reachable.
     let stays = facts.kafka_age.is_some() && facts.kafka_lost_by_all;
-    Check::new("kafka_client", problem.is_none() || stays, problem.unwrap_or_default())
+    check("kafka_client", Problem::KafkaUnreachable, problem.is_none() || stays, problem.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ fn respond(shared: &Shared, uri: &Uri, probe: Probe) -> Result<Response, HttpErr
 
 fn verbose(checks: &[Check], excluded: &[&str]) -> String {
     let mut text = String::new();
-    for Check { name, ok, detail } in checks {
+    for Check { name, ok, detail, .. } in checks {
         let skipped = excluded.contains(name);
         let line = match (skipped, ok) {
             (true, _) => format!("[+]{name} excluded"),

@@ -1,0 +1,107 @@
+//! The problems that nodes report. Programs decide by the code; the text beside it is only for people.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The effect of a problem on the cluster's health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    Degraded,
+    Outage,
+}
+
+macro_rules! problems {
+    ($($(#[$attribute:meta])* $name:ident: $severity:ident, $runbook:literal;)*) => {
+        /// A stable problem code. `/runbooks#problem-codes` explains each code. Later versions may add codes.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(rename_all = "snake_case")]
+        pub enum Problem {
+            $($(#[$attribute])* $name,)*
+        }
+
+        impl Problem {
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// The status raises a replica's problem to an outage while its partition has no working active.
+            #[must_use]
+            pub fn severity(self) -> Severity {
+                match self {
+                    $(Self::$name => Severity::$severity,)*
+                }
+            }
+
+            /// The anchor of the problem's section in `docs/operate/runbooks.md`.
+            #[must_use]
+            pub fn runbook(self) -> &'static str {
+                match self {
+                    $(Self::$name => $runbook,)*
+                }
+            }
+        }
+    };
+}
+
+// The names, in snake case, are part of the peer protocol and the HTTP API. Never rename one.
+problems! {
+    NoActive: Outage, "hotsparenoactive";
+    NoPartitions: Outage, "hotsparenoactive";
+    Promoting: Outage, "hotsparenoactive";
+    PartitionStalled: Outage, "hotsparenoactive";
+    Reseeding: Outage, "the-changelog-lost-records-or-was-deleted";
+    PartitionsNotAdopted: Outage, "hotsparetopicsettingwrong";
+    ActiveUnknown: Degraded, "hotsparenoactive";
+    OpenTransaction: Degraded, "a-producer-leaves-a-transaction-open";
+    NoPromotableStandby: Degraded, "hotsparenopromotablestandby";
+    FailoverWithheld: Degraded, "hotsparenoactive";
+    FailoverFlapping: Degraded, "hotsparefailoverflapping";
+    FailoverPaused: Degraded, "hotsparepausedtoolong";
+    TenureFailed: Degraded, "hotsparefailoverfailed";
+    Fenced: Degraded, "hotsparetwoactiveclaims";
+    CommitFailed: Degraded, "hotsparenoactive";
+    RestoreFailed: Degraded, "hotsparenopromotablestandby";
+    ReplicaLagging: Degraded, "hotsparestandbylag";
+    StateDivergence: Degraded, "hotsparestatedivergence";
+    StateTooLarge: Degraded, "hotsparestatememory";
+    ChangelogDamaged: Degraded, "the-changelog-lost-records-or-was-deleted";
+    ChangelogLost: Degraded, "the-changelog-is-lost-and-no-active-is-left";
+    ChangelogForeign: Degraded, "replaced-topics-clusters-and-folders";
+    InputReplaced: Degraded, "the-input-topic-was-deleted-and-created-again";
+    InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
+    OutputsLost: Degraded, "hotspareoutputslost";
+    DevicesSplit: Degraded, "a-device-is-on-several-partitions";
+    KafkaUnreachable: Degraded, "hotsparekafkaunreachable";
+    KafkaError: Degraded, "hotsparekafkaunreachable";
+    KafkaThrottled: Degraded, "kafka-throttles-a-node";
+    TopicSettingWrong: Degraded, "hotsparetopicsettingwrong";
+    ConfigMismatch: Degraded, "hotspareconfigmismatch";
+    NoLeader: Degraded, "hotsparenoquorum";
+    NoQuorum: Degraded, "hotsparenoquorum";
+    Isolated: Degraded, "hotsparenoquorum";
+    RaftStopped: Degraded, "hotspareraftstopped";
+    CheckpointFailed: Degraded, "hotsparecheckpointold";
+    NodeDown: Degraded, "hotsparenodedown";
+    NodeDrained: Degraded, "a-node-is-drained";
+    NodeRemoved: Degraded, "hotspareidentityrejected";
+    IdentityRejected: Degraded, "hotspareidentityrejected";
+    ClockSkew: Degraded, "a-clock-is-wrong";
+    Starting: Degraded, "a-probe-fails";
+    Stopping: Degraded, "a-probe-fails";
+    RuntimeStuck: Degraded, "a-probe-fails";
+    #[default]
+    #[serde(other)]
+    Unknown: Degraded, "hotsparenoactive";
+}
+
+impl Problem {
+    #[must_use]
+    pub fn report(self, text: impl Into<String>) -> ProblemReport {
+        ProblemReport { code: self, text: text.into() }
+    }
+}
+
+/// One occurrence of a problem, with a description for the operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ProblemReport {
+    pub code: Problem,
+    pub text: String,
+}
