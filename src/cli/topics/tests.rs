@@ -17,8 +17,8 @@ fn run_command(command: TopicsCommand, config: &Config, answer: bool) -> (u8, St
     (code, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
 }
 
-#[tokio::test]
-async fn a_broker_that_does_not_answer_gives_exit_code_5_and_its_address() {
+#[test]
+fn a_broker_that_does_not_answer_gives_exit_code_5_and_its_address() {
     let sets = ["cluster.name=plant", "input.topic=iot", "kafka.operation_timeout=300ms"];
     let (code, out, err) = run_command(TopicsCommand::Check, &config("127.0.0.1:1", &sets), false);
     assert_eq!((code, out.as_str()), (EXIT_UNREACHABLE, ""));
@@ -27,29 +27,36 @@ async fn a_broker_that_does_not_answer_gives_exit_code_5_and_its_address() {
 }
 
 mod with_a_broker {
-    use std::time::Duration;
+    use std::thread;
+    use std::time::{Duration, Instant};
 
-    use rdkafka::ClientConfig;
-    use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
-    use rdkafka::client::DefaultClientContext;
+    use hotspare_kafka::NewTopic;
 
     use super::*;
 
-    /// The address of the test broker. These tests are skipped without one.
+    /// The address of the test broker. Records a skip if there is none.
     fn servers() -> Option<String> {
-        std::env::var("HOTSPARE_TEST_KAFKA").ok()
+        let servers = std::env::var("HOTSPARE_TEST_KAFKA").ok();
+        if servers.is_none() {
+            hotspare_types::testing::skip(
+                thread::current().name().unwrap_or("topics"),
+                "HOTSPARE_TEST_KAFKA is not set",
+            );
+        }
+        servers
     }
 
-    fn admin(servers: &str) -> AdminClient<DefaultClientContext> {
-        ClientConfig::new().set("bootstrap.servers", servers).create().unwrap()
-    }
-
-    async fn create_topic(servers: &str, name: &str, partitions: i32, settings: &[(&str, &str)]) {
-        let new = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
-        let new = settings.iter().fold(new, |new, (key, value)| new.set(key, value));
-        admin(servers).create_topics([&new], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
-        // Give the broker time to propagate the new topic's metadata.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+    /// Creates a topic and waits until the broker shows it.
+    fn create_topic(config: &Config, name: &str, partitions: u32, settings: &[(&'static str, &str)]) {
+        let settings = settings.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
+        let topic = NewTopic { name: name.to_owned(), partitions, replication_factor: 1, settings };
+        let admin = config.kafka_admin();
+        assert!(admin.create(&[topic], false).unwrap().remove(0).unwrap(), "{name} already exists");
+        let deadline = Instant::now() + Duration::from_mins(1);
+        while !admin.find(&[name]).is_ok_and(|found| found.topics.contains_key(name)) {
+            assert!(Instant::now() < deadline, "{name} is not visible: {:?}", admin.find(&[name]));
+            thread::sleep(Duration::from_millis(20));
+        }
     }
 
     fn unique(prefix: &str) -> String {
@@ -65,8 +72,8 @@ mod with_a_broker {
 
     const ONE_BROKER: [&str; 2] = ["topics.replication_factor=1", "topics.min_insync_replicas=1"];
 
-    #[tokio::test]
-    async fn missing_topics_are_created_as_wanted_and_then_nothing_is_wrong() {
+    #[test]
+    fn missing_topics_are_created_as_wanted_and_then_nothing_is_wrong() {
         let Some(servers) = servers() else { return };
         let name = unique("create");
         let config = cluster_config(&servers, &name, &ONE_BROKER);
@@ -75,7 +82,7 @@ mod with_a_broker {
         assert_eq!(code, EXIT_REFUSED, "{out}");
         assert!(out.contains(&format!("fatal: input topic \"{name}-in\" does not exist")), "{out}");
 
-        create_topic(&servers, &format!("{name}-in"), 4, &[]).await;
+        create_topic(&config, &format!("{name}-in"), 4, &[]);
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: true }, &config, false);
         assert_eq!(code, EXIT_DONE, "{out}{err}");
         assert!(out.contains(&format!("would create changelog topic \"{name}-changelog\" with 4 partitions")), "{out}");
@@ -95,14 +102,14 @@ mod with_a_broker {
         assert_eq!(ready.found.delete_retention_ms(config.topics.changelog()), Some(86_400_000));
     }
 
-    #[tokio::test]
-    async fn a_changelog_that_exists_with_other_settings_is_refused_and_altered_only_on_request() {
+    #[test]
+    fn a_changelog_that_exists_with_other_settings_is_refused_and_altered_only_on_request() {
         let Some(servers) = servers() else { return };
         let name = unique("repair");
         let config = cluster_config(&servers, &name, &ONE_BROKER);
         let changelog = format!("{name}-changelog");
-        create_topic(&servers, &format!("{name}-in"), 3, &[]).await;
-        create_topic(&servers, &changelog, 2, &[("retention.ms", "123456789"), ("segment.ms", "60000")]).await;
+        create_topic(&config, &format!("{name}-in"), 3, &[]);
+        create_topic(&config, &changelog, 2, &[("retention.ms", "123456789"), ("segment.ms", "60000")]);
 
         for command in [TopicsCommand::Create { dry_run: false }, TopicsCommand::Check] {
             let (code, out, _) = run_command(command, &config, false);
@@ -120,7 +127,6 @@ mod with_a_broker {
         assert!(out.ends_with("refused: not confirmed; nothing was changed\n"), "{out}");
         let (code, out, err) = run_command(repair(), &config, true);
         assert_eq!(code, EXIT_DONE, "{out}{err}");
-        tokio::time::sleep(Duration::from_millis(500)).await;
         let (code, out, _) = run_command(TopicsCommand::Check, &config, false);
         assert_eq!(code, EXIT_DONE, "{out}");
         let found = ensure(&config, false).unwrap().found;
@@ -131,12 +137,12 @@ mod with_a_broker {
         assert_eq!(code, EXIT_REFUSED, "{out}");
     }
 
-    #[tokio::test]
-    async fn too_many_replicas_for_the_brokers_are_refused_with_the_setting_that_helps() {
+    #[test]
+    fn too_many_replicas_for_the_brokers_are_refused_with_the_setting_that_helps() {
         let Some(servers) = servers() else { return };
         let name = unique("replicas");
         let config = cluster_config(&servers, &name, &[]);
-        create_topic(&servers, &format!("{name}-in"), 1, &[]).await;
+        create_topic(&config, &format!("{name}-in"), 1, &[]);
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: false }, &config, false);
         assert_eq!(code, EXIT_REFUSED, "{out}");
         assert!(err.starts_with(&format!("the broker refused CreateTopics for \"{name}-changelog\": ")), "{err}");
@@ -148,14 +154,26 @@ mod with_a_broker {
         );
     }
 
-    #[tokio::test]
-    async fn looking_at_topics_creates_none() {
+    #[test]
+    fn looking_at_topics_creates_none() {
         let Some(servers) = servers() else { return };
         let name = unique("look");
         let config = cluster_config(&servers, &name, &ONE_BROKER);
-        for _ in 0..2 {
-            assert!(ensure(&config, false).unwrap().found.topics.is_empty());
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
+        assert!(ensure(&config, false).unwrap().found.topics.is_empty());
+        // The broker applies metadata in order: once this topic is visible, so is any topic created before it.
+        create_topic(&config, &format!("{name}-later"), 1, &[]);
+        assert!(ensure(&config, false).unwrap().found.topics.is_empty());
+    }
+
+    #[test]
+    fn concurrent_creators_all_find_the_topics() {
+        let Some(servers) = servers() else { return };
+        let config = cluster_config(&servers, &unique("race"), &ONE_BROKER);
+        create_topic(&config, &config.input.topic, 1, &[]);
+        thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(|| assert_eq!(ensure(&config, true).unwrap().problems, []));
+            }
+        });
     }
 }
