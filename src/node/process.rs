@@ -1,0 +1,77 @@
+//! Process-wide set-up of a node: logging, file permissions, memory and the async runtime.
+
+use std::io::{self, IsTerminal as _};
+
+use hotspare_config::Config;
+use hotspare_config::sections::LogFormat;
+use tracing_subscriber::EnvFilter;
+
+use crate::{NodeError, folder, memory};
+
+/// Runs this process as a node until SIGTERM or SIGINT. Call it once, before starting other threads.
+///
+/// A returned error has already been logged, as the last line.
+pub fn run_process(config: Config) -> Result<(), NodeError> {
+    log_to_stderr(&config);
+    let ignored: Vec<&str> = config.without_effect().into_iter().map(|setting| setting.key.as_str()).collect();
+    if !ignored.is_empty() {
+        tracing::warn!(
+            settings = ignored.join(", "),
+            "these settings have no effect; take them out of the configuration"
+        );
+    }
+    for risk in config.risks() {
+        tracing::warn!("{risk}");
+    }
+    folder::keep_private(&config.node.data_dir);
+    // The demo and the benchmarks set this variable so that their nodes never outlive them.
+    if std::env::var_os("HOTSPARE_DIE_WITH_PARENT").is_some() {
+        let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+    }
+    memory::pin_mmap_threshold();
+    if let Err(error) = memory::spawn_memory_holder() {
+        tracing::warn!(%error, "cannot start the memory helper; with a large state, peers will detect a crash later");
+    }
+    run_on_runtime(config).inspect_err(|error| tracing::error!(%error, "node ends"))
+}
+
+fn run_on_runtime(config: Config) -> Result<(), NodeError> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let result = runtime.block_on(crate::run(config));
+    // Do not wait for blocking tasks: a DNS lookup may hang on an unresponsive server.
+    runtime.shutdown_background();
+    result
+}
+
+fn log_to_stderr(config: &Config) {
+    let filter = EnvFilter::try_new(format!("{},openraft=error", translate_targets(&config.log.level)))
+        .unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    match config.log.format {
+        LogFormat::Json => log.json().flatten_event(true).init(),
+        LogFormat::Text => log.with_ansi(io::stderr().is_terminal()).init(),
+    }
+}
+
+/// Translates log targets such as `hotspare::kafka`, as `log.level` has always accepted them, to today's crates.
+fn translate_targets(level: &str) -> String {
+    let moved = [
+        ("hotspare::partition", "hotspare_replica"),
+        ("hotspare::checkpoint", "hotspare_replica::checkpoint"),
+        ("hotspare::http", "hotspare_node::http"),
+        ("hotspare::store", "hotspare_windows::store"),
+        ("hotspare::", "hotspare_"),
+    ];
+    moved.iter().fold(level.to_owned(), |level, (old, new)| level.replace(old, new))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn log_targets_of_version_0_1_still_select_their_modules() {
+        assert_eq!(
+            super::translate_targets("info,hotspare::kafka=debug,hotspare::partition::active=trace"),
+            "info,hotspare_kafka=debug,hotspare_replica::active=trace"
+        );
+    }
+}
