@@ -1,6 +1,6 @@
 //! The `hotspare` command.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -8,7 +8,6 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use hotspare_cli::printable::Printable;
 use hotspare_cli::state::StateCommand;
 use hotspare_config::Config;
-use hotspare_config::sections::LogFormat;
 use hotspare_system::failpoints;
 
 /// Hot-standby replication cluster for windowed sensor aggregation on Kafka.
@@ -180,7 +179,9 @@ fn err() -> Printable<io::Stderr> {
 
 fn run(command: Command) -> anyhow::Result<u8> {
     match command {
-        Command::Node(arguments) => with_config(&arguments, run_node),
+        Command::Node(arguments) => {
+            with_config(&arguments, |config| Ok(hotspare_node::run_process(config).map_or(EXIT_ERROR, |()| 0)))
+        }
         Command::Try { config, explain, records } => {
             let mut out = io::BufWriter::new(io::stdout().lock());
             let run = if explain { hotspare_cli::try_::explain } else { hotspare_cli::try_::run };
@@ -272,48 +273,8 @@ fn with_config(arguments: &ConfigArguments, then: impl FnOnce(Config) -> anyhow:
     }
 }
 
-fn run_node(config: Config) -> anyhow::Result<u8> {
-    log_to_stderr(&config);
-    let idle: Vec<&str> = config.without_effect().into_iter().map(|setting| setting.key.as_str()).collect();
-    if !idle.is_empty() {
-        tracing::warn!(settings = idle.join(", "), "these settings have no effect; take them out of the configuration");
-    }
-    for risk in config.risks() {
-        tracing::warn!("{risk}");
-    }
-    hotspare_node::folder::keep_private(&config.node.data_dir);
-    if std::env::var_os(hotspare_validation::demo::DIE_WITH_PARENT).is_some() {
-        let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
-    }
-    hotspare_node::memory::pin_mmap_threshold();
-    if let Err(error) = hotspare_node::memory::spawn_memory_holder() {
-        tracing::warn!(%error, "others will hear later of this process's death, the more memory it has");
-    }
-    let runtime = runtime()?;
-    let ended = runtime.block_on(hotspare_node::run(config));
-    // The node has shut down. Do not wait for a DNS lookup that hangs.
-    runtime.shutdown_background();
-    if let Err(error) = ended {
-        // Operators read the last log line first, so it carries the repair.
-        tracing::error!(%error, "node ends");
-        return Ok(EXIT_ERROR);
-    }
-    Ok(0)
-}
-
 fn runtime() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()
-}
-
-fn log_to_stderr(config: &Config) {
-    let level = config.log.level.clone();
-    let filter = tracing_subscriber::EnvFilter::try_new(format!("{level},openraft=error"))
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error"));
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
-    match config.log.format {
-        LogFormat::Json => log.json().flatten_event(true).init(),
-        LogFormat::Text => log.with_ansi(io::stderr().is_terminal()).init(),
-    }
 }
 
 fn ask(question: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Decides from node reports whether a replica can take over and whether a partition is making progress. The planner,
 //! preflight checks, `can-stop`, status and metrics all use these pure functions.
 
-use hotspare_types::{Offset, PartitionId, ReplicaReport, Role};
+use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -184,10 +184,13 @@ pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&
 
 /// The first problem that a replica of the partition reports, starting with the active.
 #[must_use]
-pub fn partition_problem(view: &View, partition: &PartitionView) -> Option<String> {
+pub fn partition_problem(view: &View, partition: &PartitionView) -> Option<ProblemReport> {
     let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());
     let mut nodes = holders.filter_map(|id| view.nodes.iter().find(|node| node.node_id == id));
-    nodes.find_map(|node| replica_on(node, partition.partition)?.problem.clone())
+    nodes.find_map(|node| {
+        let replica = replica_on(node, partition.partition)?;
+        Some(replica.problem_code.unwrap_or_default().report(replica.problem.as_ref()?))
+    })
 }
 
 /// Why an active is not making progress on its input.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Role, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Problem, ProblemReport, Role, WallTime};
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
 use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
@@ -119,7 +119,7 @@ pub(crate) struct Plan {
     /// Changes that are needed but blocked.
     pub(crate) withheld: Vec<Withheld>,
     /// Problems that need an operator's attention.
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<ProblemReport>,
     /// Partitions whose promotion timeout is suspended.
     pub(crate) reseeding: Vec<PartitionId>,
 }
@@ -319,8 +319,8 @@ fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, p
         return placement::initial(facts, state, new, settings, plan);
     }
     if count > crate::state::PARTITIONS_MAX {
-        plan.problems
-            .push(format!("the input topic has {count} partitions, more than {}", crate::state::PARTITIONS_MAX));
+        let text = format!("the input topic has {count} partitions, more than {}", crate::state::PARTITIONS_MAX);
+        plan.problems.push(Problem::TopicSettingWrong.report(text));
         return;
     }
     let all_there = state.nodes.keys().all(|id| facts.nodes.get(id).is_some_and(|n| n.liveness == Liveness::Live));

@@ -1,7 +1,7 @@
 //! Reports from the data plane to the control plane.
 
 use hotspare_types::{
-    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, Offset, PartitionId, PromotionPhases, ReplicaReport,
+    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, Offset, PartitionId, Problem, PromotionPhases, ReplicaReport,
 };
 use serde::{Deserialize, Serialize};
 
@@ -80,9 +80,15 @@ pub struct NodeReport {
     /// A problem with this node's Kafka access, such as a failed login or throttling.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_problem: Option<String>,
+    /// The code of `kafka_problem`. Version 0.1 sends no code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka_problem_code: Option<Problem>,
     /// The node's disk write error, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_failed: Option<String>,
+    /// The code of `disk_failed`. Version 0.1 sends no code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_problem_code: Option<Problem>,
     /// The URL of the node's HTTP server, such as `http://hotspare-1:7401`. Absent if other hosts cannot reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_address: Option<String>,
@@ -92,7 +98,15 @@ impl NodeReport {
     /// Whether Raft has stopped on the node, so that the node neither votes nor stores log entries.
     #[must_use]
     pub fn raft_stopped(&self) -> bool {
-        self.disk_failed.as_ref().is_some_and(|why| why.starts_with(RAFT_STOPPED))
+        self.disk_problem() == Some(Problem::RaftStopped)
+    }
+
+    /// The code of the node's disk failure. Version 0.1 sends no code and marks a stopped Raft with a fixed prefix instead.
+    #[must_use]
+    pub fn disk_problem(&self) -> Option<Problem> {
+        let text = self.disk_failed.as_ref()?;
+        let legacy = if text.starts_with(RAFT_STOPPED) { Problem::RaftStopped } else { Problem::CheckpointFailed };
+        Some(self.disk_problem_code.filter(|code| *code != Problem::Unknown).unwrap_or(legacy))
     }
 
     /// The report of this node's replica of `partition`, if it holds one.

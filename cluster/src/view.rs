@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hotspare_types::metrics::Histogram;
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Slot, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ProblemReport, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +57,7 @@ pub struct View {
     /// The error that stopped Raft on this node. Raft resumes when the disk accepts writes again.
     pub raft_failed: Option<String>,
     /// Problems that need an operator's attention.
-    pub problems: Vec<String>,
+    pub problems: Vec<ProblemReport>,
     /// The incidents of the last [`crate::INCIDENT_SHOWN_HOURS`] hours, oldest first.
     pub recent_incidents: Vec<Incident>,
     /// Suspicions by outcome: `confirmed`, `refuted`, `cleared`.

@@ -72,7 +72,7 @@ async fn voters_grow_and_shrink_and_a_removed_node_rejoins_only_on_request() {
         wait("it is out, and knows", || {
             let view = nodes[0].view();
             let out = view.tombstones.contains(&id) && view.nodes.len() == left && voters(&nodes[0]).len() == left;
-            (out && gone.view().removed && gone.view().problems.iter().any(|p| p.contains("--discard-state")))
+            (out && gone.view().removed && gone.view().problems.iter().any(|p| p.text.contains("--discard-state")))
                 .then_some(())
         })
         .await;

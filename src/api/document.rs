@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
 use hotspare_cluster::{NodeView, Operation, Pause, WithheldView};
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Slot, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,15 @@ pub enum HealthState {
     Degraded,
     /// A partition has no working active.
     Outage,
+}
+
+impl From<Severity> for HealthState {
+    fn from(severity: Severity) -> Self {
+        match severity {
+            Severity::Degraded => Self::Degraded,
+            Severity::Outage => Self::Outage,
+        }
+    }
 }
 
 /// A node by name and id.
@@ -116,11 +125,13 @@ pub struct StatusDoc {
 /// A current problem.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
+    /// The stable code of the problem. Version 0.1 sends no codes.
+    pub code: Option<Problem>,
     /// The problem's effect on the cluster's health.
     pub health: HealthState,
     /// A description for people. The wording may change between versions.
     pub text: String,
-    /// The URL of the runbook for this problem.
+    /// The URL of the problem's runbook on the responding node.
     pub runbook_url: Option<String>,
 }
 
@@ -160,9 +171,13 @@ pub struct NodeDoc {
     /// The node's current Kafka problem, such as a refused login or throttling.
     #[serde(default)]
     pub kafka_problem: Option<String>,
+    /// The code of `kafka_problem`.
+    pub kafka_problem_code: Option<Problem>,
     /// The node's current disk write failure.
     #[serde(default)]
     pub disk_failed: Option<String>,
+    /// The code of `disk_failed`.
+    pub disk_problem_code: Option<Problem>,
     /// The URL of the node's HTTP server, such as `http://hotspare-1:7401`; null if other hosts cannot reach it.
     #[serde(default)]
     pub http_address: Option<String>,
@@ -271,6 +286,8 @@ pub struct PartitionDoc {
     /// Why the partition produces no output although input is waiting.
     #[serde(default)]
     pub problem: Option<String>,
+    /// The code of `problem`.
+    pub problem_code: Option<Problem>,
 }
 
 /// A standby of a partition.
@@ -333,6 +350,8 @@ pub struct LocalReplica {
     pub loop_age_ms: u64,
     /// The replica's current problem.
     pub problem: Option<String>,
+    /// The code of `problem`.
+    pub problem_code: Option<Problem>,
 }
 
 /// A progress record.

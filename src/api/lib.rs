@@ -3,7 +3,11 @@
 pub mod client;
 pub mod document;
 mod exit;
+#[cfg(any(test, feature = "testing"))]
+pub mod fixture;
+pub mod health;
 pub mod operations;
 mod request;
+pub mod status;
 
 pub use exit::Exit;

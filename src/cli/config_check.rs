@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, Format};
+use hotspare_api::status::prediction::{BUILT_IN_FROM, DETECT_KILLED_MS, ELECT_MS, PROMOTION_MS, silence_ms};
 use hotspare_cluster::{EventResult, Phases};
 use hotspare_config::Config;
-use hotspare_node::http::prediction::{BUILT_IN_FROM, DETECT_KILLED_MS, ELECT_MS, FailoverTiming, PROMOTION_MS};
 use hotspare_types::units::Timespan;
 use hotspare_validation::outage::percentile;
 
@@ -109,7 +109,7 @@ fn prediction(config: &Config, promotion: &Promotion) -> String {
     let ms = |span: Timespan| f64::from(u32::try_from(span.as_ms()).unwrap_or(u32::MAX));
     let (failover, raft) = (&config.failover, &config.raft);
     let confirm = ms(failover.confirm_timeout);
-    let silence = FailoverTiming::new(failover).silence_ms();
+    let silence = silence_ms(ms(failover.suspect_after), ms(failover.heartbeat_interval));
     let rows = [
         (
             "detected",

@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn incidents_and_events_are_merged_by_time() {
         let at = |ms| hotspare_types::WallTime(event().at.0 + ms);
-        let incident = Incident { at: at(1), ..hotspare_node::http::fixture::incidents().remove(0) };
+        let incident = Incident { at: at(1), ..hotspare_api::fixture::incidents().remove(0) };
         let history = History {
             events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
             incidents: vec![incident],

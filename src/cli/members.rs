@@ -62,8 +62,8 @@ pub fn render(status: &StatusDoc, all: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_node::http::fixture::{snapshot, view};
-    use hotspare_node::http::status;
+    use hotspare_api::fixture::{snapshot, view};
+    use hotspare_api::status::status;
 
     use super::*;
 

@@ -117,8 +117,8 @@ fn advice(status: &StatusDoc) -> String {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_node::http::fixture::{snapshot, view};
-    use hotspare_node::http::status;
+    use hotspare_api::fixture::{snapshot, view};
+    use hotspare_api::status::status;
 
     use super::*;
 

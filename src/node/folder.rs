@@ -19,7 +19,7 @@ const GROUP_WRITES: u32 = 0o020;
 ///
 /// A group-owned folder, such as a Kubernetes volume with `fsGroup`, keeps its group permissions, because the node may
 /// restart under another user id.
-pub fn keep_private(folder: &Path) {
+pub(crate) fn keep_private(folder: &Path) {
     umask(Mode::from_raw_mode(restrict_folder(folder)));
 }
 

@@ -10,9 +10,9 @@ use hotspare_kafka::{Log, Topic};
 use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::thread;
-use hotspare_types::RecentMax;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT, TOPIC_SETTING_WRONG};
+use hotspare_types::{Problem, ProblemReport, RecentMax};
 use tokio::sync::watch;
 
 use crate::http::Health;
@@ -34,7 +34,7 @@ const CLUSTER_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 pub(super) struct KafkaWatch {
     partitions: AtomicU32,
     contact: Mutex<Contact>,
-    problem: Mutex<Option<String>>,
+    problem: Mutex<Option<ProblemReport>>,
 }
 
 /// The times of Kafka's responses.
@@ -72,11 +72,11 @@ impl KafkaWatch {
     }
 
     /// The current Kafka error or throttling on this node.
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self) -> Option<ProblemReport> {
         self.problem.lock().clone()
     }
 
-    fn set_problem(&self, problem: Option<String>) {
+    fn set_problem(&self, problem: Option<ProblemReport>) {
         *self.problem.lock() = problem;
     }
 
@@ -125,7 +125,7 @@ fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &
                 watch.record_response();
                 watch.partitions.store(count.unwrap_or(0), Ordering::Relaxed);
                 health.record_kafka_response();
-                watch.set_problem(throttling(&log.throttled()));
+                watch.set_problem(throttling(&log.throttled()).map(|text| Problem::KafkaThrottled.report(text)));
                 let round_trips = log.round_trips();
                 let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
                 meters.replace(&KAFKA_RTT, seconds);
@@ -135,7 +135,7 @@ fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &
             }
             Err(error) => {
                 meters.count(&KAFKA_ERRORS, &["queries", error.class()]);
-                watch.set_problem(Some(error.to_string()));
+                watch.set_problem(Some(Problem::KafkaError.report(error.to_string())));
                 if !std::mem::replace(&mut silent, true) {
                     tracing::warn!(%error, "kafka does not answer, trying on");
                 }

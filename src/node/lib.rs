@@ -3,10 +3,10 @@
 pub mod backup;
 pub mod certificates;
 mod faults;
-pub mod folder;
+mod folder;
 pub mod http;
 mod kafka_watch;
-pub mod memory;
+mod memory;
 mod options;
 mod peers;
 mod process;
@@ -27,7 +27,7 @@ use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_replica::status::Statuses;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
-use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport};
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem};
 use kafka_watch::KafkaWatch;
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
@@ -81,6 +81,7 @@ struct Reporter {
 
 impl Replicas for Reporter {
     fn report(&self) -> NodeReport {
+        let (kafka_problem, disk_failed) = (self.watch.problem(), self.statuses.checkpoint_problem());
         let in_force = self.statuses.settings_hashes();
         NodeReport {
             partitions_of_input: self.watch.partitions(),
@@ -94,8 +95,10 @@ impl Replicas for Reporter {
             rules: hotspare_windows::settings::program_rules(),
             settings_differ: in_force.iter().any(|hash| *hash != self.semantics_hash),
             config_hash: self.config_hash,
-            kafka_problem: self.watch.problem(),
-            disk_failed: self.statuses.checkpoint_problem(),
+            kafka_problem_code: kafka_problem.as_ref().map(|problem| problem.code),
+            kafka_problem: kafka_problem.map(|problem| problem.text),
+            disk_problem_code: disk_failed.is_some().then_some(Problem::CheckpointFailed),
+            disk_failed,
             http_address: self.http_address.clone(),
         }
     }
@@ -122,7 +125,7 @@ impl Replicas for Reporter {
 }
 
 /// Runs a node until SIGTERM or SIGINT, then hands its active roles over.
-pub async fn run(config: Config) -> Result<(), NodeError> {
+async fn run(config: Config) -> Result<(), NodeError> {
     if config.drill.enabled
         && let Ok(text) = std::env::var(failpoints::VARIABLE)
     {
@@ -197,7 +200,7 @@ async fn start_control_plane(
         config_hash: config.cluster_wide_hash(),
         lender: options::lender(config),
         drill: config.drill.clone(),
-        http_address: options::http_address(config),
+        http_address: http::advertised_url(config),
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),
     };
     let cluster = Cluster::start(options::cluster(config, pretended, tls), Arc::new(reporter)).await?;

@@ -20,7 +20,7 @@ const MMAP_THRESHOLD_BYTES: i32 = 128 * 1024;
 ///
 /// By default, glibc raises the threshold (up to 32 MB) when a large block is freed. Copying the state for a checkpoint
 /// then fragments the heap, which wasted a third of the memory of a node with 2,000,000 windows.
-pub fn pin_mmap_threshold() {
+pub(crate) fn pin_mmap_threshold() {
     #[cfg(target_env = "gnu")]
     {
         // SAFETY: `mallopt` only sets an allocator parameter, under the allocator's lock.
@@ -34,7 +34,7 @@ pub fn pin_mmap_threshold() {
 ///
 /// The kernel frees a killed process's memory before it closes the sockets, so with 1.7 GB peers notice the death 100
 /// ms late. The helper keeps the memory mapped, and the sockets close immediately.
-pub fn spawn_memory_holder() -> io::Result<i32> {
+pub(crate) fn spawn_memory_holder() -> io::Result<i32> {
     let stack = Box::leak(vec![0u128; STACK_BYTES / size_of::<u128>()].into_boxed_slice());
     let top = stack.as_mut_ptr_range().end.cast::<c_void>();
     let (mut all, mut before) = (MaybeUninit::uninit(), MaybeUninit::uninit());

@@ -1,6 +1,5 @@
 //! Derives each component's options from the configuration.
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use hotspare_cluster::tls::PeerTls;
@@ -115,44 +114,4 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses) 
 pub(super) fn lender(config: &Config) -> checkpoint::CheckpointServer {
     let rate = config.peers.snapshot_bytes_per_s_max.get();
     checkpoint::CheckpointServer::new(config.node.data_dir.join("checkpoints"), rate)
-}
-
-/// The URL under which the other nodes' hosts can reach this node's HTTP server, if they can.
-pub(super) fn http_address(config: &Config) -> Option<String> {
-    let scheme = if config.tls.http_cert.as_os_str().is_empty() { "http" } else { "https" };
-    Some(format!("{scheme}://{}", reachable(&config.http.listen, &config.peers.advertise)?))
-}
-
-/// Derives an externally usable address from the HTTP listen address and the advertised peer address.
-fn reachable(listen: &str, advertise: &str) -> Option<String> {
-    let is_local = |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let (peers_host, _) = advertise.rsplit_once(':')?;
-    let listen: SocketAddr = listen.parse().ok()?;
-    let peers_host = peers_host.trim_matches(['[', ']']);
-    let host = match listen.ip() {
-        ip if ip.is_unspecified() => peers_host.to_owned(),
-        // A loopback address is usable only if the peers run on the same host.
-        ip if ip.is_loopback() && !is_local(peers_host) => return None,
-        ip => ip.to_string(),
-    };
-    let host = if host.contains(':') { format!("[{host}]") } else { host };
-    Some(format!("{host}:{}", listen.port()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::reachable;
-
-    #[test]
-    fn the_http_address_is_one_that_other_nodes_hosts_can_use() {
-        for (listen, advertise, address) in [
-            ("0.0.0.0:7401", "hotspare-1:7400", Some("hotspare-1:7401")),
-            ("[::]:7401", "[fd00::7]:7400", Some("[fd00::7]:7401")),
-            ("10.0.0.7:80", "hotspare-1:7400", Some("10.0.0.7:80")),
-            ("127.0.0.1:7402", "127.0.0.1:7400", Some("127.0.0.1:7402")),
-            ("127.0.0.1:7401", "hotspare-1:7400", None),
-        ] {
-            assert_eq!(reachable(listen, advertise).as_deref(), address, "{listen} {advertise}");
-        }
-    }
 }

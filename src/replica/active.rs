@@ -13,7 +13,7 @@ use fail::fail_point;
 use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
 use hotspare_system::{thread, wall_clock_ms};
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
-use hotspare_types::{Epoch, EventId, Offset, PartitionId, PromotionPhases, PromotionPoint, Role};
+use hotspare_types::{Epoch, EventId, Offset, PartitionId, Problem, PromotionPhases, PromotionPoint, Role};
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::InputStart;
@@ -327,7 +327,9 @@ impl ActiveLoop {
                 }
                 Event::Error(_, error) => {
                     statuses.meters().count(&KAFKA_ERRORS, &["input", error.class()]);
-                    statuses.update(partition, |status| status.problem = Some(error.to_string()));
+                    statuses.update(partition, |status| {
+                        status.problem = Some(Problem::KafkaError.report(error.to_string()))
+                    });
                 }
             }
         });

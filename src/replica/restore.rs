@@ -9,7 +9,7 @@ use hotspare_kafka::{Log, LogEntry, LogError, Topic};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::{thread, wall_clock_ms};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS};
-use hotspare_types::{Offset, PartitionId, Role};
+use hotspare_types::{Offset, PartitionId, Problem, Role};
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Backing, Store};
@@ -70,7 +70,9 @@ impl Restorer {
                     if !std::mem::replace(&mut said, true) {
                         tracing::warn!(%partition, %error, "cannot restore yet, trying again");
                     }
-                    self.statuses.update(partition, |status| status.problem = Some(error.to_string()));
+                    self.statuses.update(partition, |status| {
+                        status.problem = Some(Problem::RestoreFailed.report(error.to_string()))
+                    });
                     thread::sleep(RETRY_AFTER);
                 }
             }

@@ -11,7 +11,7 @@ use hotspare_kafka::{Event, Log, LogError, Reader, Record, Topic};
 use hotspare_system::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use hotspare_system::thread::{self, JoinHandle};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
-use hotspare_types::{Offset, PartitionId, Role, invariants};
+use hotspare_types::{Offset, PartitionId, Problem, Role, invariants};
 use hotspare_windows::changelog::{Origin, Progress};
 use tokio::sync::oneshot;
 
@@ -302,7 +302,8 @@ impl Worker {
                             // Update everything under one lock, so that a caught-up status always has the matching
                             // progress.
                             status.observe(retained.get(&partition).unwrap_or(&owned.0));
-                            (status.role, status.problem, status.reseeding) = (role, problem, false);
+                            (status.role, status.problem, status.reseeding) =
+                                (role, problem.map(|text| Problem::ChangelogDamaged.report(text)), false);
                             if let Some((begin, source)) = status.restoring.take() {
                                 statuses.meters().time(&RESTORE_SECONDS, &[source], begin.elapsed());
                             }
@@ -319,7 +320,9 @@ impl Worker {
                 ) => Err(FollowError::Discontinuity(error.to_string())),
                 Event::Error(_, error) => {
                     statuses.meters().count(&KAFKA_ERRORS, &["standby", error.class()]);
-                    statuses.update(partition, |status| status.problem = Some(error.to_string()));
+                    statuses.update(partition, |status| {
+                        status.problem = Some(Problem::KafkaError.report(error.to_string()))
+                    });
                     Ok(())
                 }
             };
@@ -361,27 +364,31 @@ impl Worker {
                     found.commit, found.here, found.active
                 );
                 tracing::error!(%partition, reason, "state divergence, rebuilding from the changelog");
-                (Role::Divergent, reason, rebuild(true))
+                (Role::Divergent, Problem::StateDivergence.report(reason), rebuild(true))
             }
             FollowError::Discontinuity(reason) => {
                 tracing::warn!(%partition, reason, "changelog does not continue this replica, rebuilding");
                 if self.retain_and_rebuild(partition) {
                     return;
                 }
-                (Role::Restoring, reason, rebuild(true))
+                (Role::Restoring, Problem::ChangelogDamaged.report(reason), rebuild(true))
             }
             FollowError::Unreadable(reason) => {
                 tracing::error!(%partition, reason, "changelog cannot be followed");
-                (Role::Divergent, reason, rebuild(false))
+                (Role::Divergent, Problem::ChangelogDamaged.report(reason), rebuild(false))
             }
             FollowError::OutdatedSettings => {
                 let reason = "built anew with the settings of the changelog".to_owned();
                 tracing::warn!(%partition, reason, "replica has other settings than the changelog");
-                (Role::Restoring, reason, StandbyEvent::Rebuild { partition, distrust: false, was_in_sync: true })
+                (
+                    Role::Restoring,
+                    Problem::ConfigMismatch.report(reason),
+                    StandbyEvent::Rebuild { partition, distrust: false, was_in_sync: true },
+                )
             }
             FollowError::UnknownSettings(error) => {
                 tracing::error!(%partition, %error, "changelog cannot be followed");
-                (Role::Divergent, error.to_string(), StandbyEvent::Unusable(partition))
+                (Role::Divergent, Problem::ConfigMismatch.report(error.to_string()), StandbyEvent::Unusable(partition))
             }
         };
         self.remove(partition);

@@ -8,8 +8,8 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::{
-    Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Offset, OpenTransaction, PartitionId, RecentMax, ReplicaReport,
-    Role,
+    Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Offset, OpenTransaction, PartitionId, Problem, ProblemReport,
+    RecentMax, ReplicaReport, Role,
 };
 use hotspare_windows::changelog::{Origin, Progress};
 
@@ -77,7 +77,7 @@ pub struct ReplicaStatus {
     /// The error of the last checkpoint write, if it failed.
     pub checkpoint_problem: Option<String>,
     /// The problem that currently blocks the replica.
-    pub problem: Option<String>,
+    pub problem: Option<ProblemReport>,
     /// Why this node's last tenure failed. Cleared by the next commit of any node.
     pub failure: Option<String>,
     /// Why the replica must not be promoted.
@@ -96,6 +96,7 @@ pub struct ReplicaStatus {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PromotionBar {
     pub why: String,
+    pub code: Problem,
     /// The changelog's origin when the bar was set.
     pub origin: Option<Arc<Origin>>,
     /// The committed input offset, if that offset is the cause of the bar.
@@ -182,9 +183,10 @@ impl ReplicaStatus {
 
     /// The replica's most important problem.
     #[must_use]
-    pub fn main_problem(&self) -> Option<&String> {
-        let barred = self.barred.as_ref().map(|bar| &bar.why);
-        barred.or(self.problem.as_ref()).or(self.failure.as_ref())
+    pub fn main_problem(&self) -> Option<ProblemReport> {
+        let barred = self.barred.as_ref().map(|bar| bar.code.report(&bar.why));
+        let failure = || self.failure.as_ref().map(|text| Problem::TenureFailed.report(text));
+        barred.or_else(|| self.problem.clone()).or_else(failure)
     }
 
     /// The time since the thread's last loop iteration, or zero during a Kafka call.
@@ -216,6 +218,7 @@ impl ReplicaStatus {
     fn report(&self, partition: PartitionId) -> ReplicaReport {
         let age_ms = |at: Instant| i64::try_from(at.elapsed().as_millis()).unwrap_or(i64::MAX);
         let lag_ms = if self.lag_records() == 0 { 0 } else { self.caught_up_at.map_or(i64::MAX, age_ms) };
+        let problem = self.main_problem();
         ReplicaReport {
             partition,
             role: self.role,
@@ -233,7 +236,8 @@ impl ReplicaStatus {
             waited_ms: self.waited.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s(),
-            problem: self.main_problem().map(|text| text.chars().take(PROBLEM_CHARS_MAX).collect()),
+            problem_code: problem.as_ref().map(|problem| problem.code),
+            problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
             barred: self.barred.is_some(),
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             open_transaction: self.open_transaction.filter(|_| self.role == Role::Active).map(|(offset, since)| {

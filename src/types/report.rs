@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Epoch, Offset, PartitionId};
+use crate::{Epoch, Offset, PartitionId, Problem};
 
 /// State of one replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,6 +45,9 @@ pub struct ReplicaReport {
     /// Why the replica is blocked or its promotion failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The code of `problem`. Version 0.1 sends no code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_code: Option<Problem>,
     /// The replica cannot be promoted until an operator fixes its problem.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub barred: bool,

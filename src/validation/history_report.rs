@@ -205,7 +205,7 @@ fn timeline(html: &mut String, events: &[&HistoryEvent]) {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_node::http::fixture::events;
+    use hotspare_api::fixture::events;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::NodeId;
+use hotspare_types::{NodeId, Problem};
 
 use super::node::Node;
 use crate::detector::Moment;
@@ -43,26 +43,30 @@ pub(crate) fn view(node: &Node) -> View {
     let state = node.replicated.read();
     let mut problems = findings.problems;
     problems.extend(status.failed.iter().map(|why| {
-        format!("raft has stopped on this node, so its view may be out of date: {why}. Repair: free space or check the disk; \
-             raft then resumes by itself")
+        Problem::RaftStopped.report(format!("raft has stopped on this node, so its view may be out of date: {why}. Repair: free space or check the disk; \
+             raft then resumes by itself"))
     }));
     if node.is_removed() {
-        problems.push(format!(
+        let text = format!(
             "node id {} was removed from the cluster, so this node does nothing. Repair: hotspare join --discard-state, \
              at this node, makes it join under a new id",
             identity.node_id
-        ));
+        );
+        problems.push(Problem::NodeRemoved.report(text));
     } else if let Some(why) = node.foreign() {
-        problems.push(format!("peers refuse this node: {why}. If they are right: hotspare join --discard-state here"));
+        let text = format!("peers refuse this node: {why}. If they are right: hotspare join --discard-state here");
+        problems.push(Problem::IdentityRejected.report(text));
     }
     if status.leader.is_none() {
-        problems.push("no raft leader is known here: no failover is possible until a quorum of voters is back".into());
+        let text = "no raft leader is known here: no failover is possible until a quorum of voters is back";
+        problems.push(Problem::NoLeader.report(text));
     }
     for (partition, epoch) in fenced {
         let still =
             state.partitions.get(&partition).is_some_and(|p| p.epoch == epoch && p.active == Some(identity.node_id));
         if still {
-            problems.push(format!("this node was fenced as active of partition {partition} with epoch {epoch}"));
+            let text = format!("this node was fenced as active of partition {partition} with epoch {epoch}");
+            problems.push(Problem::Fenced.report(text));
         }
     }
     let withheld = findings.withheld.into_iter().map(|w| WithheldView {

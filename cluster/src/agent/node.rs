@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hotspare_system::sync::{Mutex, MutexGuard, RwLock};
-use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
+use hotspare_types::{Epoch, NodeId, PartitionId, Problem, ProblemReport, Slot, WallTime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -97,7 +97,7 @@ pub(crate) struct Peer {
 pub(crate) struct Findings {
     pub(crate) withheld: Vec<Withheld>,
     pub(crate) withheld_since: BTreeMap<PartitionId, Moment>,
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<ProblemReport>,
 }
 
 /// The shared part of the agent.
@@ -417,7 +417,10 @@ impl Node {
         let initialized = raft.last_log_index.is_some();
         let mut report = self.replicas.report();
         report.stopping |= self.is_stopping();
-        report.disk_failed = raft.failed.clone().map(|why| format!("{RAFT_STOPPED}: {why}")).or(report.disk_failed);
+        if let Some(why) = &raft.failed {
+            report.disk_failed = Some(format!("{RAFT_STOPPED}: {why}"));
+            report.disk_problem_code = Some(Problem::RaftStopped);
+        }
         Heartbeat {
             node_id: identity.node_id,
             cluster_id: if initialized { identity.cluster_id } else { String::new() },

@@ -1,42 +1,38 @@
 //! Computes the status document as a pure function of a snapshot.
 
-mod local;
 pub mod prediction;
 mod verdict;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use hotspare_api::document::{Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
 use hotspare_cluster::{CandidateReason, NodeView, PartitionView, View, can_stop, partition_state, takeover_obstacle};
-use hotspare_replica::devices::SplitDevice;
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
-pub use prediction::FailoverTiming;
-pub(super) use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
+pub use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
+
+use crate::document::{LocalReplica, Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
 
 /// The input from which a status is computed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     /// The cluster as this node sees it.
     pub view: View,
     /// This node's replicas.
-    pub replicas: BTreeMap<PartitionId, ReplicaStatus>,
-    pub timing: FailoverTiming,
-    /// The configured number of standbys per partition.
-    pub standbys: u32,
-    /// `failover.objective` and `failover.objective_silent`.
-    pub objectives: [Duration; 2],
+    pub local: Vec<LocalReplica>,
+    /// Why the last checkpoint of a local replica failed.
+    pub checkpoint_problems: Vec<(PartitionId, String)>,
+    pub settings: SettingsDoc,
+    pub runbooks_url: String,
     /// The current topic problem.
     pub topics: Option<String>,
     /// Time since Kafka last responded to this node; `None` if it never has.
     pub kafka_age: Option<Duration>,
-    /// The number of devices seen on more than one local partition, and the first few by name.
-    pub devices_split: (usize, Vec<SplitDevice>),
-    pub now: Instant,
+    /// The number of devices seen on more than one local partition.
+    pub devices_split: usize,
+    /// One such device, with its partitions.
+    pub split_example: Option<(String, Vec<PartitionId>)>,
     pub at: WallTime,
 }
 
@@ -56,9 +52,9 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         problems: Vec::new(),
         findings: Vec::new(),
         tolerance: verdict::tolerance(view, &partitions),
-        predicted_ms: prediction::predict(view, &partitions, &snapshot.timing)
+        predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
             .filter(|_| !verdict::is_majority_stopped(view)),
-        settings: settings(snapshot),
+        settings: snapshot.settings,
         has_quorum: has_quorum(view),
         leader: view.leader.map(|id| member(view, id)),
         is_leader: view.is_leader,
@@ -81,21 +77,10 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         recent_incidents: view.recent_incidents.len(),
         tombstones: view.tombstones.clone(),
         raft_fsync_us_max: view.raft_fsync_us_max,
-        local: local::replicas(&snapshot.replicas, snapshot.now),
+        local: snapshot.local.clone(),
     };
-    verdict::judge(&mut document, snapshot);
+    verdict::summarize(&mut document, snapshot);
     document
-}
-
-fn settings(snapshot: &Snapshot) -> SettingsDoc {
-    let [killed, silent] = snapshot.objectives.map(|objective| objective.as_secs_f64() * 1000.0);
-    SettingsDoc {
-        standbys: snapshot.standbys,
-        suspect_after_ms: snapshot.timing.suspect_ms,
-        heartbeat_interval_ms: snapshot.timing.heartbeat_ms,
-        objective_ms: killed,
-        objective_silent_ms: silent,
-    }
 }
 
 fn member(view: &View, id: NodeId) -> Member {
@@ -122,6 +107,8 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
         node: NodeView { report: None, ..node.clone() },
         kafka_problem: report.and_then(|report| report.kafka_problem.clone()),
         disk_failed: report.and_then(|report| report.disk_failed.clone()),
+        kafka_problem_code: report.and_then(|report| report.kafka_problem_code),
+        disk_problem_code: report.and_then(|report| report.disk_problem()),
         http_address: report.and_then(|report| report.http_address.clone()),
         actives: count(&|partition| partition.active == Some(node.node_id)),
         standbys: count(&|partition| partition.standbys.contains(&node.node_id)),
@@ -178,6 +165,7 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
     let active = partition.active.and_then(|id| node(view, id));
     let report = active.and_then(|node| Some((node, node.report.as_ref()?.replica(partition.partition)?)));
     let standbys: Vec<StandbyDoc> = partition.standbys.iter().map(|id| standby_doc(*id, partition, view)).collect();
+    let problem = verdict::standstill(view, partition);
     PartitionDoc {
         partition: partition.partition,
         epoch: partition.epoch,
@@ -192,7 +180,8 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
         pause: partition.pause.clone(),
         failovers_recent: partition.failovers_recent,
         next_failover_held_ms: partition.next_failover_held_ms,
-        problem: verdict::standstill(view, partition).map(|(_, text)| text),
+        problem_code: problem.as_ref().map(|problem| problem.code),
+        problem: problem.map(|problem| problem.text),
         standbys,
     }
 }

@@ -1,11 +1,10 @@
 //! Predicts the typical failover and switchover time of the slowest partition. Uses the cluster's own measurements once
 //! there are enough, and built-in times before that.
 
-use hotspare_api::document::{PartitionDoc, PredictedDoc};
 use hotspare_cluster::View;
-use hotspare_config::sections::FailoverSection;
 use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S};
-use hotspare_types::units::Timespan;
+
+use crate::document::{PartitionDoc, PredictedDoc, SettingsDoc};
 
 /// A phase uses its built-in time until the cluster has this many measurements of it.
 const MEASURED_MIN: u64 = 10;
@@ -31,37 +30,21 @@ pub struct ReferenceRun {
 pub const BUILT_IN_FROM: ReferenceRun =
     ReferenceRun { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", max_ms: 92.0 };
 
-/// The settings that determine how quickly a silent node is detected.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct FailoverTiming {
-    /// `failover.suspect_after`.
-    pub suspect_ms: f64,
-    /// `failover.heartbeat_interval`.
-    pub heartbeat_ms: f64,
-}
-
-impl FailoverTiming {
-    #[must_use]
-    pub fn new(failover: &FailoverSection) -> Self {
-        let ms = |span: Timespan| span.get().as_secs_f64() * 1000.0;
-        Self { suspect_ms: ms(failover.suspect_after), heartbeat_ms: ms(failover.heartbeat_interval) }
-    }
-
-    /// The time until a silent node is declared dead.
-    pub fn silence_ms(&self) -> f64 {
-        self.suspect_ms + self.heartbeat_ms / 5.0
-    }
+/// The time until a silent node is declared dead.
+#[must_use]
+pub fn silence_ms(suspect_after_ms: f64, heartbeat_interval_ms: f64) -> f64 {
+    suspect_after_ms + heartbeat_interval_ms / 5.0
 }
 
 /// Returns `None` while no partitions are known.
-pub fn predict(view: &View, partitions: &[PartitionDoc], timing: &FailoverTiming) -> Option<PredictedDoc> {
+pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc) -> Option<PredictedDoc> {
     let worst = |of: &dyn Fn(&PartitionDoc) -> Option<f64>| {
         partitions.iter().map(of).try_fold(0.0, |worst: f64, ms| Some(worst.max(ms?)))
     };
     let phases = |kind: &str, names: &[&str]| -> f64 { names.iter().map(|name| typical_ms(view, kind, name)).sum() };
     let failover = phases("failover", &["decide", "fence", "catch_up", "first_output"]);
     let switchover = phases("switchover", &["last_commit", "fence", "catch_up", "first_output"]);
-    let silence = timing.silence_ms();
+    let silence = silence_ms(settings.suspect_after_ms, settings.heartbeat_interval_ms);
     let elect = |partition: &PartitionDoc| {
         let leads = partition.active.as_ref().is_some_and(|active| view.leader == Some(active.node_id));
         if leads { ELECT_MS } else { 0.0 }
@@ -103,10 +86,8 @@ mod tests {
     use hotspare_types::{NodeId, PartitionId};
 
     use super::*;
-    use crate::http::fixture::{healthy_view, snapshot};
-    use crate::http::status::status;
-
-    const TIMING: FailoverTiming = FailoverTiming { suspect_ms: 300.0, heartbeat_ms: 50.0 };
+    use crate::fixture::{SETTINGS, healthy_view, snapshot};
+    use crate::status::status;
 
     /// The prediction for the fully caught-up fixture cluster after applying `change`.
     fn prediction_after(change: impl FnOnce(&mut View)) -> PredictedDoc {
@@ -116,7 +97,7 @@ mod tests {
         });
         change(&mut view);
         let partitions = status(&snapshot(view.clone())).partitions;
-        predict(&view, &partitions, &TIMING).unwrap()
+        predict(&view, &partitions, &SETTINGS).unwrap()
     }
 
     fn lag(view: &mut View, node: usize, records: i64) {
@@ -187,6 +168,6 @@ mod tests {
     fn a_partition_without_a_candidate_has_no_prediction() {
         let none = prediction_after(|view| view.partitions[1].standbys.clear());
         assert_eq!((none.killed, none.silent, none.switchover), (None, None, None));
-        assert_eq!(predict(&View::default(), &[], &TIMING), None);
+        assert_eq!(predict(&View::default(), &[], &SETTINGS), None);
     }
 }

@@ -1,11 +1,10 @@
-use hotspare_api::document::{HealthState, PartitionState, StatusDoc};
 use hotspare_cluster::Liveness;
-use hotspare_replica::devices::SplitDevice;
-use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, ReplicaReport, Role};
+use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, Problem, ReplicaReport, Role};
 use serde_json::Value;
 
 use super::{Snapshot, status};
-use crate::http::fixture::{healthy_view, incidents, snapshot, view};
+use crate::document::{HealthState, PartitionState, StatusDoc};
+use crate::fixture::{healthy_view, incidents, snapshot, view};
 
 fn status_after(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
     let mut snapshot = snapshot(healthy_view());
@@ -35,7 +34,7 @@ fn a_healthy_cluster_is_ok() {
 fn where_no_standby_is_wanted_none_is_missing() {
     let alone = |standbys| {
         status_after(|s| {
-            s.standbys = standbys;
+            s.settings.standbys = standbys;
             s.view.partitions.iter_mut().for_each(|partition| partition.standbys.clear());
         })
     };
@@ -77,10 +76,10 @@ fn other_problems_degrade_the_cluster() {
         (|s| s.view.nodes[1].draining = true, standby),
         (|s| s.view.leader = None, "no quorum is known here"),
         (|s| s.view.is_leader = true, "no quorum answered the Raft leader yet"),
-        (|s| s.view.problems.push("raft has stopped".into()), "raft has stopped"),
+        (|s| s.view.problems.push(Problem::RaftStopped.report("raft has stopped")), "raft has stopped"),
         (|s| s.topics = Some("topic x has y".into()), "topic x has y"),
         (|s| reported(s, 0, 0).problem = Some("odd".into()), "partition 0: odd"),
-        (|s| s.replicas.values_mut().for_each(|r| r.checkpoint_problem = Some("full".into())), "partition 0: full"),
+        (|s| s.checkpoint_problems.push((PartitionId(0), "full".into())), "partition 0: full"),
     ];
     for (change, problem) in cases {
         first_problem(change, HealthState::Degraded, problem);
@@ -98,6 +97,7 @@ fn every_node_reports_a_stalled_partition_as_an_outage_with_its_cause() {
         HealthState::Outage,
         "partition 0 stands still: input has waited for 12 s, and nothing was committed: kafka refuses it",
     );
+    assert_eq!(status_after(refused).problems.len(), 1, "the cause is listed once");
     let slow = |s: &mut Snapshot| reported(s, 0, 0).waiting_ms = 9_900;
     assert_eq!(status_after(slow).health, HealthState::Ok);
     let throttled = |s: &mut Snapshot| {
@@ -145,32 +145,39 @@ fn a_lagging_voter_adds_no_failure_tolerance() {
 }
 
 fn split(snapshot: &mut Snapshot) {
-    let split = SplitDevice { device: "b".to_owned(), partitions: vec![PartitionId(0), PartitionId(3)] };
-    snapshot.devices_split = (2, vec![split]);
+    snapshot.devices_split = 2;
+    snapshot.split_example = Some(("b".to_owned(), vec![PartitionId(0), PartitionId(3)]));
 }
 
 #[test]
-fn every_runbook_that_a_problem_names_is_there() {
-    let status = status_after(|s| {
-        s.view.leader = None;
-        s.view.nodes.iter_mut().for_each(|node| node.state = Liveness::Dead);
-        s.view.problems = vec!["no raft leader".into(), "hotspare join".into(), "it was fenced".into()];
-        s.view.partitions_of_input = Some(6);
-        s.topics = Some("topic x has y".into());
-        split(s);
-    });
-    let runbooks = include_str!("../../../../docs/operate/runbooks.md").to_lowercase();
-    let named: Vec<_> = status.findings.iter().filter_map(|finding| finding.runbook_url.as_deref()).collect();
-    assert!(named.len() > 7, "{:?}", status.findings);
-    for url in named {
-        let section =
-            url.strip_prefix("https://github.com/hotspare/hotspare/blob/main/docs/operate/runbooks.md#").unwrap();
-        assert!(runbooks.contains(&format!("\n## {section}\n")), "{url}");
+fn the_code_selects_the_runbook_whatever_the_text_says() {
+    let status = status_after(|s| s.view.problems.push(Problem::Fenced.report("raft leader")));
+    let url = "http://hotspare-2:7401/runbooks#hotsparetwoactiveclaims";
+    assert_eq!(status.findings[0].runbook_url.as_deref(), Some(url));
+    assert_eq!(status.problems, ["raft leader"]);
+}
+
+#[test]
+fn heartbeats_with_a_known_an_unknown_or_no_code_are_all_reported() {
+    for (sent, code) in
+        [(Some("input_expired"), Problem::InputExpired), (Some("future"), Problem::Unknown), (None, Problem::Unknown)]
+    {
+        let status = status_after(|s| {
+            let mut json = serde_json::to_value(&*reported(s, 0, 0)).unwrap();
+            json["problem"] = "text".into();
+            if let Some(sent) = sent {
+                json["problem_code"] = sent.into();
+            }
+            *reported(s, 0, 0) = serde_json::from_value(json).unwrap();
+        });
+        assert_eq!((status.findings[0].code, status.problems), (Some(code), vec!["partition 0: text".to_owned()]));
     }
-    assert_eq!(
-        status.findings.iter().map(|finding| &finding.text).collect::<Vec<_>>(),
-        status.problems.iter().collect::<Vec<_>>()
-    );
+}
+
+#[test]
+fn a_status_without_codes_can_be_read() {
+    let json = serde_json::to_string(&status(&snapshot(view()))).unwrap().replace("code\":", "ignored\":");
+    assert_eq!(serde_json::from_str::<StatusDoc>(&json).unwrap().findings[0].code, None);
 }
 
 fn first_problem(change: Change, health: HealthState, problem: &str) {
@@ -285,14 +292,6 @@ fn the_document_has_the_names_that_clients_read_and_can_be_read_back() {
         ("/partitions/0/since", "\"2026-02-26T09:53:20.000Z\""),
         ("/partitions/1/standbys/0/reason", "\"restoring\""),
         ("/partitions/1/standbys/0/lag_records", "912300"),
-        ("/local/0/role", "\"standby\""),
-        ("/local/0/lag_records", "2"),
-        ("/local/0/lag_ms", "250"),
-        ("/local/0/checkpoint_age_ms", "30000"),
-        ("/local/0/progress/digest", "\"00000000000000000000000000009f3c\""),
-        ("/local/0/progress/counters/consumed", "7"),
-        ("/local/0/progress/counters/rejected", r#"{"bad_json":1,"future":1}"#),
-        ("/local/1/input_lag_records", "3"),
     ] {
         assert_eq!(json.pointer(pointer).unwrap_or_else(|| panic!("{pointer}")).to_string(), expected, "{pointer}");
     }

@@ -1,31 +1,30 @@
 //! Derives the problems, health, failure tolerance and summary of a status.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use hotspare_api::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use hotspare_cluster::{
     Incident, InputStall, Liveness, PartitionView, Pause, View, counts_for_quorum, input_stall, partition_problem,
     partition_state, reseeding_node,
 };
-use hotspare_types::{IncidentKind, PartitionId};
+use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport};
 
 use super::Snapshot;
+use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
+use crate::health::KAFKA_AGE_MAX;
 
 /// A leader that has not heard from a quorum for this long may have lost it.
 const QUORUM_AGE_MS_MAX: u64 = 1000;
-/// Kafka counts as unreachable after this long without a response.
-const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A wall clock with a larger skew is reported as a problem.
 const CLOCK_SKEW_MS_MAX: i64 = 5_000;
 
 /// Status and metrics name at most this many losses of outputs. The history has the others.
-pub(in crate::http) const LOSSES_SHOWN_MAX: usize = 10;
+pub const LOSSES_SHOWN_MAX: usize = 10;
 
 /// Whether a quorum is known to exist. The leader needs a recent response from a quorum. A follower needs a live
 /// leader, because Raft keeps naming the last leader when no election can succeed.
-pub(in crate::http) fn has_quorum(view: &View) -> bool {
+#[must_use]
+pub fn has_quorum(view: &View) -> bool {
     let is_gone = |leader| {
         let node = view.nodes.iter().find(|node| node.node_id == leader);
         node.is_some_and(|node| matches!(node.state, Liveness::Dead | Liveness::Stopped) || node.raft_stopped())
@@ -46,20 +45,20 @@ pub(super) fn is_majority_stopped(view: &View) -> bool {
 }
 
 /// Recent incidents in which outputs were lost, newest first.
-pub(in crate::http) fn recent_losses(view: &View) -> impl Iterator<Item = &Incident> {
+pub fn recent_losses(view: &View) -> impl Iterator<Item = &Incident> {
     view.recent_incidents.iter().rev().filter(|incident| incident.kind == IncidentKind::OutputsLost)
 }
 
-fn losses(view: &View, found: &mut Vec<Finding>) {
+fn losses(view: &View, findings: &mut Vec<Finding>) {
     for loss in recent_losses(view).take(LOSSES_SHOWN_MAX) {
         let Incident { partition, detail, .. } = loss;
         let text = format!("partition {partition} lost outputs: {detail} (shown until {})", loss.shown_until());
-        found.push(degraded("HotspareOutputsLost", text));
+        findings.push(finding(Problem::OutputsLost, text));
     }
     let more = recent_losses(view).skip(LOSSES_SHOWN_MAX).count();
     if more > 0 {
         let text = format!("outputs were lost in {}: hotspare history --kind incident", counted(more, "more incident"));
-        found.push(degraded("HotspareOutputsLost", text));
+        findings.push(finding(Problem::OutputsLost, text));
     }
 }
 
@@ -82,20 +81,23 @@ pub(super) fn tolerance(view: &View, partitions: &[PartitionDoc]) -> Option<u32>
 }
 
 /// Fills in health, problems and summary.
-pub(super) fn judge(document: &mut StatusDoc, snapshot: &Snapshot) {
-    let mut found: Vec<Finding> = Vec::new();
-    partitions(document, snapshot, &mut found);
-    control_plane(document, snapshot, &mut found);
-    nodes(document, &mut found);
-    replicas(document, snapshot, &mut found);
-    found.extend(snapshot.view.problems.iter().map(|text| degraded(runbook_of(text), text.clone())));
-    losses(&snapshot.view, &mut found);
-    found.sort_by_key(|finding| std::cmp::Reverse(finding.health));
+pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
+    let mut findings: Vec<Finding> = Vec::new();
+    partitions(document, snapshot, &mut findings);
+    control_plane(document, snapshot, &mut findings);
+    nodes(document, &mut findings);
+    replicas(document, snapshot, &mut findings);
+    findings.extend(snapshot.view.problems.iter().map(|problem| finding(problem.code, problem.text.clone())));
+    losses(&snapshot.view, &mut findings);
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
-    found.retain(|finding| seen.insert(finding.text.clone()));
+    findings.retain(|finding| seen.insert(finding.text.clone()));
+    for finding in &mut findings {
+        finding.runbook_url = finding.code.map(|code| format!("{}#{}", snapshot.runbooks_url, code.runbook()));
+    }
 
-    document.health = found.first().map_or(HealthState::Ok, |finding| finding.health);
-    let what = match found.first() {
+    document.health = findings.first().map_or(HealthState::Ok, |finding| finding.health);
+    let what = match findings.first() {
         Some(worst) => worst.text.clone(),
         None => format!("{}, all active", counted(document.partitions.len(), "partition")),
     };
@@ -105,36 +107,12 @@ pub(super) fn judge(document: &mut StatusDoc, snapshot: &Snapshot) {
         None => "survives ? failures".to_owned(),
     };
     document.summary = format!("{what}; {survives}{}", predicted(document));
-    document.problems = found.iter().map(|finding| finding.text.clone()).collect();
-    document.findings = found;
+    document.problems = findings.iter().map(|finding| finding.text.clone()).collect();
+    document.findings = findings;
 }
 
-/// Where the sections of `docs/operate/runbooks.md` can be read.
-const RUNBOOKS: &str = "https://github.com/hotspare/hotspare/blob/main/docs/operate/runbooks.md";
-
-/// A problem, with the section of the runbooks about it; empty: there is none.
-fn finding(health: HealthState, runbook: &str, text: String) -> Finding {
-    let url = || format!("{RUNBOOKS}#{}", runbook.to_lowercase());
-    Finding { health, text, runbook_url: (!runbook.is_empty()).then(url) }
-}
-
-fn outage(runbook: &str, text: String) -> Finding {
-    finding(HealthState::Outage, runbook, text)
-}
-
-fn degraded(runbook: &str, text: String) -> Finding {
-    finding(HealthState::Degraded, runbook, text)
-}
-
-/// The control plane tells its problems in words alone.
-fn runbook_of(text: &str) -> &'static str {
-    match text {
-        _ if text.contains("raft has stopped") => "HotspareRaftStopped",
-        _ if text.contains("raft leader") => "HotspareNoQuorum",
-        _ if text.contains("hotspare join") => "HotspareIdentityRejected",
-        _ if text.contains("was fenced") => "HotspareTwoActiveClaims",
-        _ => "",
-    }
+fn finding(code: Problem, text: String) -> Finding {
+    Finding { code: Some(code), health: code.severity().into(), text, runbook_url: None }
 }
 
 fn predicted(document: &StatusDoc) -> String {
@@ -158,20 +136,20 @@ fn list(partitions: &[PartitionDoc], which: impl Fn(&PartitionDoc) -> bool) -> O
 }
 
 /// Why a partition produces no output although input is waiting. All nodes reach the same result.
-pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<(HealthState, String)> {
+pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<ProblemReport> {
     if let Some(node) = reseeding_node(view, partition) {
         let text = format!(
             "partition {}: {} is reseeding the changelog from its state; outputs resume afterwards",
             partition.partition, node.slot
         );
-        return Some((HealthState::Outage, text));
+        return Some(Problem::Reseeding.report(text));
     }
-    let (health, text) = match input_stall(view, partition)? {
+    let (code, text) = match input_stall(view, partition)? {
         InputStall::Standstill { for_ms, cause } => {
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             let text =
                 format!("stands still: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
-            (HealthState::Outage, text)
+            (Problem::PartitionStalled, text)
         }
         // This is not our outage: the input's producer controls how long its transactions last.
         InputStall::OpenTransaction { offset, for_ms } => {
@@ -180,82 +158,88 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<(Heal
                  it can be read",
                 for_ms / 1000
             );
-            (HealthState::Degraded, text)
+            (Problem::OpenTransaction, text)
         }
     };
-    Some((health, format!("partition {} {text}", partition.partition)))
+    Some(code.report(format!("partition {} {text}", partition.partition)))
 }
 
 /// Adds the problems that replicas report, grouping partitions with the same text and skipping causes already listed.
-fn replica_problems(view: &View, found: &mut Vec<Finding>) {
-    let mut by_text: BTreeMap<String, (HealthState, Vec<String>)> = BTreeMap::new();
+fn replica_problems(view: &View, findings: &mut Vec<Finding>) {
+    let stall_cause = |partition| match input_stall(view, partition) {
+        Some(InputStall::Standstill { cause, .. }) => cause,
+        _ => None,
+    };
+    let listed: Vec<String> = view.partitions.iter().filter_map(stall_cause).collect();
+    let mut by_text: BTreeMap<String, (Problem, HealthState, Vec<String>)> = BTreeMap::new();
     for partition in &view.partitions {
-        let is_said = |text: &String| found.iter().any(|said| said.text.ends_with(text.as_str()));
-        let Some(text) = partition_problem(view, partition).filter(|text| !is_said(text)) else { continue };
-        let works = partition_state(view, partition) == PartitionState::Active;
-        let health = if works { HealthState::Degraded } else { HealthState::Outage };
-        let (worst, partitions) = by_text.entry(text).or_default();
-        *worst = health.max(*worst);
+        let Some(problem) = partition_problem(view, partition).filter(|problem| !listed.contains(&problem.text)) else {
+            continue;
+        };
+        let (_, health, partitions) =
+            by_text.entry(problem.text).or_insert((problem.code, problem.code.severity().into(), Vec::new()));
+        if partition_state(view, partition) != PartitionState::Active {
+            *health = HealthState::Outage;
+        }
         partitions.push(partition.partition.to_string());
     }
-    found.extend(by_text.into_iter().map(|(text, (health, partitions))| {
-        finding(health, "HotspareNoActive", format!("partition {}: {text}", partitions.join(", ")))
-    }));
+    for (text, (code, health, partitions)) in by_text {
+        findings.push(Finding { health, ..finding(code, format!("partition {}: {text}", partitions.join(", "))) });
+    }
 }
 
-fn partitions(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>) {
+fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Finding>) {
     let (partitions, view) = (&document.partitions, &snapshot.view);
     if partitions.is_empty() {
         let text = "no partition is known here: the cluster is not formed yet, or the input topic was not read";
-        found.push(outage("HotspareNoActive", text.to_owned()));
+        findings.push(finding(Problem::NoPartitions, text.to_owned()));
     }
     if let Some(names) = list(partitions, |p| p.state == PartitionState::NoActive) {
-        found.push(outage("HotspareNoActive", format!("no active for {names}")));
+        findings.push(finding(Problem::NoActive, format!("no active for {names}")));
     }
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Promoting && p.problem.is_none()) {
-        found.push(outage("HotspareNoActive", format!("being promoted for {names}")));
+        findings.push(finding(Problem::Promoting, format!("being promoted for {names}")));
     }
     let standstills = view.partitions.iter().filter_map(|partition| standstill(view, partition));
-    found.extend(standstills.map(|(health, text)| finding(health, "HotspareNoActive", text)));
+    findings.extend(standstills.map(|problem| finding(problem.code, problem.text)));
     let known = partitions.len();
     if let Some(count) = view.partitions_of_input.filter(|count| known > 0 && *count as usize > known) {
         let text = format!(
             "the input topic has {count} partitions, and this cluster reads {known} of them. Repair: hotspare adopt-partitions"
         );
-        found.push(outage("HotspareTopicSettingWrong", text));
+        findings.push(finding(Problem::PartitionsNotAdopted, text));
     }
-    replica_problems(view, found);
+    replica_problems(view, findings);
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Unknown) {
         let text = format!("the active of {names} was not heard of yet");
-        found.push(degraded("HotspareNoActive", text));
+        findings.push(finding(Problem::ActiveUnknown, text));
     }
-    if let Some(names) = list(partitions, |p| p.promotable == 0 && snapshot.standbys > 0) {
-        found.push(degraded("HotspareNoPromotableStandby", format!("no promotable standby for {names}")));
+    if let Some(names) = list(partitions, |p| p.promotable == 0 && snapshot.settings.standbys > 0) {
+        findings.push(finding(Problem::NoPromotableStandby, format!("no promotable standby for {names}")));
     }
 }
 
-fn control_plane(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>) {
-    let is_said =
-        snapshot.view.leader.is_none() && snapshot.view.problems.iter().any(|text| text.contains("raft leader"));
+fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Finding>) {
+    let is_listed = snapshot.view.problems.iter().any(|problem| problem.code == Problem::NoLeader);
     if is_majority_stopped(&snapshot.view) {
         let stopped = snapshot.view.nodes.iter().filter(|node| node.raft_stopped());
         let slots: Vec<_> = stopped.map(|node| node.slot.0.as_str()).collect();
         let text = format!("no quorum, so no failover is possible: {} cannot write the Raft log", slots.join(", "));
-        found.push(degraded("HotspareRaftStopped", text));
-    } else if !has_quorum(&snapshot.view) && !is_said {
+        findings.push(finding(Problem::RaftStopped, text));
+    } else if !has_quorum(&snapshot.view) && !is_listed {
         let text = match (snapshot.view.is_leader, document.quorum_age_ms) {
             (true, Some(age)) => format!("no quorum answered the Raft leader for {age} ms"),
             (true, None) => "no quorum answered the Raft leader yet".to_owned(),
             (false, _) => "no quorum is known here; actives go on working, but no failover is possible".to_owned(),
         };
-        found.push(degraded("HotspareNoQuorum", text));
+        findings.push(finding(Problem::NoQuorum, text));
     }
     for (what, pause) in pauses(document) {
         let text = format!(
             "{what} paused by {} until {}: \"{}\"; hotspare resume ends that",
             pause.by, pause.until, pause.reason
         );
-        found.push(degraded("HotsparePausedTooLong", text));
+        findings.push(finding(Problem::FailoverPaused, text));
     }
     for withheld in &document.withheld {
         let until = withheld.remaining_ms.map(|ms| format!(", {ms} ms to go")).unwrap_or_default();
@@ -263,8 +247,8 @@ fn control_plane(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Find
             withheld.candidates.iter().map(|c| format!("{} {}", c.slot, c.reason.name())).collect();
         let at = withheld.input_offset.map(|at| format!(" (input offset {at})")).unwrap_or_default();
         let candidates = if candidates.is_empty() { String::new() } else { format!(" ({})", candidates.join(", ")) };
-        found.push(degraded(
-            "HotspareNoActive",
+        findings.push(finding(
+            Problem::FailoverWithheld,
             format!(
                 "failover of {} withheld for {} ms: {}{at}{until}{candidates}",
                 withheld.partition, withheld.for_ms, withheld.reason
@@ -279,22 +263,22 @@ fn pauses(document: &StatusDoc) -> impl Iterator<Item = (String, &Pause)> {
     whole.chain(document.partitions.iter().filter_map(move |p| Some((of(p), p.pause.as_ref()?))))
 }
 
-fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
+fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
     let peers: Vec<&NodeDoc> = document.nodes.iter().filter(|node| node.node_id != document.this.node_id).collect();
     if !peers.is_empty() && peers.iter().all(|node| node.state != Liveness::Live) {
         let text = "cut off: this node hears no other node, so this is only its own view";
-        found.push(degraded("HotspareNoQuorum", text.to_owned()));
+        findings.push(finding(Problem::Isolated, text.to_owned()));
     }
     for (node, drain) in document.nodes.iter().filter_map(|node| Some((node, node.drain.as_ref()?))) {
         let text = format!("{} is drained by {} since {}: \"{}\"", node.slot, drain.by, drain.at, drain.reason);
-        found.push(degraded("", text));
+        findings.push(finding(Problem::NodeDrained, text));
     }
     for partition in document.partitions.iter().filter(|p| p.next_failover_held_ms > 0) {
         let text = format!(
             "partition {} failed over {} times of late: anti-flap would hold the next one back for {} ms",
             partition.partition, partition.failovers_recent, partition.next_failover_held_ms
         );
-        found.push(degraded("HotspareFailoverFlapping", text));
+        findings.push(finding(Problem::FailoverFlapping, text));
     }
     for node in &document.nodes {
         let state = match node.state {
@@ -305,15 +289,19 @@ fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
             Liveness::Stopped => "stopped",
         };
         let since = node.last_heard_ms.map(|ms| format!(", last heard {ms} ms ago")).unwrap_or_default();
-        found.push(degraded("HotspareNodeDown", format!("node {} is {state}{since}", node.slot)));
+        findings.push(finding(Problem::NodeDown, format!("node {} is {state}{since}", node.slot)));
     }
     for node in document.nodes.iter().filter(|node| node.kafka_ok == Some(false) && node.state == Liveness::Live) {
         let age = node.kafka_age_ms.map_or_else(|| "?".to_owned(), |ms| ms.to_string());
-        found.push(degraded("HotspareKafkaUnreachable", format!("Kafka does not answer {} (for {age} ms)", node.slot)));
+        findings
+            .push(finding(Problem::KafkaUnreachable, format!("Kafka does not answer {} (for {age} ms)", node.slot)));
     }
     for (node, why) in document.nodes.iter().filter_map(|node| Some((node, node.kafka_problem.as_ref()?))) {
         if node.state == Liveness::Live {
-            found.push(degraded("HotspareKafkaUnreachable", format!("Kafka and {}: {why}", node.slot)));
+            findings.push(finding(
+                node.kafka_problem_code.unwrap_or(Problem::KafkaError),
+                format!("Kafka and {}: {why}", node.slot),
+            ));
         }
     }
     let others = document.nodes.iter().filter(|node| node.settings_differ && node.state == Liveness::Live);
@@ -324,14 +312,15 @@ fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
              hotspare config diff shows them, hotspare config apply has the cluster follow them",
             others.join(", ")
         );
-        found.push(degraded("HotspareConfigMismatch", text));
+        findings.push(finding(Problem::ConfigMismatch, text));
     }
     for node in document.nodes.iter().filter(|node| node.state == Liveness::Live) {
         // This node's own disk failures are reported separately, in more detail.
         if let Some(why) = node.disk_failed.as_ref().filter(|_| node.node_id != document.this.node_id) {
-            let runbook =
-                if why.starts_with("raft has stopped") { "HotspareRaftStopped" } else { "HotspareCheckpointOld" };
-            found.push(degraded(runbook, format!("the disk of {} failed: {why}", node.slot)));
+            findings.push(finding(
+                node.disk_problem_code.unwrap_or_default(),
+                format!("the disk of {} failed: {why}", node.slot),
+            ));
         }
         let off_ms = node.clock_ahead_ms.unwrap_or_default();
         if off_ms.abs() >= CLOCK_SKEW_MS_MAX {
@@ -341,46 +330,43 @@ fn nodes(document: &StatusDoc, found: &mut Vec<Finding>) {
                  the ages of its checkpoints do; check its time service",
                 node.slot
             );
-            found.push(degraded("", text));
+            findings.push(finding(Problem::ClockSkew, text));
         }
     }
 }
 
-fn replicas(document: &StatusDoc, snapshot: &Snapshot, found: &mut Vec<Finding>) {
+fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Finding>) {
     let standbys = document.partitions.iter().flat_map(|p| p.standbys.iter().map(move |s| (p.partition, s)));
-    let divergent = |(partition, standby): (PartitionId, &hotspare_api::document::StandbyDoc)| {
+    let divergent = |(partition, standby): (PartitionId, &crate::document::StandbyDoc)| {
         (standby.reason.as_deref() == Some("divergent")).then(|| format!("{partition} on {}", standby.slot))
     };
     let divergent: Vec<String> = standbys.filter_map(divergent).collect();
     if !divergent.is_empty() {
-        found
-            .push(degraded("HotspareStateDivergence", format!("state divergence: partition {}", divergent.join(", "))));
+        findings
+            .push(finding(Problem::StateDivergence, format!("state divergence: partition {}", divergent.join(", "))));
     }
     if let Some(problem) = &snapshot.topics {
-        found.push(degraded("HotspareTopicSettingWrong", problem.clone()));
+        findings.push(finding(Problem::TopicSettingWrong, problem.clone()));
     }
     // Once this node is a member, its heartbeat reports an unreachable Kafka.
     let is_known = document.nodes.iter().any(|node| node.node_id == document.this.node_id);
     if !is_known && snapshot.kafka_age.is_none_or(|age| age >= KAFKA_AGE_MAX) {
         let age = snapshot.kafka_age.map_or_else(|| "not yet".to_owned(), |age| format!("not for {} s", age.as_secs()));
-        found.push(degraded("HotspareKafkaUnreachable", format!("Kafka answered this node {age}")));
+        findings.push(finding(Problem::KafkaUnreachable, format!("Kafka answered this node {age}")));
     }
-    let (count, devices) = &snapshot.devices_split;
-    if let Some(device) = devices.first() {
-        let partitions: Vec<String> = device.partitions.iter().map(ToString::to_string).collect();
+    if let Some((device, partitions)) = &snapshot.split_example {
+        let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
         let text = format!(
             "{} on more than one partition, so their windows are split, such as \"{}\" on {}: produce records with the \
              device as the key",
-            counted(*count, "device"),
-            device.device,
+            counted(snapshot.devices_split, "device"),
+            device,
             partitions.join(", ")
         );
-        found.push(degraded("", text));
+        findings.push(finding(Problem::DevicesSplit, text));
     }
     // All other replica problems arrive through the heartbeats.
-    for (partition, status) in &snapshot.replicas {
-        if let Some(problem) = &status.checkpoint_problem {
-            found.push(degraded("HotspareCheckpointOld", format!("partition {partition}: {problem}")));
-        }
+    for (partition, problem) in &snapshot.checkpoint_problems {
+        findings.push(finding(Problem::CheckpointFailed, format!("partition {partition}: {problem}")));
     }
 }

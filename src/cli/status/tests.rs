@@ -3,9 +3,9 @@ use std::net::TcpListener;
 
 use hotspare_api::client::{ClientArgs, EXIT_UNREACHABLE, EXIT_USAGE, Format};
 use hotspare_api::document::StatusDoc;
+use hotspare_api::fixture::{healthy_view, snapshot, view};
+use hotspare_api::status::{Snapshot, status};
 use hotspare_cluster::Liveness;
-use hotspare_node::http::fixture::{healthy_view, snapshot, view};
-use hotspare_node::http::{Snapshot, status};
 use hotspare_types::units::Timespan;
 
 use super::{EXIT_DEGRADED, EXIT_DONE, EXIT_OUTAGE, StatusArgs, render, run};

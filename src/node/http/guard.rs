@@ -18,7 +18,7 @@ use super::connection::Caller;
 use super::idle::InFlightRequest;
 use super::places::{BodyWithPermit, RequestClass};
 use super::problem::HttpError;
-use super::{Shared, page};
+use super::{Shared, page, runbooks};
 
 /// An oversized body is drained up to this size, because many clients read no response until they have sent everything.
 const DRAINED_BYTES_MAX: u64 = 1024 * 1024;
@@ -120,7 +120,7 @@ fn refusal(request: &Request, class: RequestClass, shared: &Shared) -> Option<Ht
     }
     let open = match class {
         RequestClass::Scrape => rules.metrics_open,
-        _ => rules.read_open || page::is_page_path(request.uri().path()),
+        _ => rules.read_open || page::is_page_path(request.uri().path()) || request.uri().path() == runbooks::PATH,
     };
     // POST handlers check the token themselves, because the required role depends on the request.
     if open || !(request.method().is_safe()) {

@@ -1,20 +1,15 @@
-//! The liveness, start-up and readiness checks, and the process state that they evaluate.
+//! Tracks the process state that the probes evaluate.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-pub use hotspare_api::document::Check;
+use hotspare_api::health::ProbeFacts;
 use hotspare_cluster::{Liveness, View};
 use hotspare_replica::status::ReplicaStatus;
 use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::{NodeId, PartitionId, Problem};
+use hotspare_types::PartitionId;
 
 use super::readiness::{Readiness, ReadyLimits, lags};
-
-/// The async runtime counts as stuck after this long without a tick.
-const TICK_AGE_MAX: Duration = Duration::from_secs(10);
-/// Kafka counts as unreachable after this long without a response.
-const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The process state behind the probes, updated by the node's components.
 #[derive(Debug)]
@@ -27,7 +22,6 @@ struct ProcessState {
     started: bool,
     stopping: bool,
     kafka_at: Option<Instant>,
-    kafka_fatal: Option<(Instant, String)>,
     topics: Option<String>,
     leader_seen: bool,
     first_committed: Option<u64>,
@@ -45,7 +39,6 @@ impl Default for Health {
             started: false,
             stopping: false,
             kafka_at: None,
-            kafka_fatal: None,
             topics: None,
             leader_seen: false,
             first_committed: None,
@@ -82,16 +75,7 @@ impl Health {
     }
 
     pub fn record_kafka_response(&self) {
-        let mut known = self.lock();
-        known.kafka_at = Some(Instant::now());
-        known.kafka_fatal = None;
-    }
-
-    /// A Kafka client met an error that does not heal by trying again, such as a refused login.
-    pub fn kafka_failed(&self, error: String) {
-        let mut known = self.lock();
-        let since = known.kafka_fatal.take().map_or_else(Instant::now, |(since, _)| since);
-        known.kafka_fatal = Some((since, error));
+        self.lock().kafka_at = Some(Instant::now());
     }
 
     /// Time since a broker last responded; `None` if none ever has.
@@ -103,8 +87,8 @@ impl Health {
     /// Time since a broker last responded, or since start-up if none has.
     #[must_use]
     pub fn kafka_contact_age(&self) -> Duration {
-        let known = self.lock();
-        known.kafka_at.unwrap_or(known.started_at).elapsed()
+        let state = self.lock();
+        state.kafka_at.unwrap_or(state.started_at).elapsed()
     }
 
     /// Time since the async runtime last ticked.
@@ -140,37 +124,36 @@ impl Health {
         now: Instant,
     ) {
         let lags = lags(view, replicas, now);
-        let mut known = self.lock();
-        known.leader_seen |= view.leader.is_some();
-        known.first_committed = known.first_committed.or(view.led_index);
-        known.history_known |= known.first_committed.is_some_and(|first| view.applied_index >= Some(first));
+        let mut state = self.lock();
+        state.leader_seen |= view.leader.is_some();
+        state.first_committed = state.first_committed.or(view.led_index);
+        state.history_known |= state.first_committed.is_some_and(|first| view.applied_index >= Some(first));
         // A Kafka outage that affects all nodes does not make a ready node unready.
-        if !(known.readiness.result().is_ok() && is_kafka_lost_by_all(view)) {
-            known.readiness.observe(&lags, limits, now);
+        if !(state.readiness.result().is_ok() && is_kafka_lost_by_all(view)) {
+            state.readiness.observe(&lags, limits, now);
         }
-        known.state_bytes = replicas.values().map(|status| status.state_bytes).sum();
-        known.state_bytes_max = limits.state_bytes_max;
+        state.state_bytes = replicas.values().map(|status| status.state_bytes).sum();
+        state.state_bytes_max = limits.state_bytes_max;
     }
 
     #[must_use]
     pub fn facts(&self, view: &View, now: Instant) -> ProbeFacts {
-        let known = self.lock();
+        let state = self.lock();
         let age = |at: Instant| now.saturating_duration_since(at);
         ProbeFacts {
-            tick_age: age(known.ticked_at),
-            started: known.started,
-            stopping: known.stopping,
+            tick_age: age(state.ticked_at),
+            started: state.started,
+            stopping: state.stopping,
             node_id: view.node_id,
             removed: view.removed || view.tombstones.contains(&view.node_id),
-            leader_seen: known.leader_seen,
+            leader_seen: state.leader_seen,
             raft_failed: view.raft_failed.clone(),
-            kafka_age: known.kafka_at.map(age),
-            kafka_fatal: known.kafka_fatal.as_ref().map(|(since, error)| (age(*since), error.clone())),
+            kafka_age: state.kafka_at.map(age),
             kafka_lost_by_all: is_kafka_lost_by_all(view),
-            topics: known.topics.clone(),
-            replicas: known.readiness.result(),
-            state_bytes: known.state_bytes,
-            state_bytes_max: known.state_bytes_max,
+            topics: state.topics.clone(),
+            replicas: state.readiness.result(),
+            state_bytes: state.state_bytes,
+            state_bytes_max: state.state_bytes_max,
         }
     }
 }
@@ -180,212 +163,13 @@ fn is_kafka_lost_by_all(view: &View) -> bool {
     live.peek().is_some() && live.all(|node| node.report.as_ref().is_some_and(|report| !report.kafka_ok))
 }
 
-/// The input of the probes' checks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProbeFacts {
-    /// Time since the async runtime last ticked.
-    pub tick_age: Duration,
-    /// Identity checked, Raft log open, servers up.
-    pub started: bool,
-    pub stopping: bool,
-    /// This node's id; 0 until it has joined.
-    pub node_id: NodeId,
-    /// Whether this node was removed from the cluster.
-    pub removed: bool,
-    /// Whether a Raft leader was seen since the start.
-    pub leader_seen: bool,
-    /// Why Raft has stopped on this node, if it has.
-    pub raft_failed: Option<String>,
-    /// Time since a broker last responded; `None` if none ever has.
-    pub kafka_age: Option<Duration>,
-    /// A fatal error of a Kafka client, and for how long it has stood.
-    pub kafka_fatal: Option<(Duration, String)>,
-    /// Whether no live node can reach Kafka. Taking this node out of service would then not help.
-    pub kafka_lost_by_all: bool,
-    /// The current topic problem.
-    pub topics: Option<String>,
-    /// `Ok` if the replicas' lag is within the limits; otherwise a description of the lag.
-    pub replicas: Result<(), String>,
-    /// The approximate memory used by the replicas' states.
-    pub state_bytes: u64,
-    /// `node.state_bytes_max`; 0 means no limit.
-    pub state_bytes_max: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Probe {
-    /// Whether to restart the process.
-    Live,
-    /// Whether the process has started.
-    Startup,
-    /// Whether the node is ready for service.
-    Ready,
-}
-
-fn check(name: &'static str, code: Problem, ok: bool, failure: impl Into<String>) -> Check {
-    let detail = if ok { String::new() } else { failure.into() };
-    Check { name, ok, detail, code }
-}
-
-#[must_use]
-pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
-    match probe {
-        Probe::Live => {
-            let age = facts.tick_age.as_secs_f64();
-            vec![check(
-                "runtime",
-                Problem::RuntimeStuck,
-                facts.tick_age <= TICK_AGE_MAX,
-                format!("the async runtime last turned {age:.1} s ago"),
-            )]
-        }
-        Probe::Startup => vec![check(
-            "started",
-            Problem::Starting,
-            facts.started,
-            "identity, Raft log or servers are not ready yet; the log names the step",
-        )],
-        Probe::Ready => vec![
-            check(
-                "identity",
-                Problem::Starting,
-                facts.node_id != NodeId(0),
-                "this node has not joined the cluster yet",
-            ),
-            check("leader_seen", Problem::NoLeader, facts.leader_seen, "no Raft leader was seen since the start"),
-            check(
-                "raft",
-                Problem::RaftStopped,
-                facts.raft_failed.is_none(),
-                format!(
-                    "Raft has stopped on this node: {}; free space or check the disk",
-                    facts.raft_failed.clone().unwrap_or_default()
-                ),
-            ),
-            check("not_stopping", Problem::Stopping, !facts.stopping, "this node is shutting down"),
-            check(
-                "not_removed",
-                Problem::NodeRemoved,
-                !facts.removed,
-                format!("id {} was removed from the cluster; hotspare join --discard-state", facts.node_id),
-            ),
-            kafka(facts),
-            check(
-                "topics",
-                Problem::TopicSettingWrong,
-                facts.topics.is_none(),
-                facts.topics.clone().unwrap_or_default(),
-            ),
-            check(
-                "replicas",
-                Problem::ReplicaLagging,
-                facts.replicas.is_ok(),
-                facts.replicas.clone().err().unwrap_or_default(),
-            ),
-            check(
-                "state_bytes",
-                Problem::StateTooLarge,
-                facts.state_bytes_max == 0 || facts.state_bytes <= facts.state_bytes_max,
-                format!(
-                    "the states take {} bytes, node.state_bytes_max is {}",
-                    facts.state_bytes, facts.state_bytes_max
-                ),
-            ),
-        ],
-    }
-}
-
-fn kafka(facts: &ProbeFacts) -> Check {
-    let lasting = facts.kafka_fatal.as_ref().filter(|(age, _)| *age >= KAFKA_AGE_MAX);
-    let problem = match (lasting, facts.kafka_age) {
-        (Some((age, error)), _) => Some(format!("for {} s: {error}", age.as_secs())),
-        (None, None) => Some("no broker has answered yet".to_owned()),
-        (None, Some(age)) if age >= KAFKA_AGE_MAX => Some(format!("no broker has answered for {} s", age.as_secs())),
-        (None, Some(_)) => None,
-    };
-    // If all nodes lose Kafka, those that had contact stay ready, so that the status API remains reachable.
-    let stays = facts.kafka_age.is_some() && facts.kafka_lost_by_all;
-    check("kafka_client", Problem::KafkaUnreachable, problem.is_none() || stays, problem.unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
+    use hotspare_api::health::{Probe, checks};
+    use hotspare_types::NodeId;
+
     use super::*;
     use crate::http::fixture;
-
-    fn good() -> ProbeFacts {
-        ProbeFacts {
-            tick_age: Duration::ZERO,
-            started: true,
-            stopping: false,
-            node_id: NodeId(3),
-            removed: false,
-            leader_seen: true,
-            raft_failed: None,
-            kafka_age: Some(Duration::from_millis(9_999)),
-            kafka_fatal: None,
-            kafka_lost_by_all: false,
-            topics: None,
-            replicas: Ok(()),
-            state_bytes: 5,
-            state_bytes_max: 0,
-        }
-    }
-
-    fn failing(probe: Probe, facts: &ProbeFacts) -> Vec<&'static str> {
-        checks(probe, facts).iter().filter(|check| !check.ok).map(|check| check.name).collect()
-    }
-
-    #[test]
-    fn each_rule_of_readiness_fails_for_its_own_reason() {
-        type Change = fn(&mut ProbeFacts);
-        let cases: [(Change, &[&str]); 17] = [
-            (|_| {}, &[]),
-            (|f| f.node_id = NodeId(0), &["identity"]),
-            (|f| f.leader_seen = false, &["leader_seen"]),
-            (|f| f.raft_failed = Some("full".into()), &["raft"]),
-            (|f| f.stopping = true, &["not_stopping"]),
-            (|f| f.removed = true, &["not_removed"]),
-            (|f| f.kafka_age = None, &["kafka_client"]),
-            (|f| f.kafka_age = Some(KAFKA_AGE_MAX), &["kafka_client"]),
-            (|f| (f.kafka_age, f.kafka_lost_by_all) = (Some(KAFKA_AGE_MAX), true), &[]),
-            (|f| (f.kafka_age, f.kafka_lost_by_all) = (None, true), &["kafka_client"]),
-            (|f| f.kafka_fatal = refused(9), &[]),
-            (|f| f.kafka_fatal = refused(10), &["kafka_client"]),
-            (|f| f.topics = Some("delete".into()), &["topics"]),
-            (|f| f.replicas = Err("far".into()), &["replicas"]),
-            (|f| f.state_bytes_max = 5, &[]),
-            (|f| f.state_bytes_max = 4, &["state_bytes"]),
-            (|f| f.started = false, &[]),
-        ];
-        for (change, expected) in cases {
-            let mut facts = good();
-            change(&mut facts);
-            assert_eq!(failing(Probe::Ready, &facts), expected, "{facts:?}");
-        }
-    }
-
-    fn refused(seconds: u64) -> Option<(Duration, String)> {
-        Some((Duration::from_secs(seconds), "login refused".to_owned()))
-    }
-
-    #[test]
-    fn a_live_process_is_never_restarted_for_what_a_restart_does_not_cure() {
-        let sick = ProbeFacts {
-            started: false,
-            stopping: true,
-            node_id: NodeId(0),
-            removed: true,
-            leader_seen: false,
-            kafka_age: None,
-            replicas: Err(String::new()),
-            ..good()
-        };
-        assert_eq!(failing(Probe::Live, &sick), Vec::<&str>::new());
-        assert_eq!(failing(Probe::Startup, &sick), ["started"]);
-        let stuck = ProbeFacts { tick_age: Duration::from_millis(10_001), ..good() };
-        assert_eq!(failing(Probe::Live, &stuck), ["runtime"]);
-    }
 
     #[test]
     fn losing_the_leader_later_does_not_flip_readiness() {
@@ -420,19 +204,9 @@ mod tests {
             replicas.get_mut(&PartitionId(0)).unwrap().lso = hotspare_types::Offset(900);
             health.observe(&view, &replicas, &limits, later);
             health.observe(&view, &replicas, &limits, later + Duration::from_secs(60));
-            let failed = failing(Probe::Ready, &ProbeFacts { leader_seen: true, ..health.facts(&view, later) });
-            assert_eq!(failed.is_empty(), ready, "{failed:?}");
+            let results = checks(Probe::Ready, &ProbeFacts { leader_seen: true, ..health.facts(&view, later) });
+            assert_eq!(results.iter().all(|check| check.ok), ready, "{results:?}");
         }
-    }
-
-    #[test]
-    fn an_answer_of_kafka_heals_a_fatal_error() {
-        let health = Health::default();
-        health.kafka_failed("login refused".to_owned());
-        let facts = |h: &Health| h.facts(&View::default(), Instant::now());
-        assert!(facts(&health).kafka_fatal.is_some());
-        health.record_kafka_response();
-        assert!(facts(&health).kafka_fatal.is_none() && facts(&health).kafka_age.is_some());
     }
 
     #[test]

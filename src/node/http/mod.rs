@@ -18,12 +18,13 @@ mod query;
 mod readiness;
 mod routes;
 mod rules;
-mod status;
+mod runbooks;
+mod snapshot;
 mod tls;
 pub mod windows;
 
-#[cfg(any(test, feature = "testing"))]
-pub mod fixture;
+#[cfg(test)]
+mod fixture;
 #[cfg(test)]
 mod tests;
 
@@ -37,7 +38,7 @@ use std::time::{Duration, Instant};
 
 pub use actions::{ActBody, InjectBody, Injected, Joins};
 pub(crate) use auth::Auth;
-pub use health::{Check, Health, Probe, ProbeFacts, checks};
+pub use health::Health;
 use hotspare_cluster::{
     Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationRequest, OperationResponse,
     TokenHash, View,
@@ -55,8 +56,8 @@ use hotspare_types::{OperationId, PartitionId, Slot};
 use hotspare_windows::store::Query;
 pub use readiness::ReadyLimits;
 pub use rules::ServerOptions;
+pub(crate) use rules::advertised_url;
 use serde_json::value::RawValue;
-pub use status::{FailoverTiming, Snapshot, prediction, status};
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

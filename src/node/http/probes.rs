@@ -7,13 +7,14 @@ use std::time::Instant;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use hotspare_api::document::Check;
+use hotspare_api::health::{Probe, checks};
 use hotspare_cluster::View;
 use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::units::Timespan;
 use hotspare_types::{PartitionId, Role};
 
 use super::Shared;
-use super::health::{Check, Probe, checks};
 use super::problem::HttpError;
 use super::query::Parameters;
 
@@ -73,17 +74,17 @@ fn verbose(checks: &[Check], excluded: &[&str]) -> String {
 
 /// Succeeds if this node is the active of the given partition or, by default, of any partition.
 pub(super) async fn active(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
-    let asked = partition(&Parameters::of(&uri)?)?;
+    let requested = partition(&Parameters::of(&uri)?)?;
     let (view, replicas) = (shared.source.view(), shared.source.replicas());
     let mut own = replicas.iter().filter(|(partition, status)| is_active(&view, **partition, status));
-    let found = match asked {
-        Some(asked) => own.any(|(partition, _)| *partition == asked),
+    let found = match requested {
+        Some(requested) => own.any(|(partition, _)| *partition == requested),
         None => own.next().is_some(),
     };
     if found {
         return Ok("ok\n".into_response());
     }
-    let what = asked.map_or_else(|| "any partition".to_owned(), |asked| format!("partition {asked}"));
+    let what = requested.map_or_else(|| "any partition".to_owned(), |requested| format!("partition {requested}"));
     Err(HttpError::unavailable("not_active", format!("{} is not active for {what}", view.slot)))
 }
 
@@ -97,14 +98,14 @@ fn is_active(view: &View, partition: PartitionId, status: &ReplicaStatus) -> boo
 /// Succeeds if this node has a standby of the partition that was caught up at most `max_age` ago.
 pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
     let parameters = Parameters::of(&uri)?;
-    let asked =
+    let requested =
         partition(&parameters)?.ok_or_else(|| HttpError::bad_request("name the partition: /standby?partition=0"))?;
     let max_age: Option<Timespan> = parameters.parse("max_age", "a duration such as 1s")?;
     let slot = shared.source.view().slot;
     let no = |detail: String| Err(HttpError::unavailable("not_standby", detail));
     let replicas = shared.source.replicas();
-    let Some(status) = replicas.get(&asked).filter(|status| status.role == Role::Standby) else {
-        return no(format!("{slot} is no standby for partition {asked}"));
+    let Some(status) = replicas.get(&requested).filter(|status| status.role == Role::Standby) else {
+        return no(format!("{slot} is no standby for partition {requested}"));
     };
     let Some(max_age) = max_age else {
         return Ok("ok\n".into_response());
@@ -113,7 +114,7 @@ pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
         Some(age) if age <= max_age.get() => Ok("ok\n".into_response()),
         age => {
             let age = age.map_or_else(|| "?".to_owned(), |age| format!("{:.1}", age.as_secs_f64()));
-            no(format!("partition {asked} on {slot} is {age} s old, more than {max_age}"))
+            no(format!("partition {requested} on {slot} is {age} s old, more than {max_age}"))
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct HttpError {
     pub(super) detail: String,
     /// The failed checks of a health probe.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    checks: Vec<super::health::Check>,
+    checks: Vec<hotspare_api::document::Check>,
     /// For a refused operation, the candidates of each partition.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions: Vec<PartitionPreflight>,
@@ -57,7 +57,7 @@ impl HttpError {
     }
 
     #[must_use]
-    pub(super) fn with_checks(mut self, checks: Vec<super::health::Check>) -> Self {
+    pub(super) fn with_checks(mut self, checks: Vec<hotspare_api::document::Check>) -> Self {
         self.checks = checks;
         self
     }

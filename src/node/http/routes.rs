@@ -8,13 +8,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
 use hotspare_api::document::{NodeDoc, PartitionDoc, StatusDoc};
-use hotspare_types::{PartitionId, WallTime};
+use hotspare_api::status::status;
+use hotspare_types::PartitionId;
 use serde::Serialize;
 
 use super::guard::guard;
 use super::problem::HttpError;
-use super::status::{Snapshot, status};
-use super::{Shared, actions, events, history, metrics, page, probes, windows};
+use super::snapshot::snapshot;
+use super::{Shared, actions, events, history, metrics, page, probes, runbooks, windows};
 
 /// What operators may ask for.
 const ACTS: [&str; 14] = [
@@ -38,6 +39,7 @@ const ACTS: [&str; 14] = [
 pub(super) fn router(shared: &Arc<Shared>) -> Router {
     let acts = ACTS.iter().fold(Router::new(), |router, path| router.route(path, post(actions::act)));
     let api = Router::new()
+        .route(runbooks::PATH, get(runbooks::serve))
         .route("/v1/status", get(whole))
         .route("/v1/nodes", get(nodes))
         .route("/v1/partitions", get(partitions))
@@ -89,30 +91,9 @@ async fn not_allowed(uri: Uri) -> HttpError {
     HttpError::new("method_not_allowed", StatusCode::METHOD_NOT_ALLOWED, detail)
 }
 
-/// This machine's wall clock.
-fn wall_clock() -> WallTime {
-    WallTime(jiff::Timestamp::now().as_millisecond())
-}
-
 pub(super) fn document(shared: &Shared) -> StatusDoc {
-    status(&snapshot(shared))
-}
-
-fn snapshot(shared: &Shared) -> Snapshot {
     let (view, replicas, now) = shared.observe();
-    let health = shared.source.health();
-    Snapshot {
-        view,
-        replicas,
-        timing: shared.rules.shown.timing,
-        standbys: shared.rules.shown.standbys,
-        objectives: shared.rules.shown.objectives,
-        topics: health.topic_problem(),
-        kafka_age: health.kafka_age(),
-        devices_split: shared.source.devices_split(),
-        now,
-        at: wall_clock(),
-    }
+    status(&snapshot(shared, view, &replicas, now))
 }
 
 async fn whole(State(shared): State<Arc<Shared>>) -> Json<StatusDoc> {
@@ -150,7 +131,8 @@ async fn partition(
 }
 
 async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
-    let snapshot = snapshot(&shared);
+    let (view, replicas, now) = shared.observe();
+    let snapshot = snapshot(&shared, view, &replicas, now);
     let status = status(&snapshot);
     let (source, rules) = (&shared.source, &shared.rules);
     let health = source.health();
@@ -159,15 +141,15 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
         slot: &rules.slot,
         view: &snapshot.view,
         status: &status,
-        replicas: &snapshot.replicas,
+        replicas: &replicas,
         tally: &source.meters().snapshot(),
         history_known: health.is_history_known(),
         per_partition: rules.per_partition,
         settings: &rules.shown,
-        devices_split: snapshot.devices_split.0,
+        devices_split: snapshot.devices_split,
         kafka_age: health.kafka_contact_age(),
         tick_age: health.tick_age(),
-        now: snapshot.now,
+        now,
         wall_ms: snapshot.at.0,
     };
     match metrics::text(&facts) {

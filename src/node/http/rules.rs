@@ -1,13 +1,15 @@
 //! The HTTP server's options, derived from the configuration.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use hotspare_api::document::SettingsDoc;
 use hotspare_config::Config;
 use hotspare_config::sections::Access;
+use hotspare_types::units::Timespan;
 
 use super::readiness::ReadyLimits;
-use super::status::FailoverTiming;
 
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
@@ -39,6 +41,7 @@ pub struct ServerOptions {
     pub metrics_open: bool,
     /// Whether there is a status page.
     pub page: bool,
+    pub runbooks_url: String,
     /// Whether metrics carry the `partition` label.
     pub per_partition: bool,
     /// Why this node refuses drills, if it does.
@@ -53,13 +56,10 @@ pub struct ReportedSettings {
     pub zone: String,
     /// Whether this node never takes over.
     pub nofailover: bool,
-    /// The configured number of standbys per partition.
-    pub standbys: u32,
+
     /// `node.state_bytes_max`; 0 means no limit.
     pub state_bytes_max: u64,
-    pub timing: FailoverTiming,
-    /// `failover.objective` and `failover.objective_silent`.
-    pub objectives: [Duration; 2],
+    pub status: SettingsDoc,
     /// Hash of the settings that must be the same on all nodes.
     pub config_hash: u64,
     /// Hash of the `[input]`, `[window]` and `[output]` settings.
@@ -69,7 +69,9 @@ pub struct ReportedSettings {
 impl ServerOptions {
     #[must_use]
     pub fn new(config: &Config) -> Self {
-        let (http, replication) = (&config.http, &config.replication);
+        let (http, replication, failover) = (&config.http, &config.replication, &config.failover);
+        let ms = |span: Timespan| span.get().as_secs_f64() * 1000.0;
+        let base_url = advertised_url(config).unwrap_or_else(|| url(config, &http.listen));
         let count = |count: u32| usize::try_from(count).unwrap_or(usize::MAX).min(tokio::sync::Semaphore::MAX_PERMITS);
         Self {
             cluster: config.cluster.name.clone(),
@@ -95,18 +97,67 @@ impl ServerOptions {
             read_open: config.auth.read == Access::Open,
             metrics_open: config.auth.metrics == Access::Open,
             page: http.page,
+            runbooks_url: base_url + super::runbooks::PATH,
             per_partition: config.metrics.per_partition,
             drill_refusal: config.drill.refusal(),
             shown: ReportedSettings {
                 zone: config.node.zone.clone(),
                 nofailover: config.node.nofailover,
-                standbys: replication.standbys,
                 state_bytes_max: config.node.state_bytes_max.get(),
-                timing: FailoverTiming::new(&config.failover),
-                objectives: [config.failover.objective.get(), config.failover.objective_silent.get()],
+                status: SettingsDoc {
+                    standbys: replication.standbys,
+                    suspect_after_ms: ms(failover.suspect_after),
+                    heartbeat_interval_ms: ms(failover.heartbeat_interval),
+                    objective_ms: ms(failover.objective),
+                    objective_silent_ms: ms(failover.objective_silent),
+                },
                 config_hash: config.cluster_wide_hash(),
                 semantics_hash: config.semantics().settings_hash(),
             },
+        }
+    }
+}
+
+/// The URL under which the other nodes' hosts can reach this node's HTTP server, if they can.
+pub(crate) fn advertised_url(config: &Config) -> Option<String> {
+    Some(url(config, &reachable(&config.http.listen, &config.peers.advertise)?))
+}
+
+fn url(config: &Config, address: &str) -> String {
+    let scheme = if config.tls.http_cert.as_os_str().is_empty() { "http" } else { "https" };
+    format!("{scheme}://{address}")
+}
+
+/// Derives an externally usable address from the HTTP listen address and the advertised peer address.
+fn reachable(listen: &str, advertise: &str) -> Option<String> {
+    let is_local = |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let (peers_host, _) = advertise.rsplit_once(':')?;
+    let listen: SocketAddr = listen.parse().ok()?;
+    let peers_host = peers_host.trim_matches(['[', ']']);
+    let host = match listen.ip() {
+        ip if ip.is_unspecified() => peers_host.to_owned(),
+        // A loopback address is usable only if the peers run on the same host.
+        ip if ip.is_loopback() && !is_local(peers_host) => return None,
+        ip => ip.to_string(),
+    };
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    Some(format!("{host}:{}", listen.port()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reachable;
+
+    #[test]
+    fn the_http_address_is_one_that_other_nodes_hosts_can_use() {
+        for (listen, advertise, address) in [
+            ("0.0.0.0:7401", "hotspare-1:7400", Some("hotspare-1:7401")),
+            ("[::]:7401", "[fd00::7]:7400", Some("[fd00::7]:7401")),
+            ("10.0.0.7:80", "hotspare-1:7400", Some("10.0.0.7:80")),
+            ("127.0.0.1:7402", "127.0.0.1:7400", Some("127.0.0.1:7402")),
+            ("127.0.0.1:7401", "hotspare-1:7400", None),
+        ] {
+            assert_eq!(reachable(listen, advertise).as_deref(), address, "{listen} {advertise}");
         }
     }
 }

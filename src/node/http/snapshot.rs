@@ -1,17 +1,40 @@
-//! Converts the status of this node's replicas into API documents.
+//! Collects the input of the status from this node's state.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_api::document::{CountersDoc, LocalReplica, ProgressDoc};
+use hotspare_api::status::Snapshot;
+use hotspare_cluster::View;
 use hotspare_replica::status::ReplicaStatus;
-use hotspare_types::PartitionId;
+use hotspare_types::{PartitionId, Problem, WallTime};
 use hotspare_windows::changelog::{Counters, Progress};
 
+use super::Shared;
 use crate::http::readiness::lag_of;
 
-pub(super) fn replicas(replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> Vec<LocalReplica> {
-    replicas.iter().map(|(partition, status)| replica(*partition, status, now)).collect()
+pub(super) fn snapshot(
+    shared: &Shared,
+    view: View,
+    replicas: &BTreeMap<PartitionId, ReplicaStatus>,
+    now: Instant,
+) -> Snapshot {
+    let health = shared.source.health();
+    let (devices_split, examples) = shared.source.devices_split();
+    let checkpoint_problems =
+        replicas.iter().filter_map(|(partition, status)| Some((*partition, status.checkpoint_problem.clone()?)));
+    Snapshot {
+        view,
+        local: replicas.iter().map(|(partition, status)| replica(*partition, status, now)).collect(),
+        checkpoint_problems: checkpoint_problems.collect(),
+        settings: shared.rules.shown.status,
+        runbooks_url: shared.rules.runbooks_url.clone(),
+        topics: health.topic_problem(),
+        kafka_age: health.kafka_age(),
+        devices_split,
+        split_example: examples.into_iter().next().map(|split| (split.device, split.partitions)),
+        at: WallTime(jiff::Timestamp::now().as_millisecond()),
+    }
 }
 
 fn ms(duration: Duration) -> u64 {
@@ -21,6 +44,8 @@ fn ms(duration: Duration) -> u64 {
 fn replica(partition: PartitionId, status: &ReplicaStatus, now: Instant) -> LocalReplica {
     let (lag_records, lag) = lag_of(status, now);
     let age_ms = |at: Option<Instant>| at.map(|at| ms(now.saturating_duration_since(at)));
+    let checkpoint_problem = status.checkpoint_problem.as_ref().map(|text| Problem::CheckpointFailed.report(text));
+    let problem = status.main_problem().or(checkpoint_problem);
     LocalReplica {
         partition,
         role: status.role,
@@ -38,7 +63,8 @@ fn replica(partition: PartitionId, status: &ReplicaStatus, now: Instant) -> Loca
         digest_checks_different: status.checks.different,
         checkpoint_age_ms: age_ms(status.checkpoint_at),
         loop_age_ms: ms(status.loop_age()),
-        problem: status.main_problem().or(status.checkpoint_problem.as_ref()).cloned(),
+        problem_code: problem.as_ref().map(|problem| problem.code),
+        problem: problem.map(|problem| problem.text),
     }
 }
 
@@ -69,5 +95,30 @@ fn counters(counters: &Counters) -> CountersDoc {
         windows_final: counters.windows_final,
         dead_letters: counters.dead_letters,
         lost: counters.lost,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::fixture;
+
+    #[test]
+    fn local_replicas_have_the_field_names_that_clients_read() {
+        let now = Instant::now();
+        let local: Vec<_> = fixture::replicas(now).iter().map(|(id, status)| replica(*id, status, now)).collect();
+        let json = serde_json::to_value(local).unwrap();
+        for (pointer, expected) in [
+            ("/0/role", "\"standby\""),
+            ("/0/lag_records", "2"),
+            ("/0/lag_ms", "250"),
+            ("/0/checkpoint_age_ms", "30000"),
+            ("/0/progress/digest", "\"00000000000000000000000000009f3c\""),
+            ("/0/progress/counters/consumed", "7"),
+            ("/0/progress/counters/rejected", r#"{"bad_json":1,"future":1}"#),
+            ("/1/input_lag_records", "3"),
+        ] {
+            assert_eq!(json.pointer(pointer).map(ToString::to_string).as_deref(), Some(expected), "{pointer}");
+        }
     }
 }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::{CommitError, CommitResult, Log, Topic, Writer};
 use hotspare_system::mpsc::{Receiver, channel};
 use hotspare_system::{thread, wall_clock_ms};
-use hotspare_types::PartitionId;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
+use hotspare_types::{PartitionId, Problem};
 
 use super::recovery::check;
 use super::{ActiveLoop, RETRY_AFTER, TenureEnd};
@@ -68,7 +68,8 @@ impl CommitJob {
                     tracing::warn!(partition = %self.partition, error, "transaction not committed, trying again");
                     meters.count(&COMMITS, &["aborted"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "abort"]);
-                    self.statuses.update(self.partition, |status| status.problem = Some(error));
+                    self.statuses
+                        .update(self.partition, |status| status.problem = Some(Problem::CommitFailed.report(error)));
                     if self.control.ending() {
                         return Err(TenureEnd::Stopped);
                     }

@@ -9,7 +9,7 @@ use hotspare_kafka::{FenceResult, LogError, Reader, Topic};
 use hotspare_system::mpsc::Receiver;
 use hotspare_system::thread;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
-use hotspare_types::{Offset, OperationId, PromotionPoint, RecentMax, Role, invariants};
+use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, RecentMax, Role, invariants};
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::settings::InputStart;
 
@@ -176,8 +176,9 @@ impl Tenure {
         let foreign = origin.cluster_mismatch(&self.writer.cluster_id);
         let may_restart = self.control.requested_restart().is_some();
         let replaced = || origin.topic_mismatch(&input.topic_id(), next.unwrap_or_default()).filter(|_| !may_restart);
+        let code = if foreign.is_some() { Problem::ChangelogForeign } else { Problem::InputReplaced };
         foreign.or_else(replaced).map_or(Ok(()), |why| {
-            Err(TenureEnd::Barred(PromotionBar { why, origin: found.cloned(), next_input: None }))
+            Err(TenureEnd::Barred(PromotionBar { why, code, origin: found.cloned(), next_input: None }))
         })
     }
 
@@ -218,6 +219,7 @@ impl Tenure {
             );
             return Err(TenureEnd::Barred(PromotionBar {
                 why,
+                code: Problem::InputExpired,
                 origin: replica.origin().cloned(),
                 next_input: Some(next),
             }));
@@ -289,7 +291,9 @@ impl Tenure {
     /// The problem in the replica's status.
     fn problem(&self) -> String {
         let status = self.statuses.get(self.partition);
-        status.and_then(|status| status.problem).unwrap_or_else(|| "it is not there any more".to_owned())
+        status
+            .and_then(|status| status.problem)
+            .map_or_else(|| "it no longer exists".to_owned(), |problem| problem.text)
     }
 
     fn wait_for_replica(
@@ -303,9 +307,7 @@ impl Tenure {
                 Ok(owned) => return Ok(owned),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => {
-                    const WHAT: &str = "the replica cannot be used: ";
-                    let problem = self.problem();
-                    return Err(TenureEnd::Failed(format!("{WHAT}{}", problem.trim_start_matches(WHAT))));
+                    return Err(TenureEnd::Failed(format!("the replica cannot be used: {}", self.problem())));
                 }
             }
             self.check_deadline(begin, || format!("applied to its end ({lso})"))?;

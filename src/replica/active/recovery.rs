@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Chunk, Event, Log, LogError, Topic, Writer};
 use hotspare_system::thread;
-use hotspare_types::{IncidentKind, Offset, Role};
+use hotspare_types::{IncidentKind, Offset, Problem, Role};
 use hotspare_windows::changelog::Origin;
 
 use super::{ActiveLoop, Tenure, TenureEnd};
@@ -52,7 +52,12 @@ impl Tenure {
             let why = "the changelog is empty, but this partition had state: its open windows would be lost. Repair: hotspare state \
                        reseed writes a checkpoint to the changelog, and hotspare state import a backup; hotspare state discard \
                        starts empty";
-            return Err(TenureEnd::Barred(PromotionBar { why: why.to_owned(), origin: None, next_input: None }));
+            return Err(TenureEnd::Barred(PromotionBar {
+                why: why.to_owned(),
+                code: Problem::ChangelogLost,
+                origin: None,
+                next_input: None,
+            }));
         }
         let interrupted = |error: LogError| TenureEnd::Interrupted(error.to_string());
         let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
@@ -146,7 +151,7 @@ impl Tenure {
         let partition = self.partition;
         tracing::warn!(%partition, epoch = %self.epoch, reason, "interrupted, reading back when kafka is available");
         self.statuses.update(partition, |status| {
-            (status.in_kafka_call, status.problem) = (true, Some(reason.clone()));
+            (status.in_kafka_call, status.problem) = (true, Some(Problem::KafkaError.report(&reason)));
             status.waiting_since.get_or_insert_with(Instant::now);
         });
         let end = loop {
@@ -159,7 +164,9 @@ impl Tenure {
             match available.and_then(|()| highest_epoch(&*self.log, partition)) {
                 Ok(epoch) if epoch > self.epoch => break TenureEnd::Fenced { reason, timed_out: false },
                 Ok(_) => break TenureEnd::Interrupted(reason),
-                Err(error) => self.statuses.update(partition, |status| status.problem = Some(error.to_string())),
+                Err(error) => self
+                    .statuses
+                    .update(partition, |status| status.problem = Some(Problem::KafkaError.report(error.to_string()))),
             }
             thread::sleep(PROBE_EVERY);
         };

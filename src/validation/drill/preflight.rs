@@ -90,7 +90,8 @@ pub(super) fn live_slots(status: &StatusDoc) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_node::http::{fixture, status};
+    use hotspare_api::fixture;
+    use hotspare_api::status::status;
     use hotspare_types::WallTime;
 
     use super::*;

@@ -261,7 +261,7 @@ pub(super) mod tests {
 
     fn sample(time_ms: Option<f64>) -> Sample {
         let times_ms = time_ms.map(|time_ms| (PartitionId(0), time_ms)).into_iter().collect();
-        let events = hotspare_node::http::fixture::events();
+        let events = hotspare_api::fixture::events();
         Sample {
             slot: "<a>".into(),
             detail: String::new(),

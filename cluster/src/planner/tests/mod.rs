@@ -277,6 +277,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         problem: None,
+        problem_code: None,
         barred: false,
         reseeding: false,
         open_transaction: None,

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hotspare_api::document::{PartitionState, PredictedDoc};
+use hotspare_api::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 use hotspare_cluster::{Liveness, Operation, View, can_stop};
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 
 use super::family::{Page, combinations};
 use super::{ScrapeInput, count, flag, number, seconds};
-use crate::http::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 
 /// All valid pairs of event kind and reason, so that each series exists before its first event.
 fn kinds_and_reasons() -> impl Iterator<Item = [&'static str; 2]> {
@@ -107,7 +107,7 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
             series.add(&[&partition.partition.to_string()], f64::from(partition.promotable));
         }
     });
-    let too_few = status.partitions.iter().filter(|partition| partition.promotable < facts.settings.standbys).count();
+    let too_few = status.partitions.iter().filter(|partition| partition.promotable < status.settings.standbys).count();
     page.one(&all::UNDER_REPLICATED, Some(count(too_few)));
     page.one(&all::FAILURE_TOLERANCE, status.tolerance.map(f64::from));
     page.fill(&all::FAILOVER_PREDICTED, |series| {
@@ -118,9 +118,8 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
         }
     });
     page.fill(&all::FAILOVER_OBJECTIVE, |series| {
-        for (failure, objective) in ["killed", "silent"].iter().zip(facts.settings.objectives) {
-            series.add(&[failure], objective.as_secs_f64());
-        }
+        series.add(&["killed"], status.settings.objective_ms.round() / 1000.0);
+        series.add(&["silent"], status.settings.objective_silent_ms.round() / 1000.0);
     });
     page.fill(&all::NODE_STOP_SAFE, |series| {
         for node in &view.nodes {

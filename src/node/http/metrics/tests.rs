@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use clap::ValueEnum as _;
+use hotspare_api::status::status;
 use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Totals, View};
 use hotspare_replica::status::{ReplicaStatus, Statuses};
 use hotspare_types::invariants::Invariant;
@@ -13,12 +13,10 @@ use hotspare_types::metrics::{
     Histogram, Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
 };
 use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WallTime};
-use hotspare_validation::drill::Scenario;
 
 use super::{ScrapeInput, text};
 use crate::http::fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view};
 use crate::http::rules::ReportedSettings;
-use crate::http::status::status;
 
 /// The node state behind a test scrape.
 struct Scene {
@@ -425,11 +423,12 @@ fn series_of(partitions: u32, nodes: u64) -> usize {
         let many =
             (0..20).flat_map(|n| incidents().into_iter().map(move |one| Incident { detail: n.to_string(), ..one }));
         scene.view.recent_incidents = many.collect();
-        for scenario in Scenario::value_variants() {
+        // `hotspare drill` has nine scenarios.
+        for scenario in 0..9 {
             let drills = &mut scene.view.totals.drills;
-            let verdicts = ["pass", "fail", "unknown"].map(|verdict| (format!("{}/{verdict}", scenario.name()), 1));
+            let verdicts = ["pass", "fail", "unknown"].map(|verdict| (format!("{scenario}/{verdict}"), 1));
             drills.ended.extend(verdicts);
-            drills.last.insert(scenario.name().to_owned(), NOW);
+            drills.last.insert(scenario.to_string(), NOW);
         }
         let mut replica = scene.replicas[&PartitionId(1)].clone();
         // A standby exports the lag series in addition to the common ones.

@@ -22,3 +22,11 @@ fn a_page_that_is_not_wanted_is_not_there() {
     assert_eq!([server.get("/").status, server.get("/assets/page.js").status], [404, 404]);
     assert_eq!(server.get("/v1/status").status, 200);
 }
+
+#[test]
+fn the_runbooks_need_neither_a_token_nor_the_status_page() {
+    let server = Server::start(ServerOptions { page: false, read_open: false, ..fixture::rules() });
+    let response = server.get("/runbooks");
+    assert!(response.status == 200 && response.head.contains("content-type: text/html"), "{}", response.head);
+    assert!(response.body.contains(r#"<h2 id="hotsparenoactive">HotspareNoActive</h2>"#));
+}

@@ -115,11 +115,12 @@ export function banner(state) {
 
 /** @param {import("../types").Finding} finding */
 function runbook({ text, runbook_url: url }) {
+  // Keep this page's origin: behind a proxy, the browser may not reach the node's own address.
   return url === null
     ? null
     : h(
         "a",
-        { href: url, target: "_blank", rel: "noreferrer" },
+        { href: `/runbooks${new URL(url).hash}`, target: "_blank", rel: "noreferrer" },
         "What to do",
         h("span", { class: "unseen" }, `: ${sentence(text)}`),
       );
