@@ -139,7 +139,7 @@ fn an_unsecured_token_says_what_its_configuration_says() {
         ("principal=", "each entry must have the form name=value"),
         ("principal=a b=c", "the value has an unknown key"),
         ("principal=a lifeSeconds=x", "lifeSeconds must be an integer"),
-        ("principal=a extension_auth=x", "an extension is no name=value"),
+        ("principal=a extension_auth=x", "an extension must be name=value"),
     ] {
         assert!(unsecured::token(config, 0).unwrap_err().to_string().contains(why));
     }
