@@ -231,7 +231,8 @@ fn compile_selector(index: usize, section: &ValueSection, format: Format, errors
         }
         return Some(Selector::Metric(section.metric.as_ref().unwrap_or(&section.name).clone()));
     }
-    let name = errors.optional_pointer(&key("name_pointer"), section.name_pointer.as_deref());
+    let name = section.name_pointer.as_deref().filter(|_| layout == Layout::Nested && !section.members);
+    let name = errors.optional_pointer(&key("name_pointer"), name);
     unsupported(&key("metric"), section.metric.is_some(), format, errors);
     if section.pointer.is_none() {
         errors
