@@ -50,43 +50,43 @@ pub(super) async fn reload_until(
     mut hangup: Signal,
     stop: impl Future<Output = ()>,
 ) {
-    let mut all: Vec<Reloader> = Vec::new();
+    let mut reloaders: Vec<Reloader> = Vec::new();
     if let Some(tls) = peers {
-        all.push(("peers", Box::new(move || tls.reload())));
+        reloaders.push(("peers", Box::new(move || tls.reload())));
     }
     if let Some(tls) = http {
-        all.push(("http", Box::new(move || tls.reload())));
+        reloaders.push(("http", Box::new(move || tls.reload())));
     }
-    let mut told = vec![None; all.len()];
+    let mut last_errors = vec![None; reloaders.len()];
     tokio::pin!(stop);
     loop {
-        let asked = tokio::select! {
+        let is_sighup = tokio::select! {
             () = &mut stop => return,
             _ = hangup.recv() => true,
-            () = tokio::time::sleep(POLL_INTERVAL), if !all.is_empty() => false,
+            () = tokio::time::sleep(POLL_INTERVAL), if !reloaders.is_empty() => false,
         };
-        if all.is_empty() {
-            tracing::info!("nothing is read again on SIGHUP: no certificates are configured");
+        if reloaders.is_empty() {
+            tracing::info!("ignoring SIGHUP: no certificates are configured");
         }
-        for ((what, reload), told) in all.iter().zip(&mut told) {
+        for ((purpose, reload), last_error) in reloaders.iter().zip(&mut last_errors) {
             let error = match reload() {
                 Ok(true) => {
-                    tracing::info!(of = what, "certificates read again: new connections use them");
+                    tracing::info!(of = purpose, "certificates read again: new connections use them");
                     None
                 }
                 Ok(false) => {
-                    if asked {
-                        tracing::info!(of = what, "certificates read again: they have not changed");
+                    if is_sighup {
+                        tracing::info!(of = purpose, "certificates read again: they have not changed");
                     }
                     None
                 }
                 Err(error) => Some(error),
             };
             // Log each error once instead of at every poll.
-            if let Some(error) = error.as_ref().filter(|error| asked || told.as_ref() != Some(*error)) {
-                tracing::error!(of = what, %error, "certificates cannot be read again: those read before are used further");
+            if let Some(error) = error.as_ref().filter(|error| is_sighup || last_error.as_ref() != Some(*error)) {
+                tracing::error!(of = purpose, %error, "certificates cannot be read again: keeping the previous ones");
             }
-            *told = error;
+            *last_error = error;
         }
     }
 }

@@ -19,40 +19,40 @@ const KILLED: i32 = 137;
 
 /// Schedules the fault and returns the milliseconds until it starts. Fails if drills are disabled or the fault would
 /// last too long.
-pub(super) fn inject(fault: &Fault, rules: &DrillSection) -> Result<u64, String> {
-    if let Some(why) = rules.refusal() {
+pub(super) fn inject(fault: &Fault, settings: &DrillSection) -> Result<u64, String> {
+    if let Some(why) = settings.refusal() {
         return Err(why.to_owned());
     }
-    let lasts = match *fault {
+    let duration = match *fault {
         Fault::Exit | Fault::Terminate | Fault::Heal => Duration::ZERO,
         Fault::Freeze { for_ms } | Fault::CutKafka { for_ms } | Fault::ExitInPromotion { within_ms: for_ms, .. } => {
             Duration::from_millis(for_ms)
         }
     };
-    if lasts > DURATION_MAX {
-        return Err(format!("{} s is too long: at most {} s are allowed", lasts.as_secs(), DURATION_MAX.as_secs()));
+    if duration > DURATION_MAX {
+        return Err(format!("{} s is too long: at most {} s are allowed", duration.as_secs(), DURATION_MAX.as_secs()));
     }
-    tracing::warn!(?fault, "a drill has this node do this to itself");
+    tracing::warn!(?fault, "injecting a fault for a drill");
     let fault = fault.clone();
     let run = move || {
         std::thread::sleep(START_DELAY);
-        if let Err(error) = trigger(&fault, lasts) {
-            tracing::error!(%error, ?fault, "the fault of the drill did not happen");
+        if let Err(error) = trigger(&fault, duration) {
+            tracing::error!(%error, ?fault, "cannot inject the drill's fault");
         }
     };
     let spawned = std::thread::Builder::new().name("drill".to_owned()).spawn(run);
     spawned.map(|_| u64::try_from(START_DELAY.as_millis()).unwrap_or(u64::MAX)).map_err(|error| error.to_string())
 }
 
-fn trigger(fault: &Fault, lasts: Duration) -> io::Result<()> {
+fn trigger(fault: &Fault, duration: Duration) -> io::Result<()> {
     match fault {
         Fault::Exit => exit(),
         Fault::Terminate => rustix::process::kill_process(rustix::process::getpid(), Signal::TERM)?,
-        Fault::Freeze { .. } => freeze(lasts)?,
-        Fault::CutKafka { .. } => hotspare_kafka::cut(lasts),
+        Fault::Freeze { .. } => freeze(duration)?,
+        Fault::CutKafka { .. } => hotspare_kafka::cut(duration),
         Fault::ExitInPromotion { at, partition, epoch, .. } => {
             drilled::arm(Some((*at, *partition, *epoch, exit)));
-            std::thread::sleep(lasts);
+            std::thread::sleep(duration);
             drilled::arm(None);
         }
         Fault::Heal => {
@@ -75,14 +75,14 @@ static FROZEN_UNTIL: AtomicI64 = AtomicI64::new(0);
 
 /// Suspends every thread of this process for the given time. SIGSTOP would need another process to resume this one.
 #[allow(unsafe_code)]
-fn freeze(lasts: Duration) -> io::Result<()> {
-    let until = now_ns().saturating_add(i64::try_from(lasts.as_nanos()).unwrap_or(i64::MAX));
+fn freeze(duration: Duration) -> io::Result<()> {
+    let until = now_ns().saturating_add(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX));
     FROZEN_UNTIL.store(until, Ordering::SeqCst);
     let signal = libc::SIGRTMIN() + 2;
     // SAFETY: all zeros are a valid `sigaction`, and the handler only makes system calls.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        action.sa_sigaction = stand_still as extern "C" fn(libc::c_int) as libc::sighandler_t;
+        action.sa_sigaction = sleep_until_unfrozen as extern "C" fn(libc::c_int) as libc::sighandler_t;
         action.sa_flags = libc::SA_RESTART;
         if libc::sigaction(signal, &raw const action, std::ptr::null_mut()) != 0 {
             return Err(io::Error::last_os_error());
@@ -103,7 +103,7 @@ fn freeze(lasts: Duration) -> io::Result<()> {
             unsafe { libc::syscall(libc::SYS_tgkill, process.as_raw_nonzero().get(), thread, signal) };
         }
     }
-    stand_still(signal);
+    sleep_until_unfrozen(signal);
     Ok(())
 }
 
@@ -113,7 +113,7 @@ fn now_ns() -> i64 {
 }
 
 /// The signal handler that sleeps until the freeze ends. It must not lock or allocate.
-extern "C" fn stand_still(_: libc::c_int) {
+extern "C" fn sleep_until_unfrozen(_: libc::c_int) {
     loop {
         let left_ns = FROZEN_UNTIL.load(Ordering::SeqCst).saturating_sub(now_ns());
         if left_ns <= 0 {

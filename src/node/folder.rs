@@ -44,7 +44,7 @@ fn restrict_folder(folder: &Path) -> u32 {
         changed += usize::from(clear_permissions(folder, &root, others).unwrap_or(false));
     }
     if changed > 0 {
-        tracing::info!(folder = %folder.display(), changed, "took the rights of other users from files of this node");
+        tracing::info!(folder = %folder.display(), changed, "removed other users' permissions from the node's files");
     }
     others
 }

@@ -51,13 +51,13 @@ struct Contact {
 impl KafkaWatch {
     pub(super) fn start(log: Arc<dyn Log>, health: Arc<Health>, meters: Meters) -> std::io::Result<Arc<Self>> {
         let long_ago = Instant::now() - OK_WITHIN;
-        let answered = Mutex::new(Contact {
+        let contact = Mutex::new(Contact {
             last: long_ago,
             first: long_ago,
             has_responded: false,
             gap: RecentMax::new(RECENT_PERIOD, long_ago),
         });
-        let watch = Arc::new(Self { partitions: AtomicU32::new(0), contact: answered, problem: Mutex::default() });
+        let watch = Arc::new(Self { partitions: AtomicU32::new(0), contact, problem: Mutex::default() });
         let this = Arc::downgrade(&watch);
         thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &log, &health, &meters))?;
         Ok(watch)
@@ -82,15 +82,15 @@ impl KafkaWatch {
 
     fn record_response(&self) {
         let now = Instant::now();
-        let mut answered = self.contact();
-        let gap = now.duration_since(answered.last);
+        let mut contact = self.contact();
+        let gap = now.duration_since(contact.last);
         if gap > GAP {
-            answered.first = now;
+            contact.first = now;
         }
-        if std::mem::replace(&mut answered.has_responded, true) {
-            answered.gap.record(now, gap);
+        if std::mem::replace(&mut contact.has_responded, true) {
+            contact.gap.record(now, gap);
         }
-        answered.last = now;
+        contact.last = now;
     }
 
     fn age(&self) -> Duration {
@@ -118,7 +118,7 @@ impl KafkaWatch {
 }
 
 fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &Meters) {
-    let mut silent = false;
+    let mut is_unreachable = false;
     while let Some(watch) = watch.upgrade() {
         match log.partitions(Topic::Input) {
             Ok(count) => {
@@ -129,15 +129,15 @@ fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &
                 let round_trips = log.round_trips();
                 let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
                 meters.replace(&KAFKA_RTT, seconds);
-                if std::mem::take(&mut silent) {
+                if std::mem::take(&mut is_unreachable) {
                     tracing::info!("kafka answers again");
                 }
             }
             Err(error) => {
                 meters.count(&KAFKA_ERRORS, &["queries", error.class()]);
                 watch.set_problem(Some(Problem::KafkaError.report(error.to_string())));
-                if !std::mem::replace(&mut silent, true) {
-                    tracing::warn!(%error, "kafka does not answer, trying on");
+                if !std::mem::replace(&mut is_unreachable, true) {
+                    tracing::warn!(%error, "kafka does not answer, retrying");
                 }
             }
         }
@@ -165,48 +165,48 @@ pub(super) async fn wait_for_topics(
     log: &Arc<dyn Log>,
     health: &Health,
     meters: &Meters,
-    known: impl Fn() -> u32,
+    partitions: impl Fn() -> u32,
 ) -> Result<(), NodeError> {
-    let (mut said, begin) = (String::new(), Instant::now());
+    let (mut last_problem, started_at) = (String::new(), Instant::now());
     loop {
-        let (asked, settings) = (Arc::clone(log), Arc::clone(config));
+        let (log, settings) = (Arc::clone(log), Arc::clone(config));
         let ensured = tokio::task::spawn_blocking(move || {
-            asked.check_access().map_err(|error| error.to_string())?;
+            log.check_access().map_err(|error| error.to_string())?;
             topics::ensure(&settings, settings.topics.create).map_err(|error| error.to_string())
         });
         let ensured = ensured.await.unwrap_or_else(|error| Err(error.to_string()));
-        if let Ok(ready) = &ensured {
-            update_topic_gauges(config, ready, known(), meters);
+        if let Ok(report) = &ensured {
+            update_topic_gauges(config, report, partitions(), meters);
         }
         let problem = match ensured {
             // Check again: this client may lack permissions on the new topics.
-            Ok(ready) if !ready.created.is_empty() => continue,
-            Ok(ready) if blocking(&ready.problems, known()).is_empty() => {
+            Ok(report) if report.has_new_topics => continue,
+            Ok(report) if blocking(&report.problems, partitions()).is_empty() => {
                 health.set_topic_problem(None);
-                for problem in &ready.problems {
-                    tracing::warn!(%problem, "topic setting");
+                for problem in &report.problems {
+                    tracing::warn!(%problem, "a topic setting differs from the recommended value");
                 }
                 return Ok(());
             }
-            Ok(ready) => {
-                let texts: Vec<_> = ready.problems.iter().map(ToString::to_string).collect();
+            Ok(report) => {
+                let texts: Vec<_> = report.problems.iter().map(ToString::to_string).collect();
                 let text = texts.join("; ");
                 // A missing topic may still appear, but a wrong setting will not fix itself. Extra input partitions can
                 // be judged only once the node knows the cluster's partition count.
                 let may_change = |problem: &TopicProblem| {
-                    problem.setting == "exists" || (has_grown(problem) && begin.elapsed() < CLUSTER_KNOWN_WITHIN)
+                    problem.setting == "exists" || (has_grown(problem) && started_at.elapsed() < CLUSTER_KNOWN_WITHIN)
                 };
-                if !blocking(&ready.problems, known()).into_iter().all(may_change) {
+                if !blocking(&report.problems, partitions()).into_iter().all(may_change) {
                     return Err(NodeError::Topics(text));
                 }
                 text
             }
             Err(error) => error,
         };
-        if said != problem {
+        if last_problem != problem {
             tracing::warn!(problem, "waiting for usable topics");
             health.set_topic_problem(Some(problem.clone()));
-            said = problem;
+            last_problem = problem;
         }
         tokio::time::sleep(RETRY_AFTER).await;
     }
@@ -218,12 +218,13 @@ fn has_grown(problem: &TopicProblem) -> bool {
     problem.setting == "partitions" && number(&problem.value) < number(&problem.wanted)
 }
 
-/// The problems that prevent work in a cluster of `known` partitions (0 if not known yet).
+/// The problems that prevent work in a cluster of `partitions` partitions (0 if not known yet).
 ///
 /// Partitions added to the input later do not block the others. They are reported but not consumed, because keys that
 /// moved to them would restart their windows from an empty state.
-fn blocking(problems: &[TopicProblem], known: u32) -> Vec<&TopicProblem> {
-    let covers = |problem: &TopicProblem| known > 0 && problem.value.parse::<u32>().is_ok_and(|found| found >= known);
+fn blocking(problems: &[TopicProblem], partitions: u32) -> Vec<&TopicProblem> {
+    let covers =
+        |problem: &TopicProblem| partitions > 0 && problem.value.parse::<u32>().is_ok_and(|found| found >= partitions);
     let blocks =
         |problem: &&TopicProblem| problem.severity == Severity::Fatal && !(has_grown(problem) && covers(problem));
     problems.iter().filter(blocks).collect()
@@ -235,7 +236,7 @@ pub(super) async fn check_topics(
     log: Arc<dyn Log>,
     health: Arc<Health>,
     meters: Meters,
-    known: impl Fn() -> u32,
+    partitions: impl Fn() -> u32,
     mut ended: watch::Receiver<bool>,
 ) {
     let (interval, mut checked_at, mut was_missing) = (config.topics.check_interval.get(), Instant::now(), false);
@@ -255,13 +256,13 @@ pub(super) async fn check_topics(
         let ensured = tokio::task::spawn_blocking(move || topics::ensure(&settings, create)).await;
         let ensured =
             ensured.map_err(|error| error.to_string()).and_then(|ensured| ensured.map_err(|error| error.to_string()));
-        if let Ok(ready) = &ensured {
-            update_topic_gauges(&config, ready, known(), &meters);
+        if let Ok(report) = &ensured {
+            update_topic_gauges(&config, report, partitions(), &meters);
         }
         match ensured {
-            Ok(ready) if blocking(&ready.problems, known()).is_empty() => health.set_topic_problem(None),
-            Ok(ready) => {
-                let texts: Vec<_> = ready.problems.iter().map(ToString::to_string).collect();
+            Ok(report) if blocking(&report.problems, partitions()).is_empty() => health.set_topic_problem(None),
+            Ok(report) => {
+                let texts: Vec<_> = report.problems.iter().map(ToString::to_string).collect();
                 tracing::error!(problems = texts.join("; "), "a topic was changed");
                 health.set_topic_problem(Some(texts.join("; ")));
             }
@@ -273,17 +274,17 @@ pub(super) async fn check_topics(
 
 /// Sets `topic_setting_wrong` for each checked setting. An input with more partitions than the cluster also counts as
 /// wrong.
-fn update_topic_gauges(config: &Config, ready: &TopicsReport, known: u32, meters: &Meters) {
+fn update_topic_gauges(config: &Config, report: &TopicsReport, partitions: u32, meters: &Meters) {
     for wanted in topics::wanted(config, None) {
         let settings = wanted.settings.iter().map(|setting| setting.name);
         for setting in settings.chain(["exists", "partitions", "replication.factor", "message.timestamp.type"]) {
             meters.set(&TOPIC_SETTING_WRONG, &[&wanted.name, setting], 0.0);
         }
     }
-    if known > 0 && ready.input_partitions(config).is_some_and(|count| count > known) {
+    if partitions > 0 && report.input_partitions(config).is_some_and(|count| count > partitions) {
         meters.set(&TOPIC_SETTING_WRONG, &[&config.input.topic, "partitions"], 1.0);
     }
-    for problem in &ready.problems {
+    for problem in &report.problems {
         meters.set(&TOPIC_SETTING_WRONG, &[&problem.topic, problem.setting], 1.0);
     }
 }

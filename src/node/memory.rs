@@ -44,7 +44,7 @@ pub(crate) fn spawn_memory_holder() -> io::Result<i32> {
         libc::sigfillset(all.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, all.as_ptr(), before.as_mut_ptr());
         let this = ptr::without_provenance_mut(libc::getpid().cast_unsigned() as usize);
-        let process = libc::clone(outlast, top, libc::CLONE_VM, this);
+        let process = libc::clone(wait_for_parent_exit, top, libc::CLONE_VM, this);
         libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), ptr::null_mut());
         process
     };
@@ -54,16 +54,16 @@ pub(crate) fn spawn_memory_holder() -> io::Result<i32> {
 /// The helper's main function: closes all inherited files and waits on a pidfd until the node has exited.
 /// `PR_SET_PDEATHSIG` would fire too early: when the parent thread exits, while other threads may still hold the
 /// memory.
-extern "C" fn outlast(first: *mut c_void) -> libc::c_int {
+extern "C" fn wait_for_parent_exit(parent: *mut c_void) -> libc::c_int {
     // SAFETY: these system calls read no memory except a constant string.
     unsafe {
         libc::prctl(libc::PR_SET_NAME, NAME.as_ptr());
         libc::syscall(libc::SYS_close_range, 0, libc::c_uint::MAX, 0);
     }
-    let first = i32::try_from(first.addr()).ok().and_then(Pid::from_raw);
+    let parent = i32::try_from(parent.addr()).ok().and_then(Pid::from_raw);
     // rustix makes raw system calls. That matters because libc's thread-local storage belongs to the parent.
-    if let Some(Ok(first)) = first.map(|first| pidfd_open(first, PidfdFlags::empty())) {
-        while poll(&mut [PollFd::new(&first, PollFlags::IN)], None).is_err() {}
+    if let Some(Ok(parent)) = parent.map(|parent| pidfd_open(parent, PidfdFlags::empty())) {
+        while poll(&mut [PollFd::new(&parent, PollFlags::IN)], None).is_err() {}
     }
     0
 }
@@ -83,10 +83,10 @@ mod tests {
         super::pin_mmap_threshold();
         drop(std::hint::black_box(vec![1u8; 16 << 20]));
         // The first allocations may reuse free space from earlier tests in this thread's heap, which is at most 64 MiB.
-        let pieces: Vec<_> = (0..300).map(|_| std::hint::black_box(Vec::<u8>::with_capacity(256 * 1024))).collect();
+        let blocks: Vec<_> = (0..300).map(|_| std::hint::black_box(Vec::<u8>::with_capacity(256 * 1024))).collect();
         // An mmapped block starts two words of allocator header after a page boundary.
-        let begins: Vec<_> = pieces.iter().rev().take(8).map(|piece| piece.as_ptr().addr() % 4096).collect();
-        assert_eq!(begins, [2 * size_of::<usize>(); 8]);
+        let offsets: Vec<_> = blocks.iter().rev().take(8).map(|block| block.as_ptr().addr() % 4096).collect();
+        assert_eq!(offsets, [2 * size_of::<usize>(); 8]);
     }
 
     #[test]

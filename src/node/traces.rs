@@ -76,15 +76,15 @@ impl Traces {
         self.export_new_events(&cluster);
         let flush = tokio::task::spawn_blocking(move || self.processor.shutdown_with_timeout(SEND_TIMEOUT));
         if let Ok(Err(error)) = flush.await {
-            tracing::warn!(%error, "traces are lost");
+            tracing::warn!(%error, "cannot flush the remaining traces");
         }
     }
 
     fn export_new_events(&mut self, cluster: &Cluster) {
         let (view, events) = (cluster.view(), cluster.history());
-        let teller = SpanBuilder { cluster_id: view.cluster_id, slot: view.slot, is_leader: view.is_leader };
+        let builder = SpanBuilder { cluster_id: view.cluster_id, slot: view.slot, is_leader: view.is_leader };
         let ended = events.iter().filter(|event| event.result != EventResult::Pending);
-        let Some(told) = &mut self.exported else {
+        let Some(exported) = &mut self.exported else {
             // Skip events that ended before this process started. They are known only once the Raft log has been
             // applied.
             if view.leader.is_some() && view.applied_index == view.committed_index {
@@ -93,12 +93,12 @@ impl Traces {
             return;
         };
         for event in ended {
-            if told.insert(event.seq) {
-                teller.spans(event).into_iter().for_each(|span| self.processor.on_end(span));
+            if exported.insert(event.seq) {
+                builder.spans(event).into_iter().for_each(|span| self.processor.on_end(span));
             }
         }
         if let Some(oldest) = events.first() {
-            *told = told.split_off(&oldest.seq);
+            *exported = exported.split_off(&oldest.seq);
         }
     }
 }
@@ -143,12 +143,12 @@ impl SpanBuilder {
     fn span(&self, event: &HistoryEvent, phase: &str, begin_ms: f64, end_ms: f64) -> SpanData {
         let event_id = EventId(event.partition, event.epoch).to_string();
         let id = |name: &str| Sha256::digest(format!("{}/{event_id}/{name}", self.cluster_id));
-        let (trace, whole, own) = (id("trace"), id(""), id(phase));
+        let (trace, root, own) = (id("trace"), id(""), id(phase));
         let span_id = |digest: &[u8]| SpanId::from_bytes(truncate(digest));
-        let is_whole = phase.is_empty();
+        let is_root = phase.is_empty();
         let kind = serialized_name(&event.kind);
         let mut attributes = vec![KeyValue::new("hotspare.event_id", event_id)];
-        if is_whole {
+        if is_root {
             attributes.extend([
                 KeyValue::new("hotspare.partition", i64::from(event.partition.0)),
                 KeyValue::new("hotspare.epoch", event.epoch.0.cast_signed()),
@@ -160,7 +160,7 @@ impl SpanBuilder {
                 KeyValue::new("hotspare.readings_replayed", event.readings_replayed.cast_signed()),
             ]);
         }
-        let status = match (&event.result, is_whole) {
+        let status = match (&event.result, is_root) {
             (EventResult::Failed, true) => Status::error(event.error.clone().unwrap_or_default()),
             _ => Status::Unset,
         };
@@ -172,10 +172,10 @@ impl SpanBuilder {
                 false,
                 TraceState::default(),
             ),
-            parent_span_id: if is_whole { SpanId::INVALID } else { span_id(&whole) },
+            parent_span_id: if is_root { SpanId::INVALID } else { span_id(&root) },
             parent_span_is_remote: false,
             span_kind: SpanKind::Internal,
-            name: if is_whole { kind.into() } else { format!("{kind} {phase}").into() },
+            name: if is_root { kind.into() } else { format!("{kind} {phase}").into() },
             start_time: time(begin_ms),
             end_time: time(end_ms),
             attributes,

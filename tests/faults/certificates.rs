@@ -171,7 +171,7 @@ fn a_node_without_tls_is_kept_out_and_both_sides_say_why() {
         [0, 1, 2].iter().all(|node| rejected(cluster, *node) > 0.0).then_some(())
     });
     cluster.nodes[2].sighup();
-    says(&mut cluster, 2, "nothing is read again on SIGHUP: no certificates are configured");
+    says(&mut cluster, 2, "ignoring SIGHUP: no certificates are configured");
     assert!(cluster.nodes[2].is_running());
     // With the certificate of another it does not even start.
     cluster.nodes[2].kill9();

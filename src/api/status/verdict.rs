@@ -154,7 +154,7 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
         // This is not our outage: the input's producer controls how long its transactions last.
         InputStall::OpenTransaction { offset, for_ms } => {
             let text = format!(
-                "waits for a producer to end the transaction that begins at input offset {offset}, for {} s: nothing behind \
+                "waits for a producer to end the transaction that begins at input offset {offset}, for {} s: nothing after \
                  it can be read",
                 for_ms / 1000
             );
@@ -275,7 +275,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
     }
     for partition in document.partitions.iter().filter(|p| p.next_failover_held_ms > 0) {
         let text = format!(
-            "partition {} failed over {} times of late: anti-flap would hold the next one back for {} ms",
+            "partition {} failed over {} times recently: anti-flap would hold the next one back for {} ms",
             partition.partition, partition.failovers_recent, partition.next_failover_held_ms
         );
         findings.push(finding(Problem::FailoverFlapping, text));
@@ -309,7 +309,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
     if !others.is_empty() {
         let text = format!(
             "[input], [window] or [output] in the configuration of {} are not those of the cluster, which goes on with its own: \
-             hotspare config diff shows them, hotspare config apply has the cluster follow them",
+             hotspare config diff shows them, hotspare config apply applies them",
             others.join(", ")
         );
         findings.push(finding(Problem::ConfigMismatch, text));

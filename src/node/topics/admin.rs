@@ -68,7 +68,7 @@ fn refusal(config: &Config, new: &NewTopic, brokers: u32, error: LogError) -> To
         TopicsError::Refused(text) if factor > brokers => {
             let possible = brokers.max(1);
             TopicsError::Refused(format!(
-                "{text}. topics.replication_factor is {factor}, and Kafka has brokers: {brokers}. Repair: start more brokers, \
+                "{text}. topics.replication_factor is {factor}, but the number of brokers is {brokers}. Repair: start more brokers, \
                  or set topics.replication_factor = {possible} and \
                  topics.min_insync_replicas = {}",
                 possible.saturating_sub(1).max(1)
@@ -148,6 +148,8 @@ fn describe_until(
 pub struct TopicsReport {
     pub found: ClusterDescription,
     pub created: Vec<CreatedTopic>,
+    /// Whether missing topics have appeared during the check, created by this process or another.
+    pub has_new_topics: bool,
     pub problems: Vec<TopicProblem>,
 }
 
@@ -175,14 +177,15 @@ pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, Top
     let input_partitions =
         |found: &ClusterDescription| found.topics.get(&config.input.topic).map(|topic| topic.partitions);
     let mut all_wanted = wanted(config, input_partitions(&found));
-    let mut created = Vec::new();
+    let (mut created, mut has_new_topics) = (Vec::new(), false);
     let all_exist = |found: &ClusterDescription| names.iter().all(|name| found.topics.contains_key(*name));
     if create_missing && input_partitions(&found).is_some() && !all_exist(&found) {
         created = create(config, &all_wanted, &found, false)?;
         // Also wait for the topics that another process has just created.
         found = describe_until(config, || admin.find(&names), all_exist)?;
+        has_new_topics = all_exist(&found);
         all_wanted = wanted(config, input_partitions(&found));
     }
     let problems = problems(&all_wanted, &found);
-    Ok(TopicsReport { found, created, problems })
+    Ok(TopicsReport { found, created, has_new_topics, problems })
 }

@@ -184,16 +184,16 @@ fn safety_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
 }
 
 fn changelog_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
-    let (most, least, warning) = (Comparison::AtMost, Comparison::AtLeast, Severity::Warning);
+    let (at_most, at_least, warning) = (Comparison::AtMost, Comparison::AtLeast, Severity::Warning);
     // "compact,delete" is wrong too: it deletes entries by age.
     let mut settings = vec![setting("cleanup.policy", "compact", Comparison::Equal, Severity::Fatal)];
     settings.extend(safety_settings(topics));
     settings.extend([
-        setting("segment.bytes", topics.changelog_segment_bytes.get(), most, warning),
-        setting("segment.ms", topics.changelog_segment.as_ms(), most, warning),
-        setting("min.cleanable.dirty.ratio", topics.changelog_min_cleanable_dirty_ratio, most, warning),
-        setting("max.compaction.lag.ms", topics.changelog_max_compaction_lag.as_ms(), most, warning),
-        setting("delete.retention.ms", topics.changelog_delete_retention.as_ms(), least, warning),
+        setting("segment.bytes", topics.changelog_segment_bytes.get(), at_most, warning),
+        setting("segment.ms", topics.changelog_segment.as_ms(), at_most, warning),
+        setting("min.cleanable.dirty.ratio", topics.changelog_min_cleanable_dirty_ratio, at_most, warning),
+        setting("max.compaction.lag.ms", topics.changelog_max_compaction_lag.as_ms(), at_most, warning),
+        setting("delete.retention.ms", topics.changelog_delete_retention.as_ms(), at_least, warning),
     ]);
     settings
 }
@@ -252,7 +252,8 @@ fn check(wanted: &TopicSpec, topic: &TopicDescription, problems: &mut Vec<TopicP
     };
     if let Some(factor) = wanted.replication_factor.filter(|factor| topic.replication_factor < *factor) {
         let found = topic.replication_factor.to_string();
-        let how = format!("kafka-reassign-partitions.sh, or set topics.replication_factor = {found} if that is meant");
+        let how =
+            format!("kafka-reassign-partitions.sh, or set topics.replication_factor = {found} if that is intended");
         let setting = "replication.factor";
         problems.push(problem(setting, Comparison::AtLeast, Severity::Warning, &found, &factor.to_string(), how));
     }
@@ -293,8 +294,7 @@ fn check_partitions(wanted: &TopicSpec, topic: &TopicDescription, repair: &str) 
     if partitions == topic.partitions {
         return None;
     }
-    let too_many =
-        "choose another topic with topics.changelog; its state is built anew from the input's retained records";
+    let too_many = "choose another topic with topics.changelog; its state is rebuilt from the input's retained records";
     // Growing a changelog that is in use would only hide that the new input partitions are not consumed.
     let too_few = format!("{repair}, if nothing was written to it yet; else hotspare adopt-partitions");
     Some(TopicProblem {

@@ -90,7 +90,7 @@ fn a_changelog_with_another_number_of_partitions_than_the_input_is_fatal() {
         with(7),
         [
             "fatal: changelog topic \"plant-changelog\" has 7 partitions; it must have 6. Repair: choose another topic with \
-          topics.changelog; its state is built anew from the input's retained records"
+          topics.changelog; its state is rebuilt from the input's retained records"
         ]
     );
 }
@@ -113,7 +113,7 @@ fn what_makes_a_topic_less_safe_or_slower_is_a_warning_with_both_values() {
         [
             format!(
                 "{changelog} replication.factor=1; it must be at least 3. Repair: kafka-reassign-partitions.sh, or set \
-                 topics.replication_factor = 1 if that is meant"
+                 topics.replication_factor = 1 if that is intended"
             ),
             format!("{changelog} min.insync.replicas=1; it must be at least 2. {repair} plant-changelog"),
             format!("{changelog} unclean.leader.election.enable=true; it must be false. {repair} plant-changelog"),

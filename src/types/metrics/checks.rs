@@ -12,43 +12,47 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
          raft_has_leader raft_term raft_voters readings_rejected_total readings_total readings_unaccounted replica_epoch \
          replica_role runtime_tick_age_seconds standby_lag_records standby_lag_seconds state_bytes state_bytes_limit \
          state_entries state_series unavailable_seconds_total windows_final_total",
-        "src/http/metrics/tests.rs",
+        "src/node/http/metrics/tests.rs",
         "the_text_for_a_known_node_is_this",
     ),
-    ("config_mismatch", "src/http/metrics/tests.rs", "other_settings_on_a_live_node_are_a_mismatch"),
-    ("failover_duration_seconds", "src/http/metrics/tests.rs", "a_failover_is_in_the_buckets_above_its_duration"),
+    ("config_mismatch", "src/node/http/metrics/tests.rs", "other_settings_on_a_live_node_are_a_mismatch"),
+    ("failover_duration_seconds", "src/node/http/metrics/tests.rs", "a_failover_is_in_the_buckets_above_its_duration"),
     (
         "failovers_blocked_no_quorum_total suspicions_total peer_rejected_total raft_elections_total \
          raft_leader_changes_total node_draining node_nofailover changelog_unreadable_records restore_remaining_records \
          fenced_total commits_total kafka_errors_total checkpoint_failures_total checkpoints_discarded_total \
          topic_setting_wrong http_requests_total restore_seconds commit_seconds commit_entries end_to_end_seconds",
-        "src/http/metrics/tests.rs",
+        "src/node/http/metrics/tests.rs",
         "what_a_node_counts_is_shown_by_its_labels",
     ),
     (
         "failover_predicted_seconds node_stop_safe",
-        "src/http/metrics/tests.rs",
+        "src/node/http/metrics/tests.rs",
         "the_leader_says_what_a_failover_would_take_and_who_may_be_stopped",
     ),
     (
         "paused pause_end_timestamp_seconds",
-        "src/http/metrics/tests.rs",
+        "src/node/http/metrics/tests.rs",
         "a_pause_counts_until_its_end_also_that_of_one_partition",
     ),
     (
         "drill_running drills_total drill_last_timestamp_seconds failover_objective_seconds",
-        "src/http/metrics/tests.rs",
+        "src/node/http/metrics/tests.rs",
         "drills_are_counted_by_scenario_and_verdict_and_objectives_are_those_of_the_settings",
     ),
     (
         "incidents_total incident_last_timestamp_seconds outputs_lost_timestamp_seconds",
-        "src/http/metrics/tests.rs",
+        "src/node/http/metrics/tests.rs",
         "incidents_are_counted_by_kind_and_a_loss_names_its_windows",
     ),
     ("raft_stopped", "tests/faults/disks.rs", "a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else"),
-    ("kafka_rtt_seconds", "src/http/metrics/tests.rs", "a_broker_that_is_gone_has_no_round_trip"),
-    ("nodes partitions", "src/http/metrics/tests.rs", "only_the_leader_with_a_quorum_counts_nodes_and_partitions"),
-    ("invariant_violations_total", "src/http/metrics/tests.rs", "every_invariant_is_there_before_the_first_violation"),
+    ("kafka_rtt_seconds", "src/node/http/metrics/tests.rs", "a_broker_that_is_gone_has_no_round_trip"),
+    ("nodes partitions", "src/node/http/metrics/tests.rs", "only_the_leader_with_a_quorum_counts_nodes_and_partitions"),
+    (
+        "invariant_violations_total",
+        "src/node/http/metrics/tests.rs",
+        "every_invariant_is_there_before_the_first_violation",
+    ),
     (
         "failovers_total failover_duration_seconds input_records_total consumed_total readings_total readings_unaccounted",
         "tests/metrics/counters.rs",
@@ -74,8 +78,8 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "tests/faults/checkpoints.rs",
         "a_damaged_checkpoint_is_refused_and_the_next_source_is_used",
     ),
-    ("kafka_errors_total", "tests/faults.rs", "nodes_live_through_restarts_and_absence_of_the_broker"),
-    ("fenced_total", "tests/faults.rs", "an_active_that_was_frozen_becomes_a_standby_and_never_writes"),
+    ("kafka_errors_total", "tests/faults/main.rs", "nodes_live_through_restarts_and_absence_of_the_broker"),
+    ("fenced_total", "tests/faults/main.rs", "an_active_that_was_frozen_becomes_a_standby_and_never_writes"),
     (
         "changelog_unreadable_records",
         "tests/faults/changelog.rs",

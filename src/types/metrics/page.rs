@@ -65,7 +65,7 @@ dashboards return data, and that kills fire the right alerts. These tests check 
 
 const HEAD: &str = "# Metrics
 
-Generated from `src/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 cargo test --lib metrics::` regenerates this page.
+Generated from `src/types/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 cargo test -p hotspare-types up_to_date` regenerates this page.
 
 `/metrics` at `http.metrics_listen` in the Prometheus text format. All names begin with `hotspare_`; each series has the labels
 `cluster` and `slot`. Series whose labels are known beforehand are there as 0 from the start, so that `increase()` sees the
