@@ -2,7 +2,7 @@
 
 use hotspare_types::{PartitionId, ReplicaReport, Role, Slot};
 
-use crate::judge::{counts_for_quorum, takeover_obstacle};
+use crate::health::{counts_for_quorum, takeover_obstacle};
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// Lists the reasons not to stop these nodes now. An empty list means that stopping is safe. Fails for an unknown slot.

@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::drill::{Fault, Verdict};
+use crate::history::incident::Incident;
 use crate::history::{EventKind, Evidence, NodeRef, Phases, Reason};
 use crate::identity;
-use crate::incident::Incident;
 use crate::operation::{
     ForwardedRequest, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector, Preflight,
     TokenHash,
@@ -68,7 +68,7 @@ fn level_1_handshakes_and_heartbeats_are_decoded() {
     assert_eq!((hello.version.as_str(), hello.format_level, hello.cluster_level), ("", 0, 0));
     let Notice::Heartbeat(heartbeat) = decode("heartbeat") else { panic!("a heartbeat") };
     assert_eq!((heartbeat.node_id, heartbeat.format_level), (NodeId(1), 0));
-    assert_eq!(crate::features::level(heartbeat.format_level), 1);
+    assert_eq!(crate::compat::level(heartbeat.format_level), 1);
     assert_eq!(heartbeat.report.replicas.len(), 2);
     assert_eq!(heartbeat.report.replicas[0].waiting_ms, 0);
 }

@@ -8,7 +8,8 @@ use hotspare_types::{NodeId, Slot};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-use crate::disk::{self, Framed};
+use crate::framing;
+use crate::framing::Framed;
 
 /// Format that this program writes, and the newest it reads.
 pub(crate) const FORMAT: u8 = 1;
@@ -151,15 +152,15 @@ pub(crate) fn save(folder: &Path, identity: &Identity) -> Result<(), IdentityErr
         let mut payload = vec![FORMAT];
         serde_json::to_writer(&mut payload, identity).map_err(io::Error::other)?;
         let mut bytes = Vec::new();
-        disk::frame(&payload, &mut bytes)?;
-        disk::write_atomically(&path, &bytes)
+        framing::frame(&payload, &mut bytes)?;
+        framing::write_atomically(&path, &bytes)
     };
     write().map_err(|source| IdentityError::Io { action: "write", path: path.clone(), source })
 }
 
 fn decode(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
     let damaged = |why: String| IdentityError::Damaged { path: path.to_owned(), why };
-    let Framed::Record(payload, _) = disk::unframe(bytes) else {
+    let Framed::Record(payload, _) = framing::unframe(bytes) else {
         return Err(damaged("its checksum is wrong".into()));
     };
     match payload.split_first() {
@@ -209,7 +210,7 @@ mod tests {
             assert_eq!(fs::read(&path).unwrap(), damage);
         }
         let mut newer = Vec::new();
-        disk::frame(&[FORMAT + 1, b'{', b'}'], &mut newer).unwrap();
+        framing::frame(&[FORMAT + 1, b'{', b'}'], &mut newer).unwrap();
         fs::write(&path, &newer).unwrap();
         assert!(matches!(load(folder.path(), "plant", &slot("a")), Err(IdentityError::Newer { found: 2, .. })));
     }

@@ -7,16 +7,16 @@
 mod agent;
 mod assignment;
 mod can_stop;
+mod compat;
 mod detector;
-mod disk;
 mod drill;
-mod features;
+mod framing;
 #[cfg(test)]
 mod golden;
 mod history;
 mod identity;
-mod incident;
-mod judge;
+
+mod health;
 mod operation;
 mod options;
 mod planner;
@@ -25,7 +25,7 @@ mod recover;
 mod report;
 mod state;
 pub mod tls;
-mod totals;
+
 mod transport;
 mod view;
 
@@ -33,15 +33,16 @@ pub use agent::{Cluster, HandoverSummary, JoinError, StartError};
 pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
+pub use health::{
+    InputStall, PartitionState, counts_for_quorum, input_stall, partition_problem, partition_state, reseeding_node,
+    takeover_obstacle,
+};
+pub use history::incident::{INCIDENT_SHOWN_HOURS, Incident};
+pub use history::totals::{LastChange, Totals, phases_by_name};
 pub use history::{
     CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, NodeRef, Phases, Reason, RejectedCandidate,
 };
 pub use identity::{Identity, IdentityError};
-pub use incident::{INCIDENT_SHOWN_HOURS, Incident};
-pub use judge::{
-    InputStall, PartitionState, counts_for_quorum, input_stall, partition_problem, partition_state, reseeding_node,
-    takeover_obstacle,
-};
 pub use operation::{
     Candidate, Drain, Operation, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState,
     PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Pause, Preflight, Step, StepState, Task, TokenHash,
@@ -49,5 +50,4 @@ pub use operation::{
 pub use options::{Options, Settings};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
 pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
-pub use totals::{LastChange, Totals, phases_by_name};
 pub use view::{ControlPlaneMetrics, Liveness, NodeView, PartitionView, View, WithheldView};

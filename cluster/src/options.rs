@@ -40,7 +40,7 @@ pub struct Options {
     pub tls: Option<Arc<PeerTls>>,
     /// Version of the program; peers that are two minor versions away are refused.
     pub version: String,
-    /// The highest supported format level. Only tests use a value other than [`FORMAT_LEVEL`](crate::FORMAT_LEVEL).
+    /// The highest supported format level. Only tests use a value other than [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     pub format_level: u32,
 }
 

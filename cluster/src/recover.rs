@@ -177,7 +177,7 @@ impl Survivor {
         identity::save(&self.folder, &identity)?;
         std::fs::rename(&raft, &aside).map_err(io("set the old raft files aside"))?;
         std::fs::rename(&fresh, &raft).map_err(io("put the new raft files in place"))?;
-        crate::disk::sync_folder(&self.folder).map_err(io("sync"))?;
+        crate::framing::sync_folder(&self.folder).map_err(io("sync"))?;
         Ok(RecoveryResult { cluster_id_before: self.identity.cluster_id.clone(), cluster_id, gone, aside })
     }
 }

@@ -8,10 +8,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::history::RejectedCandidate;
-use crate::incident::Incident;
+use crate::history::incident::Incident;
+use crate::history::totals::Totals;
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;
-use crate::totals::Totals;
 
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -40,7 +40,7 @@ pub struct View {
     /// The current leader's commit index, once it has committed in its own term. It covers every entry of earlier terms
     /// that any node has applied.
     pub led_index: Option<u64>,
-    /// The level of the formats that may be written; see [`FORMAT_LEVEL`](crate::FORMAT_LEVEL).
+    /// The level of the formats that may be written; see [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     pub format_level: u32,
     pub voters: Vec<NodeId>,
     pub nodes: Vec<NodeView>,

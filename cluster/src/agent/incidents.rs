@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::duties;
 use super::node::{Node, Report};
-use crate::features::INCIDENTS_SINCE;
-use crate::incident::{Incident, Incidents};
+use super::outbox;
+use crate::compat::INCIDENTS_SINCE;
+use crate::history::incident::{Incident, Incidents};
 use crate::state::{Command, State};
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -42,7 +42,7 @@ async fn propose(node: &Arc<Node>, incident: &Incident) -> bool {
         }
         command(&state, incident)
     };
-    duties::send(node, &Report::Command(command)).await
+    outbox::send(node, &Report::Command(command)).await
 }
 
 /// After a rollback, an older program reads this command as a note on the newest event of the partition.

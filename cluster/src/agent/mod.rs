@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, watch};
 use crate::assignment::Assignments;
 use crate::drill::Fault;
 use crate::history::HistoryEvent;
+use crate::history::incident::Incident;
 use crate::identity::{self, Identity, IdentityError};
-use crate::incident::Incident;
 use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash};
 use crate::options::Options;
 use crate::raft;
@@ -21,24 +21,24 @@ use crate::state::Command;
 use crate::transport::{Notice, Request, Response, TransportOptions, net, serve_forever};
 use crate::view::{Liveness, View};
 
-mod brain;
-mod duties;
+mod bootstrap;
 mod election;
-mod forming;
+mod event_loop;
+mod forwarding;
+mod handler;
 mod incidents;
-mod leading;
-mod look;
-mod meters;
+mod leader;
+mod metrics;
 mod node;
-mod operating;
+mod outbox;
 mod raft_restart;
-mod removed;
-mod serve;
+mod removal;
+mod status;
 mod upgrade;
 
+use handler::Server;
 use node::{Node, Report};
-pub use removed::JoinError;
-use serve::Server;
+pub use removal::JoinError;
 
 /// Capacity of the event loop's queue.
 const INPUTS_MAX: usize = 4096;
@@ -120,10 +120,10 @@ impl Cluster {
         };
         let (inputs, brain_inputs) = mpsc::channel(INPUTS_MAX);
         let node = Arc::new(Node::new(options, replicas, identity.clone(), lock, inputs));
-        let brain = brain::EventLoop::new(node.clone(), limits.clone(), brain_inputs);
+        let brain = event_loop::EventLoop::new(node.clone(), limits.clone(), brain_inputs);
         if joined
             && !identity.removed
-            && let Err(why) = forming::start_group(&node, &identity).await
+            && let Err(why) = bootstrap::start_group(&node, &identity).await
         {
             let folder = node.options.data_dir.display().to_string();
             node.stop().await;
@@ -139,13 +139,13 @@ impl Cluster {
         node.replicas.set_format_level(node.format_level());
         node.spawn_task(serve_forever(listener, Arc::new(Server(node.clone())), limits.clone()));
         node.spawn_task(brain.run());
-        node.spawn_task(brain::send_heartbeats(node.clone()));
-        node.spawn_task(duties::run(node.clone()));
+        node.spawn_task(event_loop::send_heartbeats(node.clone()));
+        node.spawn_task(outbox::run(node.clone()));
         node.spawn_task(incidents::record(node.clone()));
         node.spawn_task(raft_restart::supervise(node.clone()));
         for address in &node.options.seeds {
             if *address != node.options.advertise && node.mark_dialled(address) {
-                brain::dial(&node, address, &limits);
+                event_loop::dial(&node, address, &limits);
             }
         }
         Ok(Self { node })
@@ -161,7 +161,7 @@ impl Cluster {
     /// The cluster as this node sees it.
     #[must_use]
     pub fn view(&self) -> View {
-        look::view(&self.node)
+        status::view(&self.node)
     }
 
     /// The replicated history, newest last.
@@ -176,7 +176,7 @@ impl Cluster {
         incidents::known(&self.node, |_| true)
     }
 
-    /// The format level of the cluster; 1 until this node has joined. See [`FORMAT_LEVEL`](crate::FORMAT_LEVEL).
+    /// The format level of the cluster; 1 until this node has joined. See [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     #[must_use]
     pub fn format_level(&self) -> u32 {
         self.node.format_level()
@@ -226,7 +226,7 @@ impl Cluster {
         request: OperationRequest,
         token: Option<TokenHash>,
     ) -> Result<OperationResponse, OperationError> {
-        operating::submit(&self.node, request, token).await
+        forwarding::submit(&self.node, request, token).await
     }
 
     /// Asks a node to inject a fault into itself during a running drill. Returns the delay until the fault, in
@@ -238,7 +238,7 @@ impl Cluster {
         fault: Fault,
         token: Option<TokenHash>,
     ) -> Result<u64, String> {
-        operating::inject(&self.node, slot, drill, fault, token).await
+        forwarding::inject(&self.node, slot, drill, fault, token).await
     }
 
     /// All retained operations, oldest first.
@@ -258,7 +258,7 @@ impl Cluster {
     /// Rejoins under a new id after this node was removed or its cluster was replaced. Returns the folder that now
     /// holds the old identity and Raft log. Checkpoints stay, because they are verified on every use.
     pub async fn rejoin(&self) -> Result<std::path::PathBuf, JoinError> {
-        removed::rejoin(&self.node).await
+        removal::rejoin(&self.node).await
     }
 
     /// Live peers that hold a replica of a partition and can be asked for its checkpoints.
@@ -359,7 +359,7 @@ impl Cluster {
                     return asked;
                 }
             } else if !asked {
-                let Some(to) = look::successor(node, &status) else {
+                let Some(to) = status::successor(node, &status) else {
                     return false;
                 };
                 if group.transfer_leadership(to).await.is_err() {

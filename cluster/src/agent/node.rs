@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 
 use crate::detector::{Detector, Moment, Observation, PeerView};
 use crate::history::Phases;
+use crate::history::incident::Incidents;
 use crate::identity::{self, Identity, Lock};
-use crate::incident::Incidents;
 use crate::operation::{OperationError, OperationRequest, OperationResponse};
 use crate::options::Options;
 use crate::planner::Withheld;
@@ -340,7 +340,7 @@ impl Node {
     /// The format level of the cluster. After a restart, the identity has it before the log is applied.
     pub(crate) fn format_level(&self) -> u32 {
         let replicated = self.replicated.read().format_level;
-        crate::features::level(replicated.max(self.identity().format_level))
+        crate::compat::level(replicated.max(self.identity().format_level))
     }
 
     pub(crate) fn enqueue_report(&self, duty: Report) {

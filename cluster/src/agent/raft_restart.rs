@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::forming;
+use super::bootstrap;
 use super::node::{Input, Node};
 use crate::raft;
 
@@ -34,7 +34,7 @@ async fn restart_if_stopped(node: &Arc<Node>) -> Result<(), String> {
     let data_dir = node.options.data_dir.clone();
     let rewritten = hotspare_system::spawn_blocking(move || raft::rewrite_log(&data_dir)).await;
     rewritten.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    forming::start_group(node, &node.identity()).await?;
+    bootstrap::start_group(node, &node.identity()).await?;
     let _ = node.inputs.send(Input::RaftReplaced).await;
     tracing::info!("raft_resumed");
     Ok(())

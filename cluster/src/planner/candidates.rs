@@ -6,9 +6,10 @@ use std::time::Duration;
 use hotspare_types::{Epoch, NodeId, PartitionId, Role};
 
 use super::{Facts, Loads, Trigger, placement};
-use crate::features::major_and_minor;
+use crate::compat::major_and_minor;
+use crate::health;
+use crate::health::Host;
 use crate::history::{CandidateReason, EventKind, Reason, RejectedCandidate};
-use crate::judge::{self, Host};
 use crate::state::{Partition, Stage, State};
 
 /// After a failed promotion, a candidate must have had a Kafka response within this time.
@@ -161,7 +162,7 @@ impl Evaluator<'_> {
         let Some(replica) = report.replica(self.partition) else {
             return if initial || again { Ok(0) } else { Err(CandidateReason::NoReplica) };
         };
-        match judge::check_promotable(replica) {
+        match health::check_promotable(replica) {
             Err(reason @ (CandidateReason::Divergent | CandidateReason::PromotionFailed)) => Err(reason),
             _ if again || initial => Ok(replica.applied.0),
             Ok(()) if self.must_be_warm() && !self.is_warm(node) => Err(CandidateReason::Cold),

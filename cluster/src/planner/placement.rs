@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use hotspare_types::{Epoch, NodeId, PartitionId};
 
 use super::{Facts, Loads, Plan, millis};
+use crate::health;
 use crate::history::{EventKind, Phases, Reason};
-use crate::judge;
 use crate::options::Settings;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
@@ -161,7 +161,7 @@ fn has_enough_standbys(entry: &Partition, facts: &Facts<'_>, without: NodeId, wa
 
 pub(super) fn is_warm(facts: &Facts<'_>, partition: PartitionId, node: NodeId) -> bool {
     let replica = facts.nodes.get(&node).and_then(|n| n.report).and_then(|r| r.replica(partition));
-    replica.is_some_and(judge::is_warm)
+    replica.is_some_and(health::is_warm)
 }
 
 /// Reading rates below this are too small to justify moving a partition.

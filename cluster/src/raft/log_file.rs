@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use super::StorageGuard;
 use super::types::{WireEntry, WireLogId, WireVote};
-use crate::disk::{self, Framed};
+use crate::framing;
+use crate::framing::Framed;
 
 /// First byte of each frame.
 const FORMAT: u8 = 1;
@@ -87,7 +88,7 @@ pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Ve
     let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
     if created {
         file.sync_all()?;
-        disk::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
+        framing::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
@@ -119,7 +120,7 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
     let mut at = 0;
     loop {
         let rest = bytes.get(at..).unwrap_or_default();
-        match disk::unframe(rest) {
+        match framing::unframe(rest) {
             Framed::End => return Ok((records, at)),
             Framed::Torn if followed_by_valid_record(rest) => {
                 return Err(damaged(format!(
@@ -148,15 +149,15 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
 /// Whether a valid record follows a damaged one, assuming that the damaged record's length is intact.
 fn followed_by_valid_record(torn: &[u8]) -> bool {
     let length = torn.get(..4).and_then(|b| b.try_into().ok()).map(u32::from_be_bytes);
-    let next = length.and_then(|l| torn.get(disk::RECORD_HEADER_BYTES + l as usize..));
-    next.is_some_and(|rest| matches!(disk::unframe(rest), Framed::Record(payload, _) if !payload.is_empty()))
+    let next = length.and_then(|l| torn.get(framing::RECORD_HEADER_BYTES + l as usize..));
+    next.is_some_and(|rest| matches!(framing::unframe(rest), Framed::Record(payload, _) if !payload.is_empty()))
 }
 
 fn encode(records: &[Record]) -> io::Result<Vec<u8>> {
     let mut payload = vec![FORMAT];
     serde_json::to_writer(&mut payload, records).map_err(io::Error::other)?;
-    let mut bytes = Vec::with_capacity(payload.len() + disk::RECORD_HEADER_BYTES);
-    disk::frame(&payload, &mut bytes)?;
+    let mut bytes = Vec::with_capacity(payload.len() + framing::RECORD_HEADER_BYTES);
+    framing::frame(&payload, &mut bytes)?;
     Ok(bytes)
 }
 
@@ -255,7 +256,7 @@ impl Writer {
     }
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {
-        disk::write_atomically(&self.path, &encode(records)?)?;
+        framing::write_atomically(&self.path, &encode(records)?)?;
         let mut file = OpenOptions::new().read(true).write(true).open(&self.path)?;
         file.seek(SeekFrom::End(0))?;
         self.file = file;
@@ -333,7 +334,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let mut bytes = Vec::new();
-        disk::frame(&[FORMAT + 1, b'[', b']'], &mut bytes).unwrap();
+        framing::frame(&[FORMAT + 1, b'[', b']'], &mut bytes).unwrap();
         fs::write(&path, &bytes).unwrap();
         assert!(reopen(&path).unwrap_err().to_string().contains("format 2"));
     }

@@ -20,19 +20,19 @@ use crate::state::Batch;
 
 mod log;
 mod log_file;
-mod machine;
 mod network;
 pub(crate) mod offline;
+mod state_machine;
 #[cfg(test)]
 mod tests;
 mod types;
 
 use log::Log;
 use log_file::FsyncStats;
-pub(crate) use machine::SharedState;
-use machine::StateMachine;
 use network::{Network, RaftRequest, RaftResponse, SNAPSHOT_BYTES_MAX};
 pub(crate) use network::{RaftTransport, RequestError};
+pub(crate) use state_machine::SharedState;
+use state_machine::StateMachine;
 pub(crate) use types::{ApplyResult, Member};
 use types::{LogId, Types, Vote, WireVote, wire_log_id};
 
@@ -95,7 +95,7 @@ pub(crate) fn log_exists(data_dir: &Path) -> bool {
 pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
     let folder = data_dir.join("raft");
     std::fs::create_dir_all(&folder)?;
-    crate::disk::sync_folder(data_dir)?;
+    crate::framing::sync_folder(data_dir)?;
     log_file::open(&folder.join("log"), Duration::MAX).map(drop)
 }
 
@@ -104,8 +104,8 @@ pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
 /// After a failed fsync, the page cache may hold bytes that never reach the disk. A new file makes all that is read durable.
 pub(crate) fn rewrite_log(data_dir: &Path) -> io::Result<()> {
     let (log, probe) = (data_dir.join("raft/log"), data_dir.join("raft/space-probe"));
-    let result = crate::disk::write_atomically(&probe, &vec![0xff; RESUME_FREE_BYTES])
-        .and_then(|()| crate::disk::write_atomically(&log, &std::fs::read(&log)?));
+    let result = crate::framing::write_atomically(&probe, &vec![0xff; RESUME_FREE_BYTES])
+        .and_then(|()| crate::framing::write_atomically(&log, &std::fs::read(&log)?));
     let _ = std::fs::remove_file(probe);
     result.map_err(|error| io::Error::new(error.kind(), format!("cannot rewrite {}: {error}", log.display())))
 }
@@ -323,7 +323,7 @@ impl Group {
             }
             std::mem::take(&mut *pieces)
         };
-        let meta = machine::meta_of(&whole).map_err(|e| e.to_string())?;
+        let meta = state_machine::meta_of(&whole).map_err(|e| e.to_string())?;
         let snapshot = Snapshot { meta, snapshot: whole };
         let done = self.raft.install_full_snapshot(vote.into(), snapshot).await.map_err(|e| e.to_string())?;
         Ok(RaftResponse::SnapshotInstalled((&done.vote).into()))

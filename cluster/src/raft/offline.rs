@@ -11,7 +11,7 @@ use openraft::{EntryPayload, Membership};
 
 use super::log::Log;
 use super::log_file::{self, Record};
-use super::machine;
+use super::state_machine;
 use super::types::{LogId, Member, SnapshotMeta, StoredMembership, Types, Vote, WireLogId, WireVote, wire_log_id};
 use crate::state::State;
 
@@ -32,7 +32,7 @@ pub(crate) struct OfflineState {
 
 /// Reads the files in `folder`.
 pub(crate) fn read(folder: &Path, events_max: usize) -> io::Result<OfflineState> {
-    let (mut state, meta) = machine::read_snapshot(&folder.join("snapshot"))?.unwrap_or_default();
+    let (mut state, meta) = state_machine::read_snapshot(&folder.join("snapshot"))?.unwrap_or_default();
     let (entries, vote) = Log::read(&folder.join("log"))?;
     let mut last = meta.last_log_id;
     let mut membership = meta.last_membership.membership().clone();
@@ -68,7 +68,7 @@ pub(crate) fn write_single_voter(
         .map_err(|error| io::Error::other(error.to_string()))?;
     let meta = SnapshotMeta { last_log_id: Some(id), last_membership: StoredMembership::new(Some(id), membership) };
     fs::create_dir_all(folder)?;
-    machine::write_snapshot(&folder.join("snapshot"), &meta, state)?;
+    state_machine::write_snapshot(&folder.join("snapshot"), &meta, state)?;
     let vote = Vote::new(before.term + 1, me.0);
     let records = vec![
         Record::Vote(WireVote::from(&vote)),
@@ -79,5 +79,5 @@ pub(crate) fn write_single_voter(
     let (done, result) = std::sync::mpsc::channel();
     file.rewrite(records, Box::new(move |written| drop(done.send(written))));
     result.recv().map_err(|_| io::Error::other("the writer of the raft log has stopped"))??;
-    crate::disk::sync_folder(folder)
+    crate::framing::sync_folder(folder)
 }

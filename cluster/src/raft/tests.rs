@@ -3,7 +3,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::log::Log;
-use super::machine::{SharedState, StateMachine};
+use super::state_machine::{SharedState, StateMachine};
 use super::types::Types;
 use super::*;
 use crate::assignment::AssignmentPublisher;

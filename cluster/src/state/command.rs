@@ -6,8 +6,8 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
+use crate::history::incident::Incident;
 use crate::history::{EventKind, Evidence, HistoryEvent, Phases, Reason, RejectedCandidate};
-use crate::incident::Incident;
 use crate::operation::OperationRequest;
 use crate::report::PromotionOutcome;
 

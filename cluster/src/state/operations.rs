@@ -6,8 +6,8 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Effect, OrderCommand, PARTITIONS_MAX, Partition, State};
+use crate::compat;
 use crate::drill::Verdict;
-use crate::features;
 use crate::history::{EventResult, HistoryEvent};
 use crate::operation::{
     Drain, Operation, OperationKind, OperationRequest, OperationState, Pause, Step, StepState, Task,
@@ -251,7 +251,7 @@ impl State {
 
     /// Raises the format level. The preflight check has verified that every node supports it.
     fn finalize(&mut self, id: OperationId, level: u32, at: WallTime) {
-        let before = features::level(self.format_level);
+        let before = compat::level(self.format_level);
         if level > before {
             self.format_level = level;
             self.end(id, OperationState::Done, Some(format!("format level {before} → {level}")), at);

@@ -1,7 +1,7 @@
 use hotspare_types::PromotionPhases;
 
 use super::*;
-use crate::totals::LastChange;
+use crate::history::totals::LastChange;
 
 fn new_node(id: u64, slot: &str) -> NewNode {
     NewNode {

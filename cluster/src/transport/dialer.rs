@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::frame::{self, Frame, Kind, UnexpectedTls};
-use super::hello::{Hello, Refusal, Welcome};
+use super::handshake::{Hello, Refusal, Welcome};
 use super::{Handler, Link, Links, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::detector::Observation;
 use crate::tls::{PeerTls, tls_refusal, wrong_slot};

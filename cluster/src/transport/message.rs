@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
-use crate::incident::Incident;
+use crate::history::incident::Incident;
 use crate::operation::{ForwardedRequest, OperationError, OperationResponse, TokenHash};
 use crate::report::{HandoverMessage, NodeReport, PromotionOutcome};
 use crate::state::{Batch, NewNode};
@@ -48,7 +48,7 @@ pub(crate) struct Heartbeat {
     /// See [`crate::raft::RaftStatus::led_index`].
     #[serde(default)]
     pub(crate) led_index: Option<u64>,
-    /// See [`crate::features::FORMAT_LEVEL`].
+    /// See [`hotspare_types::FORMAT_LEVEL`].
     #[serde(default)]
     pub(crate) format_level: u32,
     pub(crate) report: NodeReport,

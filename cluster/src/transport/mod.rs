@@ -21,18 +21,18 @@ use crate::tls::PeerTls;
 
 mod dialer;
 mod frame;
-mod hello;
+mod handshake;
 mod message;
 pub(crate) mod net;
+mod probe;
 mod server;
-mod who;
 
 pub(crate) use dialer::{accepts_connections, dial_forever};
 use frame::{Frame, Kind};
-pub(crate) use hello::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, check};
+pub(crate) use handshake::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, check};
 pub(crate) use message::{Heartbeat, Notice, Request, Response};
+pub(crate) use probe::{ProbeResult, probe};
 pub(crate) use server::serve_forever;
-pub(crate) use who::{ProbeResult, probe};
 
 /// The maximum number of frames queued for one peer.
 const SEND_QUEUE_MAX: usize = 4096;

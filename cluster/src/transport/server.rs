@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dialer::{refusal_of, write_all};
 use super::frame::{self, Frame, Kind, UnexpectedTls};
-use super::hello::{Hello, Refusal, Welcome};
+use super::handshake::{Hello, Refusal, Welcome};
 use super::message::{Notice, Request};
 use super::{Handler, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::tls::wrong_slot;

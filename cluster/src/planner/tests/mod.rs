@@ -1,10 +1,10 @@
 use super::*;
 
 mod failover;
-mod members;
-mod operating;
-mod placing;
-mod unwell;
+mod membership;
+mod operations;
+mod placement;
+mod stall;
 
 use hotspare_types::{FORMAT_LEVEL, Offset, PromotionPhases, ReplicaReport, Slot};
 

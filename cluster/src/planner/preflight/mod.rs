@@ -3,12 +3,12 @@
 use hotspare_types::{Epoch, NodeId, PartitionId, ReplicaReport, Slot};
 
 use super::candidates::{Choice, choose};
-use super::operate::node_of;
-use super::{Facts, Loads, OperatorIntent, Trigger, members};
+use super::operations::node_of;
+use super::{Facts, Loads, OperatorIntent, Trigger, membership};
+use crate::compat;
 use crate::drill::DRILL_MS_MAX;
-use crate::features;
+use crate::health::WARM_LAG_MS_MAX;
 use crate::history::{EventKind, EventResult, NodeRef, Reason};
-use crate::judge::WARM_LAG_MS_MAX;
 use crate::operation::{
     Candidate, OperationError, OperationKind, PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Preflight, StepState,
 };
@@ -26,7 +26,7 @@ pub(crate) struct Approval {
 pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -> Result<Approval, OperationError> {
     // A node cannot read the log past an operation that it does not support. A node that is being removed is exempt.
     if !matches!(act, OperationKind::Remove { .. } | OperationKind::Replace { .. })
-        && let Some(why) = features::closed(state, act, None)
+        && let Some(why) = compat::closed(state, act, None)
     {
         return refused(why);
     }
@@ -53,7 +53,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
             change.drain(slot)
         }
         OperationKind::UnsafeRecover { .. } => refused("a running cluster is not recovered".to_owned()),
-        OperationKind::Finalize { level } => match features::not_final(facts, state, *level) {
+        OperationKind::Finalize { level } => match compat::not_final(facts, state, *level) {
             Some(why) => refused(why),
             None => {
                 allowed(format!("every node knows format level {level}; programs that do not will not start any more"))
@@ -80,8 +80,8 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
             }
             allowed(format!("partitions {known} to {} are read too, for good", count - 1))
         }
-        OperationKind::Remove { slot } => members::remove(facts, state, find_node(state, slot)?, act),
-        OperationKind::Replace { slot } => members::replace(facts, state, find_node(state, slot)?, act),
+        OperationKind::Remove { slot } => membership::remove(facts, state, find_node(state, slot)?, act),
+        OperationKind::Replace { slot } => membership::replace(facts, state, find_node(state, slot)?, act),
         OperationKind::Undrain { slot } => {
             let node = find_node(state, slot)?;
             let waits =

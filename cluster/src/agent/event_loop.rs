@@ -9,11 +9,11 @@ use hotspare_types::{NodeId, Slot};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::leading::Leader;
-use super::meters::{ElectionTracker, count_blocked};
+use super::handler::Server;
+use super::leader::Leader;
+use super::metrics::{ElectionTracker, count_blocked};
 use super::node::{Input, Node, Peer, Report};
-use super::serve::Server;
-use super::{election, forming, upgrade};
+use super::{bootstrap, election, upgrade};
 use crate::detector::{Cause, Finding, Moment, Observation};
 use crate::raft::{Group, RaftStatus, StatusWatch};
 use crate::state::Command;
@@ -160,7 +160,7 @@ impl EventLoop {
             (self.forming, self.formed_at) = (true, now);
             let node = self.node.clone();
             self.node.spawn_task(async move {
-                forming::step(node.clone()).await;
+                bootstrap::step(node.clone()).await;
                 let _ = node.inputs.send(Input::JoinEnded).await;
             });
         }

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use hotspare_types::{OperationId, Slot};
 
-use super::duties::slot_at;
+use super::handler;
 use super::node::Node;
-use super::serve;
+use super::outbox::slot_at;
 use crate::drill::Fault;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
 use crate::transport::{Request, Response};
@@ -45,7 +45,7 @@ pub(crate) async fn inject(
     token: Option<TokenHash>,
 ) -> Result<u64, String> {
     if *slot == node.identity().slot {
-        return serve::inject(node, drill, &fault);
+        return handler::inject(node, drill, &fault);
     }
     match node.links.request(slot, &Request::Inject { drill, fault, token }, RESPONSE_TIMEOUT).await {
         Ok(Response::Injected(answer)) => answer,
@@ -57,7 +57,7 @@ pub(crate) async fn inject(
 async fn try_submit(node: &Arc<Node>, asked: &ForwardedRequest) -> Result<OperationResponse, OperationError> {
     let status = node.raft_status();
     if status.is_leader {
-        return serve::handle_operation(node, asked.request.clone()).await;
+        return handler::handle_operation(node, asked.request.clone()).await;
     }
     let slot = status.leader.and_then(|id| slot_at(node, id)).ok_or(OperationError::NoLeader)?;
     match node.links.request(&slot, &Request::Act(Box::new(asked.clone())), RESPONSE_TIMEOUT).await {

@@ -6,21 +6,21 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, PromotionPhases, S
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::{Assignment, Order};
-use crate::features;
+use crate::compat;
 use crate::history::{EventKind, EventResult, History, HistoryEvent, NodeRef, Phases, Reason, is_automatic};
 use crate::operation::{Drain, Pause};
 use crate::report::{PromotionOutcome, PromotionResult};
 
 mod command;
-mod members;
+mod membership;
 mod operations;
+mod progress;
 #[cfg(test)]
 mod tests;
 mod upgrade;
-mod waiting;
 
 pub(crate) use command::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
-pub(crate) use members::Recovery;
+pub(crate) use membership::Recovery;
 pub(crate) use operations::Operations;
 
 /// The number of failovers per partition that are remembered for the anti-flap backoff.
@@ -315,7 +315,7 @@ impl State {
             error: None,
             note: None,
         };
-        if features::may_write(self, 3) {
+        if compat::may_write(self, 3) {
             invariants::uphold(event.respects_pause(), Some(order.partition));
         }
         let seq = self.history.push(event, events_max);
@@ -355,7 +355,7 @@ impl State {
     /// because older nodes would apply the order and all nodes must agree.
     fn is_blocked_by_pause(&self, order: &OrderCommand) -> bool {
         let paused = self.blocking_pause(Some(order.partition), order.at).is_some();
-        paused && is_automatic(order.kind, order.reason) && features::may_write(self, 3)
+        paused && is_automatic(order.kind, order.reason) && compat::may_write(self, 3)
     }
 
     /// Records a withheld decision in the history, or clears the partition's withheld marker.

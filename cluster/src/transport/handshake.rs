@@ -3,7 +3,7 @@
 use hotspare_types::{NodeId, Slot};
 use serde::{Deserialize, Serialize};
 
-use crate::features;
+use crate::compat;
 
 /// Distinguishes hotspare peers from other clients.
 pub(crate) const MAGIC: &str = "hotspare-peer";
@@ -142,7 +142,7 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
 
 /// Explains why the `old` side cannot work with the `new` side, if it cannot.
 fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
-    let known = features::level_at_handshake(old.format_level);
+    let known = compat::level_at_handshake(old.format_level);
     if known < new.cluster_level {
         return Some(format!(
             "{} (version {}) knows formats up to level {known}, the cluster of {} was raised to level {} by hotspare upgrade \
@@ -150,7 +150,7 @@ fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
             old.slot, old.version, new.slot, new.cluster_level
         ));
     }
-    features::versions_incompatible(&new.version, &old.version).then(|| {
+    compat::versions_incompatible(&new.version, &old.version).then(|| {
         format!(
             "{} has version {}, {} has {}: only neighbouring minor versions work together; upgrade the older one by one \
              minor version after the other",

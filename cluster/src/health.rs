@@ -5,7 +5,7 @@ use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::features::major_and_minor;
+use crate::compat::major_and_minor;
 use crate::history::CandidateReason;
 use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};

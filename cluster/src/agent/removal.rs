@@ -102,6 +102,6 @@ fn set_aside(folder: &Path, old: &Identity) -> Result<PathBuf, String> {
             std::fs::rename(&from, aside.join(name)).map_err(|e| failed("move the old state to", e))?;
         }
     }
-    crate::disk::sync_folder(folder).map_err(|e| failed("sync", e))?;
+    crate::framing::sync_folder(folder).map_err(|e| failed("sync", e))?;
     Ok(aside)
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use hotspare_types::{NodeId, Problem};
 
 use super::node::Node;
+use crate::compat;
 use crate::detector::Moment;
-use crate::features;
 use crate::history::EventKind;
 use crate::options::Settings;
 use crate::planner::failover_backoff;
@@ -90,7 +90,7 @@ pub(crate) fn view(node: &Node) -> View {
         applied_index: status.applied_index,
         committed_index: status.committed_index,
         led_index,
-        format_level: features::level(state.format_level),
+        format_level: compat::level(state.format_level),
         voters: status.voters.iter().copied().collect(),
         partitions_of_input: nodes.iter().filter_map(|node| node.report.as_ref()?.partitions_of_input).max(),
         nodes,
@@ -149,7 +149,7 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
             clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - middle_ms),
             stopping: known.stopping || told.is_some_and(|t| t.report.stopping),
             version: told.map(|t| t.version.clone()),
-            format_level: told.map(|t| features::level(t.format_level)),
+            format_level: told.map(|t| compat::level(t.format_level)),
             leader: told.and_then(|t| t.leader),
             report: told.map(|t| t.report.clone()),
         }

@@ -7,7 +7,7 @@ use tokio::io::BufReader;
 use tokio::time::timeout;
 
 use super::frame::{self, Frame, Kind};
-use super::hello::{Hello, MAGIC, PROBE_SUFFIX, PROTOCOLS, Welcome};
+use super::handshake::{Hello, MAGIC, PROBE_SUFFIX, PROTOCOLS, Welcome};
 use super::net;
 use crate::identity::Identity;
 use crate::tls::PeerTls;

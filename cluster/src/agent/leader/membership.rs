@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::look;
 use super::{Input, Leader, Node};
+use crate::agent::status;
 use crate::detector::Moment;
 use crate::planner::{MembershipChange, next_change};
 use crate::raft::{Group, RaftStatus};
@@ -40,7 +40,7 @@ impl Leader {
                     let batch = Batch { commands: vec![Command::Tombstone { node: id, at: Node::wall() }] };
                     group.propose(batch).await.map(drop).map_err(|e| e.to_string())
                 }
-                MembershipChange::GiveWay => match look::successor(&node, &status) {
+                MembershipChange::GiveWay => match status::successor(&node, &status) {
                     Some(to) => group.transfer_leadership(to).await,
                     None => Err("no other voter is live to lead".to_owned()),
                 },

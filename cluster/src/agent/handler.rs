@@ -7,11 +7,11 @@ use std::time::Duration;
 use hotspare_types::{ChunkRequest, NodeId, OperationId, Slot};
 use tokio::sync::oneshot;
 
-use super::forming;
+use super::bootstrap;
 use super::node::{Input, Node};
+use crate::compat;
 use crate::detector::{Observation, ms_between};
 use crate::drill::Fault;
-use crate::features;
 use crate::history::Phases;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
 use crate::raft::{ProposeError, RaftTransport, RequestError};
@@ -89,7 +89,7 @@ impl Handler for Server {
             Request::Outcome(outcome) => to_response(commit_outcome(node, outcome).await),
             Request::ViewOf(slot) => Response::View(node.detector().view_of(&slot, node.now())),
             Request::Proof { slot, incarnation } => proof(node, &slot, incarnation).await,
-            Request::Form { cluster_id, members } => forming::handle_form_request(node, cluster_id, &members).await,
+            Request::Form { cluster_id, members } => bootstrap::handle_form_request(node, cluster_id, &members).await,
             Request::Join(new) => join(node, from, new).await,
             Request::Piece(ask) => checkpoint_chunk(node, ask).await,
             Request::Act(asked) => Response::Acted(handle_forwarded(node, &from.slot, *asked).await),
@@ -107,7 +107,7 @@ impl Handler for Server {
 
     fn refused_by(&self, ours: &Hello, refusal: &Refusal) {
         self.refused(refusal);
-        super::removed::refused_by_peer(&self.0, ours, refusal);
+        super::removal::refused_by_peer(&self.0, ours, refusal);
     }
 
     async fn serve_raft(&self, body: Vec<u8>) -> Vec<u8> {
@@ -184,7 +184,7 @@ async fn handle_forwarded(
     asked: ForwardedRequest,
 ) -> Result<OperationResponse, OperationError> {
     let ForwardedRequest { mut request, token } = asked;
-    let needs_token = features::may_write(&node.replicated.read(), features::TOKENS_SINCE);
+    let needs_token = compat::may_write(&node.replicated.read(), compat::TOKENS_SINCE);
     if needs_token && !request.dry_run {
         let told = authorize(node, peer, token, request.act.name());
         request.by =

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, Slot};
 
+use super::handler::Server;
 use super::node::{Input, Node};
-use super::serve::Server;
 use crate::identity::Identity;
 use crate::raft::{self, Group, Member};
 use crate::state::NewNode;

@@ -6,8 +6,11 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime, in
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::incident::Incidents;
-use crate::totals::Totals;
+use crate::history::incident::Incidents;
+use crate::history::totals::Totals;
+
+pub(crate) mod incident;
+pub(crate) mod totals;
 
 /// What kind of change an event records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]

@@ -6,7 +6,7 @@ use hotspare_types::{NodeId, Slot};
 
 use super::preflight::{Approval, allowed, refused};
 use super::{Facts, NodeFacts};
-use crate::features;
+use crate::compat;
 use crate::operation::{OperationError, OperationKind};
 use crate::raft::{Member, RaftStatus};
 use crate::report::NodeReport;
@@ -128,7 +128,7 @@ pub(super) fn remove(
 ) -> Result<Approval, OperationError> {
     let Some(known) = state.nodes.get(&node) else { return refused("the node is gone".to_owned()) };
     let slot = &known.slot;
-    if let Some(why) = features::closed(state, act, Some(node)) {
+    if let Some(why) = compat::closed(state, act, Some(node)) {
         return refused(why);
     }
     if let Some(operation) = known.leaving {
@@ -211,7 +211,7 @@ pub(super) fn replace(
     act: &OperationKind,
 ) -> Result<Approval, OperationError> {
     let slot = state.slot_of(node);
-    if let Some(why) = features::closed(state, act, Some(node)) {
+    if let Some(why) = compat::closed(state, act, Some(node)) {
         return refused(why);
     }
     let seen = facts.nodes.get(&node);

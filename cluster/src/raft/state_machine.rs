@@ -16,8 +16,9 @@ use tokio::sync::Notify;
 use super::StorageGuard;
 use super::types::{ApplyResult, LogId, SnapshotMeta, StoredMembership, Types, WireSnapshotMeta};
 use crate::assignment::AssignmentPublisher;
-use crate::disk::{self, Framed};
-use crate::features::HAD_STATE_SINCE;
+use crate::compat::HAD_STATE_SINCE;
+use crate::framing;
+use crate::framing::Framed;
 use crate::state::{Batch, Effect, State};
 
 /// First byte of a snapshot.
@@ -147,7 +148,7 @@ impl StateMachine {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(e),
         };
-        let Framed::Record(payload, _) = disk::unframe(&bytes) else {
+        let Framed::Record(payload, _) = framing::unframe(&bytes) else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
@@ -200,9 +201,9 @@ pub(crate) fn meta_of(payload: &[u8]) -> io::Result<SnapshotMeta> {
 }
 
 fn write(path: &Path, payload: &[u8]) -> io::Result<()> {
-    let mut bytes = Vec::with_capacity(payload.len() + disk::RECORD_HEADER_BYTES);
-    disk::frame(payload, &mut bytes)?;
-    disk::write_atomically(path, &bytes)
+    let mut bytes = Vec::with_capacity(payload.len() + framing::RECORD_HEADER_BYTES);
+    framing::frame(payload, &mut bytes)?;
+    framing::write_atomically(path, &bytes)
 }
 
 /// Runs disk IO on the blocking thread pool.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use hotspare_types::{Epoch, EventId, NodeId, PartitionId, Role, Slot, invariants};
 
 use super::node::{Input, Node, OrderTiming, Peer};
+use crate::compat;
 use crate::detector::Moment;
-use crate::features;
 use crate::history::EventKind;
 use crate::planner::{Facts, NodeFacts, Plan, plan};
 use crate::raft::{Group, RaftStatus};
@@ -16,8 +16,8 @@ use crate::state::{Batch, Command, NewNode, State};
 use crate::transport::Notice;
 use crate::view::Liveness;
 
-mod acting;
 mod membership;
+mod operations;
 
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 /// A new leader reports a missing quorum only after this delay.
@@ -136,7 +136,7 @@ impl Leader {
                 peers.iter().find(|(_, p)| p.heartbeat.node_id == *id).map(|(slot, p)| (slot.clone(), &p.heartbeat))
             };
             let Some((slot, told)) = told else { return };
-            format_level = format_level.min(features::level(told.format_level));
+            format_level = format_level.min(compat::level(told.format_level));
             nodes.push(NewNode {
                 node_id: *id,
                 slot,
@@ -278,7 +278,7 @@ impl Leader {
             let begin = node.now();
             let result = group.propose(Batch { commands: plan.commands }).await;
             if result.is_ok() {
-                super::meters::count_commit(&node, node.now().saturating_sub(begin));
+                super::metrics::count_commit(&node, node.now().saturating_sub(begin));
             }
             for step in &steps {
                 fail::fail_point!(&format!("leader_after_{step}"));
@@ -340,7 +340,7 @@ fn peer_facts<'a>(
         last_heard_ms: None,
         address: told.address.clone(),
         zone: told.zone.clone(),
-        format_level: features::level(told.format_level),
+        format_level: compat::level(told.format_level),
         verdicts,
     }
 }

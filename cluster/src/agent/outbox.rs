@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, Slot};
 
+use super::handler::commit_outcome;
 use super::node::{Node, Report};
-use super::serve::commit_outcome;
 use crate::history::EventResult;
 use crate::raft::ProposeError;
 use crate::state::{Batch, Command};

@@ -16,17 +16,17 @@ use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
 
 mod candidates;
-mod members;
-mod operate;
+mod membership;
+mod operations;
 mod placement;
 mod preflight;
+mod stall;
 #[cfg(test)]
 mod tests;
-mod unwell;
 mod withhold;
 
 use candidates::{Choice, choose};
-pub(crate) use members::{MembershipChange, next_change};
+pub(crate) use membership::{MembershipChange, next_change};
 pub(crate) use preflight::{Approval, preflight};
 pub(crate) use withhold::failover_backoff;
 
@@ -87,7 +87,7 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) last_heard_ms: Option<u64>,
     pub(crate) address: String,
     pub(crate) zone: String,
-    /// See [`crate::features::FORMAT_LEVEL`].
+    /// See [`hotspare_types::FORMAT_LEVEL`].
     pub(crate) format_level: u32,
     /// The failure detector's verdicts on the node's current and previous processes.
     pub(crate) verdicts: Vec<&'a Verdict>,
@@ -219,15 +219,15 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
         let choice = choose(facts, state, *partition, entry, &need, &loads);
         match withhold::check(facts, state, *partition, &need, &choice, settings) {
             Some(withheld) => {
-                operate::expire_step(facts, state, &need, &withheld, &mut plan);
+                operations::expire_step(facts, state, &need, &withheld, &mut plan);
                 withhold::record(facts, state, &need, &choice, &withheld, settings, &mut plan);
                 plan.withheld.push(withheld);
             }
             None => order(facts, *partition, entry, need, choice, settings, &mut loads, &mut plan),
         }
     }
-    operate::finish_drains(facts, state, &mut plan);
-    operate::expire_drill(facts, state, &mut plan);
+    operations::finish_drains(facts, state, &mut plan);
+    operations::expire_drill(facts, state, &mut plan);
     let busy = plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
     let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
     if !busy && !paused {
@@ -340,7 +340,7 @@ fn find_trigger(
     entry: &Partition,
     settings: &Settings,
 ) -> Option<Trigger> {
-    if let Some(wish) = operate::failover(state, partition) {
+    if let Some(wish) = operations::failover(state, partition) {
         return Some(Trigger { proved: true, intent: wish, ..Trigger::new(EventKind::Failover, Reason::Operator) });
     }
     let Some(active) = entry.active else {
@@ -360,7 +360,7 @@ fn find_trigger(
             let silent = verdict.as_ref().is_some_and(|v| v.cause == Cause::Silent);
             let reason = if silent { Reason::Silent } else { Reason::ProcessDead };
             let last_sign = verdict.as_ref().filter(|_| silent).map(|verdict| verdict.last_sign);
-            let evidence = last_sign.map(|at| unwell::still_commits(facts, state, partition, entry, at, settings));
+            let evidence = last_sign.map(|at| stall::still_commits(facts, state, partition, entry, at, settings));
             let evidence = evidence.unwrap_or_default();
             return Some(Trigger { verdict, proved: !silent, evidence, ..Trigger::new(EventKind::Failover, reason) });
         }
@@ -387,10 +387,10 @@ fn find_trigger(
     if failed {
         return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
     }
-    if let Some(need) = unwell::find_trigger(facts, state, partition, entry) {
+    if let Some(need) = stall::find_trigger(facts, state, partition, entry) {
         return Some(need);
     }
-    if let Some(wish) = operate::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {
+    if let Some(wish) = operations::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {
         return Some(Trigger { intent: wish, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
     }
     let node = state.nodes.get(&active)?;
