@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 /// The longest lease of a drill. A drill ends if its runner does not renew the lease.
 pub const DRILL_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// The result of a drill scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Verdict {
     /// All checks passed.
     Pass,
@@ -25,11 +27,7 @@ impl Verdict {
     /// The name in JSON and metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Pass => "pass",
-            Self::Fail => "fail",
-            Self::Unknown => "unknown",
-        }
+        self.into()
     }
 }
 

@@ -1,34 +1,12 @@
 //! Frames records on disk with a length and a checksum.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::path::Path;
+use std::io;
 
 /// A longer record length is treated as corruption.
 pub(crate) const RECORD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Bytes before each record's payload: length and checksum.
 pub(crate) const RECORD_HEADER_BYTES: usize = 8;
-
-/// Replaces a file so that after a crash either the old or the new content is there, whole.
-pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let folder = path.parent().ok_or_else(|| io::Error::other("a file needs a folder"))?;
-    let mut temp = path.as_os_str().to_owned();
-    temp.push(".tmp");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(&temp)?;
-    if let Err(error) = file.write_all(content).and_then(|()| hotspare_system::disk::sync_all(&file)) {
-        // A partial file would hold the last free space of a full disk.
-        let _ = fs::remove_file(&temp);
-        return Err(error);
-    }
-    fs::rename(&temp, path)?;
-    sync_folder(folder)
-}
-
-/// Makes renames, creations and removals in a folder durable.
-pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
-    hotspare_system::disk::sync_all(&File::open(folder)?)
-}
 
 /// Appends `length, crc32, payload` to `to`.
 pub(crate) fn frame(payload: &[u8], to: &mut Vec<u8>) -> io::Result<()> {
@@ -97,15 +75,5 @@ mod tests {
     #[test]
     fn an_absurd_length_is_damage_not_an_allocation() {
         assert_eq!(unframe(&[0xff; 64]), Framed::Torn);
-    }
-
-    #[test]
-    fn a_replaced_file_has_the_new_content_and_no_leftover() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file");
-        write_atomically(&path, b"old").unwrap();
-        write_atomically(&path, b"new").unwrap();
-        assert_eq!(fs::read(&path).unwrap(), b"new");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 }

@@ -12,8 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::drill::{Fault, Verdict};
-use crate::history::incident::Incident;
-use crate::history::{EventKind, Evidence, NodeRef, Phases, Reason};
+use crate::history::{EventKind, Evidence, Incident, NodeRef, Phases, Reason};
 use crate::identity;
 use crate::operation::{
     ForwardedRequest, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector, Preflight,
@@ -301,7 +300,10 @@ fn notices() -> Vec<Notice> {
 
 fn requests() -> Vec<Request> {
     let asked = |token| {
-        Request::Act(Box::new(ForwardedRequest { request: request(OperationKind::Resume { partition: None }), token }))
+        Request::Operation(Box::new(ForwardedRequest {
+            request: request(OperationKind::Resume { partition: None }),
+            token,
+        }))
     };
     let inject = |token| Request::Inject { drill: OperationId(812), fault: Fault::Freeze { for_ms: 5_000 }, token };
     let token = Some(TokenHash([7; 32]));
@@ -316,7 +318,7 @@ fn requests() -> Vec<Request> {
         Request::Join(new_node()),
         asked(None),
         asked(token),
-        Request::Piece(ask),
+        Request::Chunk(ask),
         inject(None),
         inject(token),
     ]
@@ -339,11 +341,11 @@ fn responses() -> Vec<Response> {
         Response::Proof { proved: true, node_id: NodeId(3), last_log_index: 812 },
         Response::Joined { cluster_id: "7f3c".into(), node_id: NodeId(57) },
         Response::Wait("why".into()),
-        Response::Acted(Ok(OperationResponse::Begun(OperationId(812)))),
-        Response::Acted(Ok(OperationResponse::WouldDo(refused.clone()))),
-        Response::Acted(Err(OperationError::NoLeader)),
-        Response::Acted(Err(OperationError::Refused(Box::new(refused)))),
-        Response::Piece(Some(piece)),
+        Response::Operation(Ok(OperationResponse::Begun(OperationId(812)))),
+        Response::Operation(Ok(OperationResponse::WouldDo(refused.clone()))),
+        Response::Operation(Err(OperationError::NoLeader)),
+        Response::Operation(Err(OperationError::Refused(Box::new(refused)))),
+        Response::Chunk(Some(piece)),
         Response::Injected(Ok(100)),
         Response::Injected(Err("why".into())),
     ]

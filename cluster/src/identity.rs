@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use hotspare_system::atomic_file;
 use hotspare_types::{NodeId, Slot};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -153,7 +154,7 @@ pub(crate) fn save(folder: &Path, identity: &Identity) -> Result<(), IdentityErr
         serde_json::to_writer(&mut payload, identity).map_err(io::Error::other)?;
         let mut bytes = Vec::new();
         framing::frame(&payload, &mut bytes)?;
-        framing::write_atomically(&path, &bytes)
+        atomic_file::write(&path, &bytes)
     };
     write().map_err(|source| IdentityError::Io { action: "write", path: path.clone(), source })
 }

@@ -37,10 +37,9 @@ pub use health::{
     InputStall, PartitionState, counts_for_quorum, input_stall, partition_problem, partition_state, reseeding_node,
     takeover_obstacle,
 };
-pub use history::incident::{INCIDENT_SHOWN_HOURS, Incident};
-pub use history::totals::{LastChange, Totals, phases_by_name};
 pub use history::{
-    CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, NodeRef, Phases, Reason, RejectedCandidate,
+    CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, INCIDENT_SHOWN_HOURS, Incident, LastChange,
+    NodeRef, Phases, Reason, RejectedCandidate, Totals, phases_by_name,
 };
 pub use identity::{Identity, IdentityError};
 pub use operation::{

@@ -1,4 +1,7 @@
 //! Operations that operators request, and their progress.
+//!
+//! To add an operation, add an [`OperationKind`] and its format level here. The compiler then asks for its check in
+//! `planner/preflight/mod.rs` and its effect in `state/operations.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,6 +9,7 @@ use std::fmt;
 use hotspare_types::{Epoch, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
 
 use crate::drill::Verdict;
 use crate::history::{NodeRef, Phases};
@@ -23,8 +27,9 @@ pub enum PartitionSelector {
 }
 
 /// The kind of an operation, with its arguments.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "snake_case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum OperationKind {
     /// Moves actives to other nodes. Each old active keeps working until its successor is ready.
     Switchover {
@@ -67,6 +72,7 @@ pub enum OperationKind {
     /// Permanently removes a dead or evacuated node. Its id is never reused.
     Remove { slot: Slot },
     /// Records an offline recovery that made one surviving node the only voter. A running node refuses this operation.
+    #[strum(serialize = "unsafe_recover")]
     UnsafeRecover {
         /// The nodes that the operator declared lost.
         lost: Vec<NodeRef>,
@@ -85,6 +91,7 @@ pub enum OperationKind {
         for_ms: u64,
     },
     /// Ends a drill. This updates the drill's operation instead of creating a new one.
+    #[strum(serialize = "finish")]
     FinishDrill {
         drill: OperationId,
         /// The result of each scenario.
@@ -129,22 +136,26 @@ impl OperationKind {
     /// The name used in commands, routes and documents.
     #[must_use]
     pub fn name(&self) -> &'static str {
+        self.into()
+    }
+
+    /// The format level that introduced this operation.
+    pub(crate) fn format_level(&self) -> u32 {
         match self {
-            Self::Switchover { .. } => "switchover",
-            Self::Failover { .. } => "failover",
-            Self::Pause { .. } => "pause",
-            Self::Resume { .. } => "resume",
-            Self::Drain { .. } => "drain",
-            Self::Undrain { .. } => "undrain",
-            Self::UnsafeRecover { .. } => "unsafe_recover",
-            Self::Remove { .. } => "remove",
-            Self::Replace { .. } => "replace",
-            Self::Finalize { .. } => "finalize",
-            Self::Drill { .. } => "drill",
-            Self::FinishDrill { .. } => "finish",
-            Self::Configure { .. } => "configure",
-            Self::RestartInput { .. } => "restart-input",
-            Self::AdoptPartitions { .. } => "adopt-partitions",
+            Self::Drill { .. }
+            | Self::FinishDrill { .. }
+            | Self::Configure { .. }
+            | Self::RestartInput { .. }
+            | Self::AdoptPartitions { .. } => 4,
+            Self::Remove { .. } | Self::Replace { .. } | Self::UnsafeRecover { .. } => 2,
+            // Finalize must work before the level is raised. Its preflight checks every node instead.
+            Self::Finalize { .. }
+            | Self::Switchover { .. }
+            | Self::Failover { .. }
+            | Self::Pause { .. }
+            | Self::Resume { .. }
+            | Self::Drain { .. }
+            | Self::Undrain { .. } => 1,
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use hotspare_system::atomic_file;
 use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 
 use crate::history::NodeRef;
@@ -177,7 +178,7 @@ impl Survivor {
         identity::save(&self.folder, &identity)?;
         std::fs::rename(&raft, &aside).map_err(io("set the old raft files aside"))?;
         std::fs::rename(&fresh, &raft).map_err(io("put the new raft files in place"))?;
-        crate::framing::sync_folder(&self.folder).map_err(io("sync"))?;
+        atomic_file::sync_folder(&self.folder).map_err(io("sync"))?;
         Ok(RecoveryResult { cluster_id_before: self.identity.cluster_id.clone(), cluster_id, gone, aside })
     }
 }

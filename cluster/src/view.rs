@@ -7,9 +7,7 @@ use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ProblemReport, Slot, Wa
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::history::RejectedCandidate;
-use crate::history::incident::Incident;
-use crate::history::totals::Totals;
+use crate::history::{Incident, RejectedCandidate, Totals};
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;
 

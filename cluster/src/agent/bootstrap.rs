@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, Slot};
 
-use super::handler::Server;
 use super::node::{Input, Node};
 use crate::identity::Identity;
 use crate::raft::{self, Group, Member};
@@ -27,7 +26,7 @@ pub(crate) async fn start_group(node: &Arc<Node>, identity: &Identity) -> Result
         &identity.cluster_name,
         &node.options.data_dir,
         &node.options.settings,
-        Arc::new(Server(node.clone())),
+        node.links.clone(),
         node.replicated.clone(),
     )
     .await?;

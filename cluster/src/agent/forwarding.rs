@@ -60,8 +60,8 @@ async fn try_submit(node: &Arc<Node>, asked: &ForwardedRequest) -> Result<Operat
         return handler::handle_operation(node, asked.request.clone()).await;
     }
     let slot = status.leader.and_then(|id| slot_at(node, id)).ok_or(OperationError::NoLeader)?;
-    match node.links.request(&slot, &Request::Act(Box::new(asked.clone())), RESPONSE_TIMEOUT).await {
-        Ok(Response::Acted(answer)) => answer,
+    match node.links.request(&slot, &Request::Operation(Box::new(asked.clone())), RESPONSE_TIMEOUT).await {
+        Ok(Response::Operation(answer)) => answer,
         Ok(other) => Err(OperationError::Unknown(format!("{slot} answered {other:?}"))),
         Err(error) => Err(OperationError::Unknown(error.to_string())),
     }

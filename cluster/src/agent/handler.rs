@@ -1,10 +1,9 @@
 //! Handles requests and notices from peers.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::time::Duration;
 
-use hotspare_types::{ChunkRequest, NodeId, OperationId, Slot};
+use hotspare_types::{ChunkRequest, OperationId, Slot};
 use tokio::sync::oneshot;
 
 use super::bootstrap;
@@ -14,28 +13,16 @@ use crate::detector::{Observation, ms_between};
 use crate::drill::Fault;
 use crate::history::Phases;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
-use crate::raft::{ProposeError, RaftTransport, RequestError};
+use crate::raft::{ProposeError, RaftTransport};
 use crate::report::PromotionOutcome;
 use crate::state::{Batch, Command, NewNode, Timing};
-use crate::transport::{Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, Request, Response};
+use crate::transport::{Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, RefusalReason, Request, Response};
 
 /// How long to wait for our own proof of a death. The requesting peer may have noticed the death first.
 const PROOF_WAIT: Duration = Duration::from_millis(20);
 
-/// Connects the transport and Raft to the agent.
+/// Connects the transport to the agent.
 pub(crate) struct Server(pub(crate) std::sync::Arc<Node>);
-
-impl RaftTransport for Server {
-    fn send<'a>(
-        &'a self,
-        to: NodeId,
-        slot: &'a Slot,
-        body: Vec<u8>,
-        timeout: Duration,
-    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, RequestError>> + Send + 'a>> {
-        Box::pin(self.0.links.raft(to, slot, body, timeout))
-    }
-}
 
 impl Handler for Server {
     fn hello(&self) -> Hello {
@@ -91,8 +78,8 @@ impl Handler for Server {
             Request::Proof { slot, incarnation } => proof(node, &slot, incarnation).await,
             Request::Form { cluster_id, members } => bootstrap::handle_form_request(node, cluster_id, &members).await,
             Request::Join(new) => join(node, from, new).await,
-            Request::Piece(ask) => checkpoint_chunk(node, ask).await,
-            Request::Act(asked) => Response::Acted(handle_forwarded(node, &from.slot, *asked).await),
+            Request::Chunk(ask) => checkpoint_chunk(node, ask).await,
+            Request::Operation(asked) => Response::Operation(handle_forwarded(node, &from.slot, *asked).await),
             Request::Inject { drill, fault, token } => {
                 let known = authorize(node, &from.slot, token, "inject");
                 Response::Injected(known.and_then(|_| inject(node, drill, &fault)))
@@ -102,7 +89,7 @@ impl Handler for Server {
 
     fn check_removed(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal> {
         let told = Hello { node_id: heartbeat.node_id, ..theirs.clone() };
-        self.check(&told).err().filter(|refusal| refusal.reason == "tombstoned")
+        self.check(&told).err().filter(|refusal| refusal.reason == RefusalReason::Tombstoned)
     }
 
     fn refused_by(&self, ours: &Hello, refusal: &Refusal) {
@@ -122,15 +109,15 @@ impl Handler for Server {
     }
 
     fn refused(&self, refusal: &Refusal) {
-        tracing::warn!(reason = refusal.reason, detail = refusal.detail, "peer_refused");
-        *self.0.refusals().entry(refusal.reason.clone()).or_default() += 1;
+        tracing::warn!(reason = refusal.reason.as_ref(), detail = refusal.detail, "peer_refused");
+        *self.0.refusals().entry(refusal.reason.as_ref().to_owned()).or_default() += 1;
     }
 }
 
 async fn checkpoint_chunk(node: &Node, ask: ChunkRequest) -> Response {
     let replicas = node.replicas.clone();
     match hotspare_system::spawn_blocking(move || replicas.checkpoint_chunk(&ask)).await {
-        Ok(piece) => Response::Piece(piece),
+        Ok(piece) => Response::Chunk(piece),
         Err(error) => Response::Failed(error.to_string()),
     }
 }
@@ -184,7 +171,7 @@ async fn handle_forwarded(
     asked: ForwardedRequest,
 ) -> Result<OperationResponse, OperationError> {
     let ForwardedRequest { mut request, token } = asked;
-    let needs_token = compat::may_write(&node.replicated.read(), compat::TOKENS_SINCE);
+    let needs_token = node.replicated.read().has_format_level(compat::TOKENS_SINCE);
     if needs_token && !request.dry_run {
         let told = authorize(node, peer, token, request.act.name());
         request.by =

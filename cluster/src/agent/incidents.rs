@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::node::{Node, Report};
 use super::outbox;
 use crate::compat::INCIDENTS_SINCE;
-use crate::history::incident::{Incident, Incidents};
+use crate::history::{Incident, Incidents};
 use crate::state::{Command, State};
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);

@@ -10,8 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::assignment::Assignments;
 use crate::drill::Fault;
-use crate::history::HistoryEvent;
-use crate::history::incident::Incident;
+use crate::history::{HistoryEvent, Incident};
 use crate::identity::{self, Identity, IdentityError};
 use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash};
 use crate::options::Options;
@@ -281,8 +280,8 @@ impl Cluster {
         ask: ChunkRequest,
         within: Duration,
     ) -> Result<Option<CheckpointChunk>, String> {
-        match self.node.links.request(from, &Request::Piece(ask), within).await {
-            Ok(Response::Piece(piece)) => Ok(piece),
+        match self.node.links.request(from, &Request::Chunk(ask), within).await {
+            Ok(Response::Chunk(piece)) => Ok(piece),
             Ok(other) => Err(format!("{from} answered {other:?}")),
             Err(error) => Err(error.to_string()),
         }

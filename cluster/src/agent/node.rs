@@ -12,8 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use crate::detector::{Detector, Moment, Observation, PeerView};
-use crate::history::Phases;
-use crate::history::incident::Incidents;
+use crate::history::{Incidents, Phases};
 use crate::identity::{self, Identity, Lock};
 use crate::operation::{OperationError, OperationRequest, OperationResponse};
 use crate::options::Options;

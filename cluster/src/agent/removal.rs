@@ -3,10 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use hotspare_system::atomic_file;
+
 use super::node::{Input, Node};
 use crate::identity::{self, Identity};
 use crate::state::State;
-use crate::transport::{Hello, Refusal};
+use crate::transport::{Hello, Refusal, RefusalReason};
 
 /// Why a node could not rejoin the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -24,10 +26,10 @@ pub(super) fn refused_by_peer(node: &Arc<Node>, ours: &Hello, refusal: &Refusal)
     if ours.store_uuid != node.identity().store_uuid {
         return; // the answer to who it was before it joined anew
     }
-    match refusal.reason.as_str() {
-        "tombstoned" => retire(node, &refusal.detail),
+    match refusal.reason {
+        RefusalReason::Tombstoned => retire(node, &refusal.detail),
         // The peer may be the one in the wrong cluster, so an operator must decide.
-        "cluster_id" => node.set_foreign(&refusal.detail),
+        RefusalReason::ClusterId => node.set_foreign(&refusal.detail),
         _ => {}
     }
 }
@@ -102,6 +104,6 @@ fn set_aside(folder: &Path, old: &Identity) -> Result<PathBuf, String> {
             std::fs::rename(&from, aside.join(name)).map_err(|e| failed("move the old state to", e))?;
         }
     }
-    crate::framing::sync_folder(folder).map_err(|e| failed("sync", e))?;
+    atomic_file::sync_folder(folder).map_err(|e| failed("sync", e))?;
     Ok(aside)
 }

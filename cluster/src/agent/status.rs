@@ -71,7 +71,7 @@ pub(crate) fn view(node: &Node) -> View {
     }
     let withheld = findings.withheld.into_iter().map(|w| WithheldView {
         partition: w.partition,
-        reason: w.reason.to_owned(),
+        reason: w.reason.as_ref().to_owned(),
         for_ms: findings.withheld_since.get(&w.partition).map_or(0, |since| ms(now.saturating_sub(*since))),
         remaining_ms: w.remaining.map(ms),
         input_offset: w.input_offset,

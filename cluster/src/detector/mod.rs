@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use hotspare_types::{RecentMax, Slot};
 
-use crate::history::{ACCEPTS_CONNECTIONS, Evidence};
+use crate::history::{Evidence, Symptom};
 use crate::options::Settings;
 use crate::view::Liveness;
 
@@ -322,7 +322,8 @@ impl Detector {
             evidence_of(&me, "heartbeats_missed", last_sign, *since),
             evidence_of(teller, if view.proved { "process_gone" } else { "heartbeats_missed" }, last_sign, now),
         ];
-        evidence.extend(peer.accepts_at.map(|at| evidence_of(&me, ACCEPTS_CONNECTIONS, last_sign, at)));
+        evidence
+            .extend(peer.accepts_at.map(|at| evidence_of(&me, Symptom::AcceptsConnections.as_ref(), last_sign, at)));
         let cause = if view.proved { Cause::ProcessDead } else { Cause::Silent };
         peer.status = Status::Gone(Verdict { incarnation: peer.incarnation, cause, last_sign, at: now, evidence });
         vec![Finding::Gone(slot.clone())]

@@ -6,8 +6,8 @@ use hotspare_types::WallTime;
 use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 use serde::{Deserialize, Serialize};
 
+use super::event::{EventResult, HistoryEvent, Phases};
 use crate::drill::DrillTotals;
-use crate::history::{EventResult, HistoryEvent, Phases};
 
 /// Replicated counters; names of kinds, reasons and phases are those of the history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

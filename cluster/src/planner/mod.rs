@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Problem, ProblemReport, Role, WallTime};
+use strum::AsRefStr;
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
 use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
@@ -132,7 +133,7 @@ impl Plan {
                 let (partition, candidates) = (order.partition, order.passed_over);
                 self.withheld.push(Withheld {
                     partition,
-                    reason: "no_quorum",
+                    reason: WithheldReason::NoQuorum,
                     remaining: None,
                     input_offset: None,
                     candidates,
@@ -147,12 +148,24 @@ impl Plan {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Withheld {
     pub(crate) partition: PartitionId,
-    /// `no_candidate`, `antiflap`, `same_offset`, `paused`, `observe_only` or `no_quorum`.
-    pub(crate) reason: &'static str,
+    pub(crate) reason: WithheldReason,
     pub(crate) remaining: Option<Duration>,
     /// The input offset at which successive actives die.
     pub(crate) input_offset: Option<Offset>,
     pub(crate) candidates: Vec<RejectedCandidate>,
+}
+
+/// The names of these reasons are stored in the history and shown in the status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr)]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum WithheldReason {
+    NoCandidate,
+    Antiflap,
+    /// Successive actives died before their first commit.
+    SameOffset,
+    Paused,
+    ObserveOnly,
+    NoQuorum,
 }
 
 /// Why a partition needs a new active or a new epoch.

@@ -1,6 +1,6 @@
 //! Advances running operations.
 
-use hotspare_types::{NodeId, PartitionId, Slot};
+use hotspare_types::{PartitionId, Slot};
 
 use super::{Facts, OperatorIntent, Plan, Trigger, Withheld};
 use crate::drill::Verdict;
@@ -40,16 +40,11 @@ fn intent(
             operation: Some(operation.id),
             by: Some(operation.by.clone()),
             // A removed slot maps to node id 0, which matches no node. `None` would allow every node.
-            to: to.map(|slot| node_of(state, slot).unwrap_or_default()),
+            to: to.map(|slot| state.holder(slot).unwrap_or_default()),
             allow_cold,
             allow_nofailover,
         })
     })
-}
-
-/// The node that holds a slot.
-pub(super) fn node_of(state: &State, slot: &Slot) -> Option<NodeId> {
-    state.holder(slot)
 }
 
 /// Fails a step that has been withheld for too long.
@@ -60,7 +55,7 @@ pub(super) fn expire_step(facts: &Facts<'_>, state: &State, need: &Trigger, with
     }
     let candidates: Vec<_> =
         withheld.candidates.iter().map(|passed| format!("{} {}", passed.slot, passed.reason.name())).collect();
-    let detail = format!("{} for {} s: {}", withheld.reason, STEP_WAIT_MS / 1000, candidates.join(", "));
+    let detail = format!("{} for {} s: {}", withheld.reason.as_ref(), STEP_WAIT_MS / 1000, candidates.join(", "));
     let partition = withheld.partition;
     plan.commands.push(Command::GiveUp { operation: operation.id, partition, detail, at: facts.wall });
 }

@@ -196,9 +196,7 @@ fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
     let (homes, others): (Vec<NodeId>, Vec<NodeId>) = hosts.iter().copied().partition(|id| facts.is_preferred(*id));
     let (homes, others) = if homes.is_empty() { (others, homes) } else { (homes, others) };
     let weights = weights(facts, state);
-    let of =
-        |node: NodeId| state.partitions.iter().filter(move |(_, entry)| entry.active == Some(node)).map(|(p, _)| *p);
-    let load = |node: &NodeId| of(*node).map(|partition| weights[&partition]).sum::<u64>();
+    let load = |node: &NodeId| state.actives_on(*node).map(|partition| weights[&partition]).sum::<u64>();
     let to = homes.iter().copied().min_by_key(|home| (load(home), *home))?;
     let astray = others.into_iter().filter(|other| load(other) > 0).max_by_key(|other| (load(other), *other));
     let from = astray.or_else(|| homes.iter().copied().max_by_key(|home| (load(home), *home)))?;
@@ -206,7 +204,7 @@ fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
     let larger = |partition: &PartitionId| (most - weights[partition]).max(fewest + weights[partition]);
     let free = |partition: &PartitionId| state.blocking_pause(Some(*partition), facts.wall).is_none();
     let helps = |partition: &PartitionId| astray.is_some() || larger(partition) + WEIGHT <= most;
-    let mut partitions: Vec<PartitionId> = of(from).filter(free).filter(helps).collect();
+    let mut partitions: Vec<PartitionId> = state.actives_on(from).filter(free).filter(helps).collect();
     partitions.sort_by_key(|partition| (larger(partition), *partition));
     Some(Imbalance { to, partitions }).filter(|uneven| !uneven.partitions.is_empty())
 }

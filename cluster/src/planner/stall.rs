@@ -8,7 +8,7 @@ use hotspare_types::{NodeId, PartitionId, Role};
 
 use super::{Facts, Trigger};
 use crate::detector::{Moment, ms_between};
-use crate::history::{EventKind, Evidence, KAFKA_SILENT, Reason, STILL_COMMITS};
+use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
 use crate::state::{Partition, Stage, State};
 
@@ -43,7 +43,7 @@ pub(super) fn find_trigger(
     let kafka_age = Duration::from_millis(report.kafka_age_ms);
     // If no standby reaches Kafka either, Kafka itself is down.
     if kafka_age >= facts.stalled_after && kafka_age >= slower(gap) && hearing.is_some() {
-        let own = by(active, format!("{KAFKA_SILENT} {} ms", report.kafka_age_ms));
+        let own = by(active, format!("{} {} ms", Symptom::KafkaSilent.as_ref(), report.kafka_age_ms));
         return Some(trigger(facts, Reason::Stalled, kafka_age, [Some(own), heard]));
     }
     if reseeding {
@@ -88,7 +88,7 @@ pub(super) fn still_commits(
         let replica = node.report?.replica(partition).filter(|r| r.role == Role::Standby && r.epoch == entry.epoch)?;
         let age = Duration::from_millis(replica.commit_age_ms?.saturating_add(node.last_heard_ms?));
         let at = facts.now.checked_sub(age).filter(|at| *at >= after)?;
-        let (seen_by, what) = (state.slot_of(*standby), STILL_COMMITS.to_owned());
+        let (seen_by, what) = (state.slot_of(*standby), Symptom::StillCommits.as_ref().to_owned());
         Some(Evidence { seen_by, what, at_ms: ms_between(last_sign, at) })
     };
     entry.standbys.iter().filter_map(seen).collect()

@@ -5,8 +5,8 @@ use std::time::Duration;
 use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 
 use super::candidates::Choice;
-use super::{Facts, Plan, Trigger, Withheld, millis, timing};
-use crate::history::{EventKind, EventResult, HistoryEvent, NodeRef, Reason, is_automatic};
+use super::{Facts, Plan, Trigger, Withheld, WithheldReason, millis, timing};
+use crate::history::{EventKind, EventResult, HistoryEvent, Reason, is_automatic};
 use crate::options::Settings;
 use crate::state::{Command, Partition, State, WithheldCommand};
 
@@ -23,19 +23,19 @@ pub(super) fn check(
     let withheld = |reason, remaining| Withheld { partition, reason, remaining, input_offset: None, candidates };
     let automatic = is_automatic(need.kind, need.reason);
     if automatic && settings.observe_only {
-        return Some(withheld("observe_only", None));
+        return Some(withheld(WithheldReason::ObserveOnly, None));
     }
     if let Some(pause) = state.blocking_pause(Some(partition), facts.wall).filter(|_| automatic) {
         let left = u64::try_from(pause.until.0.saturating_sub(facts.wall.0)).unwrap_or(0);
-        return Some(withheld("paused", Some(Duration::from_millis(left))));
+        return Some(withheld(WithheldReason::Paused, Some(Duration::from_millis(left))));
     }
     if let Some(remaining) = antiflap(facts, state, partition, need, settings) {
         let stuck = is_crash_looping(state, partition);
-        let reason = if stuck { "same_offset" } else { "antiflap" };
+        let reason = if stuck { WithheldReason::SameOffset } else { WithheldReason::Antiflap };
         let input_offset = stuck.then(|| next_input(facts, partition)).flatten();
         return Some(Withheld { input_offset, ..withheld(reason, Some(remaining)) });
     }
-    choice.target.is_none().then(|| withheld("no_candidate", None))
+    choice.target.is_none().then(|| withheld(WithheldReason::NoCandidate, None))
 }
 
 /// Records a withheld failover in the history, once for each reason.
@@ -51,17 +51,18 @@ pub(super) fn record(
     let partition = withheld.partition;
     let Some(entry) = state.partitions.get(&partition) else { return };
     // The history already shows the failed promotion.
-    if withheld.reason == "antiflap" && matches!(need.reason, Reason::PromotionFailed | Reason::EpochJump) {
+    if withheld.reason == WithheldReason::Antiflap && matches!(need.reason, Reason::PromotionFailed | Reason::EpochJump)
+    {
         return;
     }
-    if need.kind != EventKind::Failover || entry.withheld.as_deref() == Some(withheld.reason) {
+    if need.kind != EventKind::Failover || entry.withheld.as_deref() == Some(withheld.reason.as_ref()) {
         return;
     }
     let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
     if entry.withheld.is_none() && recently_recorded(state, epoch, need, withheld, facts.wall, settings) {
         return;
     }
-    let named = |node_id| NodeRef { slot: state.slot_of(node_id), node_id };
+    let named = |node_id| state.node_ref(node_id);
     let Some(to) = choice.target.or(entry.active) else { return };
     let (evidence, phases_ms, _) = timing(facts, partition, need);
     let event = HistoryEvent {
@@ -84,13 +85,13 @@ pub(super) fn record(
         readings_replayed: 0,
         passed_over: withheld.candidates.clone(),
         false_positive: false,
-        withheld: Some(withheld.reason.to_owned()),
+        withheld: Some(withheld.reason.as_ref().to_owned()),
         operation: need.intent.operation,
         paused: false,
         error: None,
         note: None,
     };
-    let command = WithheldCommand { partition, why: Some(withheld.reason.to_owned()), event: Some(event) };
+    let command = WithheldCommand { partition, why: Some(withheld.reason.as_ref().to_owned()), event: Some(event) };
     plan.commands.push(Command::Withheld(Box::new(command)));
 }
 
@@ -108,7 +109,7 @@ fn recently_recorded(
     let recent = state.history.events.iter().rev().take_while(|event| wall.0.saturating_sub(event.at.0) < window_ms);
     let same = |event: &HistoryEvent| {
         (event.partition, event.epoch, event.reason) == (withheld.partition, epoch, need.reason)
-            && event.withheld.as_deref() == Some(withheld.reason)
+            && event.withheld.as_deref() == Some(withheld.reason.as_ref())
     };
     recent.into_iter().any(same)
 }

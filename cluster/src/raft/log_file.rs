@@ -4,7 +4,7 @@
 //! is dropped. A damaged frame before a valid one is corruption, and opening fails. After a failed fsync the file's
 //! contents are unknown, so all writes fail until `rewrite_log` replaces the file.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_system::mpsc::{Receiver, SyncSender, sync_channel};
 use hotspare_system::sync::Mutex;
-use hotspare_system::{disk as system_disk, thread};
+use hotspare_system::{atomic_file, disk, thread};
 use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
 use serde::{Deserialize, Serialize};
 
@@ -88,7 +88,7 @@ pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Ve
     let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
     if created {
         file.sync_all()?;
-        framing::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
+        atomic_file::sync_folder(path.parent().unwrap_or(Path::new(".")))?;
     }
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
@@ -107,11 +107,6 @@ pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Ve
         Writer { path: path.to_owned(), file, failed: None, fsync_warn, fsyncs: fsyncs.clone(), _guard: guard };
     thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue))?;
     Ok((LogFile { jobs, storage_guard, fsyncs }, records))
-}
-
-/// Whether a log file was ever made in this folder.
-pub(crate) fn exists(path: &Path) -> bool {
-    path.exists()
 }
 
 fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
@@ -246,7 +241,7 @@ impl Writer {
     fn write(&mut self, records: &[Record]) -> io::Result<()> {
         self.file.write_all(&encode(records)?)?;
         let started = Instant::now();
-        system_disk::sync_data(&self.file)?;
+        disk::sync_data(&self.file)?;
         let took = started.elapsed();
         let took_us = self.fsyncs.record(took);
         if took > self.fsync_warn {
@@ -256,17 +251,18 @@ impl Writer {
     }
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {
-        framing::write_atomically(&self.path, &encode(records)?)?;
+        atomic_file::write(&self.path, &encode(records)?)?;
         let mut file = OpenOptions::new().read(true).write(true).open(&self.path)?;
         file.seek(SeekFrom::End(0))?;
         self.file = file;
-        let _ = fs::remove_file(self.path.with_extension("tmp"));
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn purge(index: u64) -> Record {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use hotspare_system::atomic_file;
 use hotspare_system::sync::Mutex;
 use hotspare_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -88,14 +89,14 @@ pub(crate) struct Group {
 }
 
 pub(crate) fn log_exists(data_dir: &Path) -> bool {
-    log_file::exists(&data_dir.join("raft").join("log"))
+    data_dir.join("raft/log").exists()
 }
 
 /// Makes the empty Raft log of a data folder, before the node gets its id.
 pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
     let folder = data_dir.join("raft");
     std::fs::create_dir_all(&folder)?;
-    crate::framing::sync_folder(data_dir)?;
+    atomic_file::sync_folder(data_dir)?;
     log_file::open(&folder.join("log"), Duration::MAX).map(drop)
 }
 
@@ -104,8 +105,8 @@ pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
 /// After a failed fsync, the page cache may hold bytes that never reach the disk. A new file makes all that is read durable.
 pub(crate) fn rewrite_log(data_dir: &Path) -> io::Result<()> {
     let (log, probe) = (data_dir.join("raft/log"), data_dir.join("raft/space-probe"));
-    let result = crate::framing::write_atomically(&probe, &vec![0xff; RESUME_FREE_BYTES])
-        .and_then(|()| crate::framing::write_atomically(&log, &std::fs::read(&log)?));
+    let result = atomic_file::write(&probe, &vec![0xff; RESUME_FREE_BYTES])
+        .and_then(|()| atomic_file::write(&log, &std::fs::read(&log)?));
     let _ = std::fs::remove_file(probe);
     result.map_err(|error| io::Error::new(error.kind(), format!("cannot rewrite {}: {error}", log.display())))
 }
@@ -287,7 +288,7 @@ impl Group {
                 let r = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
                 Ok(voted(&r.vote, r.vote_granted, r.last_log_id.as_ref()))
             }
-            RaftRequest::Piece { vote, total, at, bytes } => self.receive_snapshot_chunk(vote, total, at, bytes).await,
+            RaftRequest::Chunk { vote, total, at, bytes } => self.receive_snapshot_chunk(vote, total, at, bytes).await,
             RaftRequest::Transfer { vote, to, last } => {
                 self.transferred.store(to == self.me.0, Ordering::Release);
                 let request = TransferLeaderRequest::new(vote.into(), to, last.map(LogId::from));
@@ -319,7 +320,7 @@ impl Group {
             }
             pieces.extend_from_slice(&bytes);
             if (pieces.len() as u64) < total {
-                return Ok(RaftResponse::PieceTaken);
+                return Ok(RaftResponse::ChunkReceived);
             }
             std::mem::take(&mut *pieces)
         };

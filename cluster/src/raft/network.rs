@@ -72,7 +72,8 @@ pub(crate) enum RaftRequest {
         transfer: bool,
     },
     /// A chunk of a snapshot of `total` bytes, starting at byte `at`.
-    Piece {
+    #[serde(rename = "piece")]
+    Chunk {
         vote: WireVote,
         total: u64,
         at: u64,
@@ -119,8 +120,13 @@ pub(crate) enum RaftResponse {
     AppendedUpTo(Option<WireLogId>),
     Conflict,
     HigherVote(WireVote),
-    Voted { vote: WireVote, granted: bool, last: Option<WireLogId> },
-    PieceTaken,
+    Voted {
+        vote: WireVote,
+        granted: bool,
+        last: Option<WireLogId>,
+    },
+    #[serde(rename = "piece_taken")]
+    ChunkReceived,
     SnapshotInstalled(WireVote),
     Transferred,
     Failed(String),
@@ -206,9 +212,9 @@ impl Client {
         bytes: &[u8],
         option: &RPCOption,
     ) -> Result<RaftResponse, RPCError<Types>> {
-        let mut last = RaftResponse::PieceTaken;
+        let mut last = RaftResponse::ChunkReceived;
         for (number, piece) in bytes.chunks(CHUNK_BYTES).enumerate() {
-            let ask = RaftRequest::Piece {
+            let ask = RaftRequest::Chunk {
                 vote: vote.into(),
                 total: bytes.len() as u64,
                 at: (number * CHUNK_BYTES) as u64,

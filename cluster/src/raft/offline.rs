@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
+use hotspare_system::atomic_file;
 use hotspare_types::NodeId;
 use openraft::type_config::alias::LeaderIdOf;
 use openraft::{EntryPayload, Membership};
@@ -79,5 +80,5 @@ pub(crate) fn write_single_voter(
     let (done, result) = std::sync::mpsc::channel();
     file.rewrite(records, Box::new(move |written| drop(done.send(written))));
     result.recv().map_err(|_| io::Error::other("the writer of the raft log has stopped"))??;
-    crate::framing::sync_folder(folder)
+    atomic_file::sync_folder(folder)
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::{fs, io};
 
 use futures_util::{Stream, StreamExt};
+use hotspare_system::atomic_file;
 use hotspare_system::sync::{RwLock, RwLockReadGuard};
 use hotspare_types::{FORMAT_LEVEL, PartitionId};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
@@ -126,40 +127,39 @@ impl SnapshotFile {
 impl StateMachine {
     /// Opens a state machine with its snapshot at `path`. Fails if the snapshot is corrupt.
     pub(crate) fn open(path: &Path, replicated: Arc<SharedState>) -> io::Result<Self> {
-        let machine = Self {
+        load(path)?;
+        Ok(Self {
             replicated,
             path: path.to_owned(),
             last_applied: None,
             membership: StoredMembership::default(),
             guard: Arc::default(),
-        };
-        machine.load()?;
-        Ok(machine)
+        })
     }
 
     /// Alive until this machine and its snapshot builders are dropped.
     pub(super) fn storage_guard(&self) -> Weak<()> {
         Arc::downgrade(&self.guard)
     }
+}
 
-    fn load(&self) -> io::Result<Option<OurSnapshot>> {
-        let bytes = match fs::read(&self.path) {
-            Ok(bytes) => bytes,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(e),
-        };
-        let Framed::Record(payload, _) = framing::unframe(&bytes) else {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!(
-                    "the snapshot {} is damaged. Repair: give this node an empty folder, it then joins under a new id",
-                    self.path.display()
-                ),
-            ));
-        };
-        let form = decode(payload)?;
-        Ok(Some(Snapshot { meta: form.meta.into(), snapshot: payload.to_vec() }))
-    }
+fn load(path: &Path) -> io::Result<Option<OurSnapshot>> {
+    let bytes = match fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(e) => return Err(e),
+    };
+    let Framed::Record(payload, _) = framing::unframe(&bytes) else {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!(
+                "the snapshot {} is damaged. Repair: give this node an empty folder, it then joins under a new id",
+                path.display()
+            ),
+        ));
+    };
+    let form = decode(payload)?;
+    Ok(Some(Snapshot { meta: form.meta.into(), snapshot: payload.to_vec() }))
 }
 
 fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
@@ -175,24 +175,18 @@ fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
 
 /// Reads the state and metadata from a snapshot file, if it exists.
 pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMeta)>> {
-    let board = AssignmentPublisher::new(hotspare_types::NodeId(0), 0);
-    let machine = StateMachine {
-        replicated: Arc::new(SharedState::new(board, 0)),
-        path: path.to_owned(),
-        last_applied: None,
-        membership: StoredMembership::default(),
-        guard: Arc::default(),
-    };
-    let Some(snapshot) = machine.load()? else { return Ok(None) };
+    let Some(snapshot) = load(path)? else { return Ok(None) };
     let form = decode(&snapshot.snapshot)?;
     Ok(Some((form.state, form.meta.into())))
 }
 
-pub(super) fn write_snapshot(path: &Path, meta: &SnapshotMeta, state: State) -> io::Result<()> {
+/// Writes a snapshot file and returns its payload.
+pub(super) fn write_snapshot(path: &Path, meta: &SnapshotMeta, state: State) -> io::Result<Vec<u8>> {
     let mut payload = vec![FORMAT];
     let form = SnapshotFile { meta: meta.into(), state, writer_level: FORMAT_LEVEL };
     serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
-    write(path, &payload)
+    write(path, &payload)?;
+    Ok(payload)
 }
 
 /// Decodes the metadata of a snapshot received from a peer.
@@ -203,7 +197,7 @@ pub(crate) fn meta_of(payload: &[u8]) -> io::Result<SnapshotMeta> {
 fn write(path: &Path, payload: &[u8]) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(payload.len() + framing::RECORD_HEADER_BYTES);
     framing::frame(payload, &mut bytes)?;
-    framing::write_atomically(path, &bytes)
+    atomic_file::write(path, &bytes)
 }
 
 /// Runs disk IO on the blocking thread pool.
@@ -226,14 +220,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<OurSnapshot> {
         let (meta, path) = (self.meta.clone(), self.path.clone());
         let state = self.state.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
-        blocking(move || {
-            let mut payload = vec![FORMAT];
-            let form = SnapshotFile { meta: (&meta).into(), state, writer_level: FORMAT_LEVEL };
-            serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
-            write(&path, &payload)?;
-            Ok(Snapshot { meta, snapshot: payload })
-        })
-        .await
+        blocking(move || Ok(Snapshot { snapshot: write_snapshot(&path, &meta, state)?, meta })).await
     }
 }
 
@@ -304,6 +291,6 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<OurSnapshot>> {
-        self.load()
+        load(&self.path)
     }
 }

@@ -114,17 +114,8 @@ impl From<&Membership<u64, Member>> for WireMembership {
 
 impl From<WireMembership> for Membership<u64, Member> {
     fn from(form: WireMembership) -> Self {
-        Membership::new_with_defaults_from(form.configs, form.nodes)
-    }
-}
-
-/// Builds a membership without validation, because a stored membership was valid when it was written.
-trait Lenient {
-    fn new_with_defaults_from(configs: Vec<BTreeSet<u64>>, nodes: BTreeMap<u64, Member>) -> Self;
-}
-
-impl Lenient for Membership<u64, Member> {
-    fn new_with_defaults_from(configs: Vec<BTreeSet<u64>>, nodes: BTreeMap<u64, Member>) -> Self {
+        // Never reject a stored membership: it was valid when it was written.
+        let WireMembership { configs, nodes } = form;
         if configs.is_empty() && nodes.is_empty() {
             return Membership::default();
         }

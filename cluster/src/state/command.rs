@@ -6,8 +6,7 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use crate::history::incident::Incident;
-use crate::history::{EventKind, Evidence, HistoryEvent, Phases, Reason, RejectedCandidate};
+use crate::history::{EventKind, Evidence, HistoryEvent, Incident, Phases, Reason, RejectedCandidate};
 use crate::operation::OperationRequest;
 use crate::report::PromotionOutcome;
 

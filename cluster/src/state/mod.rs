@@ -238,6 +238,16 @@ impl State {
         }
     }
 
+    /// Whether the cluster may use the formats and behaviour that `level` introduced.
+    pub(crate) fn has_format_level(&self, level: u32) -> bool {
+        compat::level(self.format_level) >= level
+    }
+
+    /// The partitions whose active is on `node`.
+    pub(crate) fn actives_on(&self, node: NodeId) -> impl Iterator<Item = PartitionId> {
+        self.partitions.iter().filter(move |(_, entry)| entry.active == Some(node)).map(|(partition, _)| *partition)
+    }
+
     /// The slot of a current or removed node.
     pub(crate) fn slot_of(&self, node: NodeId) -> Slot {
         let live = self.nodes.get(&node).map(|n| &n.slot);
@@ -245,7 +255,7 @@ impl State {
         slot.cloned().unwrap_or_else(|| Slot(format!("node-{node}")))
     }
 
-    fn node_ref(&self, node: NodeId) -> NodeRef {
+    pub(crate) fn node_ref(&self, node: NodeId) -> NodeRef {
         NodeRef { slot: self.slot_of(node), node_id: node }
     }
 
@@ -315,7 +325,7 @@ impl State {
             error: None,
             note: None,
         };
-        if compat::may_write(self, 3) {
+        if self.has_format_level(compat::STRICT_PAUSE_SINCE) {
             invariants::uphold(event.respects_pause(), Some(order.partition));
         }
         let seq = self.history.push(event, events_max);
@@ -355,7 +365,7 @@ impl State {
     /// because older nodes would apply the order and all nodes must agree.
     fn is_blocked_by_pause(&self, order: &OrderCommand) -> bool {
         let paused = self.blocking_pause(Some(order.partition), order.at).is_some();
-        paused && is_automatic(order.kind, order.reason) && compat::may_write(self, 3)
+        paused && is_automatic(order.kind, order.reason) && self.has_format_level(compat::STRICT_PAUSE_SINCE)
     }
 
     /// Records a withheld decision in the history, or clears the partition's withheld marker.

@@ -1,7 +1,7 @@
 use hotspare_types::PromotionPhases;
 
 use super::*;
-use crate::history::totals::LastChange;
+use crate::history::LastChange;
 
 fn new_node(id: u64, slot: &str) -> NewNode {
     NewNode {

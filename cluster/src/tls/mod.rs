@@ -16,7 +16,7 @@ mod peer;
 mod tests;
 
 pub use peer::{PeerFiles, PeerTls};
-pub(crate) use peer::{tls_refusal, wrong_slot};
+pub(crate) use peer::{handshake_failure, wrong_slot};
 
 /// A file path and the configuration key that sets it.
 #[derive(Clone, Debug, PartialEq, Eq)]

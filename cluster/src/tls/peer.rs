@@ -20,7 +20,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use webpki::KeyUsage;
 
 use super::{NamedFile, TlsError, authorities, certified_key, check_chain, digest, dns_names};
-use crate::transport::Refusal;
 
 /// The files of mutual TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -249,21 +248,18 @@ fn listed(names: &[String]) -> String {
 }
 
 /// Explains the mismatch if a peer's certificate does not name the slot that the peer announced.
-pub(crate) fn wrong_slot(names: &[String], slot: &Slot) -> Option<Refusal> {
+pub(crate) fn wrong_slot(names: &[String], slot: &Slot) -> Option<String> {
     (!names_slot(names, slot)).then(|| {
-        Refusal::new(
-            "tls",
-            format!(
-                "a peer says it is {slot}, and its certificate names {}; give it one with the DNS name {slot} or {slot}.… \
+        format!(
+            "a peer says it is {slot}, and its certificate names {}; give it one with the DNS name {slot} or {slot}.… \
                  (tls.peer_cert), or correct its node.slot",
-                listed(names)
-            ),
+            listed(names)
         )
     })
 }
 
 /// Explains a failed handshake if the cause is TLS rather than the network.
-pub(crate) fn tls_refusal(error: &io::Error, address: &str) -> Option<Refusal> {
+pub(crate) fn handshake_failure(error: &io::Error, address: &str) -> Option<String> {
     let why = match error.get_ref()?.downcast_ref::<Error>()? {
         Error::InvalidMessage(_) => "does not speak TLS, and this node does; set tls.peer_cert, tls.peer_key and \
                                      tls.peer_ca there too"
@@ -283,5 +279,5 @@ pub(crate) fn tls_refusal(error: &io::Error, address: &str) -> Option<Refusal> {
         Error::NoCertificatesPresented => "shows no certificate; set tls.peer_cert and tls.peer_key there".to_owned(),
         error => format!("does not speak TLS as this version does: {error}"),
     };
-    Some(Refusal::new("tls", format!("the peer at {address} {why}")))
+    Some(format!("the peer at {address} {why}"))
 }

@@ -10,10 +10,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::frame::{self, Frame, Kind, UnexpectedTls};
-use super::handshake::{Hello, Refusal, Welcome};
+use super::handshake::{Hello, Refusal, RefusalReason, Welcome};
 use super::{Handler, Link, Links, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::detector::Observation;
-use crate::tls::{PeerTls, tls_refusal, wrong_slot};
+use crate::tls::{PeerTls, handshake_failure, wrong_slot};
 
 /// The timeout for connecting, and again for the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -121,19 +121,19 @@ async fn connect<H: Handler>(
     };
     let refusal = match welcome {
         Welcome::Welcome { hello, .. } => {
-            let wrong_slot = names.and_then(|names| wrong_slot(&names, &hello.slot));
+            let wrong_slot = names.and_then(|names| wrong_slot(&names, &hello.slot)).map(Refusal::tls);
             match wrong_slot.map_or_else(|| handler.check(&hello), Err) {
                 Ok(_) => return Ok(Attempt::Connected(Box::new(hello), reading, writing)),
                 Err(refusal) => refusal,
             }
         }
-        Welcome::Refused(refusal) if refusal.reason != "myself" => {
+        Welcome::Refused(refusal) if refusal.reason != RefusalReason::Myself => {
             handler.refused_by(&ours, &refusal);
             return Ok(Attempt::Refused);
         }
         Welcome::Refused(refusal) => refusal,
     };
-    if refusal.reason == "myself" {
+    if refusal.reason == RefusalReason::Myself {
         return Ok(Attempt::Myself);
     }
     handler.refused(&refusal);
@@ -146,9 +146,9 @@ pub(super) fn refusal_of(error: &io::Error, address: &str) -> Option<Refusal> {
         let detail = format!(
             "the peer at {address} speaks TLS, and this node does not; set tls.peer_cert, tls.peer_key and tls.peer_ca here too"
         );
-        return Some(Refusal::new("tls", detail));
+        return Some(Refusal::tls(detail));
     }
-    tls_refusal(error, address)
+    handshake_failure(error, address).map(Refusal::tls)
 }
 
 /// Reads responses until the connection ends. Returns whether the peer reset or closed it.

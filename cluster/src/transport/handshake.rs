@@ -2,6 +2,7 @@
 
 use hotspare_types::{NodeId, Slot};
 use serde::{Deserialize, Serialize};
+use strum::AsRefStr;
 
 use crate::compat;
 
@@ -58,16 +59,39 @@ pub(crate) enum Welcome {
 /// Why a peer is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Refusal {
-    /// `magic`, `tls`, `protocol`, `cluster_name`, `cluster_id`, `slot`, `store_uuid`, `tombstoned`,
-    /// `version` or `myself`.
-    pub(crate) reason: String,
+    pub(crate) reason: RefusalReason,
     /// An explanation for the operator.
     pub(crate) detail: String,
 }
 
+/// The names of these reasons are sent to peers and used as metric labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, AsRefStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum RefusalReason {
+    Magic,
+    Tls,
+    Protocol,
+    ClusterName,
+    ClusterId,
+    Slot,
+    StoreUuid,
+    Tombstoned,
+    Version,
+    /// The node connected to its own address.
+    Myself,
+    /// A reason that only a newer version knows.
+    #[serde(other)]
+    Other,
+}
+
 impl Refusal {
-    pub(crate) fn new(reason: &str, detail: String) -> Self {
-        Self { reason: reason.to_owned(), detail }
+    pub(super) fn tls(detail: String) -> Self {
+        Self::new(RefusalReason::Tls, detail)
+    }
+
+    pub(crate) fn new(reason: RefusalReason, detail: String) -> Self {
+        Self { reason, detail }
     }
 }
 
@@ -83,12 +107,12 @@ pub(crate) struct MemberRecord {
 /// Validates a peer's handshake and returns the negotiated protocol version.
 pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Result<u16, Refusal> {
     if theirs.magic != MAGIC {
-        return Err(Refusal::new("magic", "not a hotspare peer".into()));
+        return Err(Refusal::new(RefusalReason::Magic, "not a hotspare peer".into()));
     }
     let protocol = ours.protocol_highest.min(theirs.protocol_highest);
     if protocol < ours.protocol_lowest.max(theirs.protocol_lowest) {
         return Err(Refusal::new(
-            "protocol",
+            RefusalReason::Protocol,
             format!(
                 "{} speaks protocols {} to {}, {} speaks {} to {}; upgrade the older one first to a version between",
                 theirs.slot,
@@ -105,10 +129,10 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
             "{} belongs to cluster \"{}\", {} to \"{}\"; correct seeds or cluster.name of one of them",
             theirs.slot, theirs.cluster_name, ours.slot, ours.cluster_name
         );
-        return Err(Refusal::new("cluster_name", detail));
+        return Err(Refusal::new(RefusalReason::ClusterName, detail));
     }
     if theirs.slot == ours.slot {
-        let reason = if theirs.incarnation == ours.incarnation { "myself" } else { "slot" };
+        let reason = if theirs.incarnation == ours.incarnation { RefusalReason::Myself } else { RefusalReason::Slot };
         let detail = format!("two processes call themselves {}; give one of them another node.slot", ours.slot);
         return Err(Refusal::new(reason, detail));
     }
@@ -118,24 +142,24 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
             "{} has cluster id {}, {} has {}: two clusters of one name; empty the data folder of the wrong one",
             theirs.slot, theirs.cluster_id, ours.slot, ours.cluster_id
         );
-        return Err(Refusal::new("cluster_id", detail));
+        return Err(Refusal::new(RefusalReason::ClusterId, detail));
     }
     if let Some(detail) = wrong_version(ours, theirs).or_else(|| wrong_version(theirs, ours)) {
-        return Err(Refusal::new("version", detail));
+        return Err(Refusal::new(RefusalReason::Version, detail));
     }
     if known.tombstoned {
         let detail = format!(
             "node id {} of {} was removed and never returns; hotspare join --discard-state at that node lets it join under a new one",
             theirs.node_id, theirs.slot
         );
-        return Err(Refusal::new("tombstoned", detail));
+        return Err(Refusal::new(RefusalReason::Tombstoned, detail));
     }
     if known.store_uuid.as_ref().is_some_and(|uuid| *uuid != theirs.store_uuid) {
         let detail = format!(
             "node id {} of {} belongs to another disk than {}; a data folder was copied? empty it",
             theirs.node_id, theirs.slot, theirs.store_uuid
         );
-        return Err(Refusal::new("store_uuid", detail));
+        return Err(Refusal::new(RefusalReason::StoreUuid, detail));
     }
     Ok(protocol)
 }
@@ -181,7 +205,14 @@ mod tests {
     }
 
     fn refused(theirs: Hello, known: &MemberRecord) -> String {
-        check(&hello("a", 1), &theirs, known).unwrap_err().reason
+        let refusal = check(&hello("a", 1), &theirs, known).unwrap_err();
+        serde_json::to_value(refusal).unwrap()["reason"].as_str().unwrap().to_owned()
+    }
+
+    #[test]
+    fn a_refusal_with_an_unknown_reason_keeps_its_detail() {
+        let refusal: Refusal = serde_json::from_str(r#"{"reason": "new", "detail": "why"}"#).unwrap();
+        assert_eq!(refusal, Refusal::new(RefusalReason::Other, "why".into()));
     }
 
     #[test]
@@ -207,7 +238,7 @@ mod tests {
             assert_eq!(one, other);
             one
         };
-        let version = Err("version".to_owned());
+        let version = Err(RefusalReason::Version);
         assert_eq!(both(with("1.5.2", 4, 3)), Ok(1));
         assert_eq!(both(with("1.3.0", 3, 0)), Ok(1));
         assert_eq!(both(with("1.2.9", 3, 3)), version);

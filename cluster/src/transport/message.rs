@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
-use crate::history::incident::Incident;
+use crate::history::Incident;
 use crate::operation::{ForwardedRequest, OperationError, OperationResponse, TokenHash};
 use crate::report::{HandoverMessage, NodeReport, PromotionOutcome};
 use crate::state::{Batch, NewNode};
@@ -73,9 +73,11 @@ pub(crate) enum Request {
     /// Asks the leader to admit an empty node.
     Join(NewNode),
     /// Forwards an operation request to the leader.
-    Act(Box<ForwardedRequest>),
+    #[serde(rename = "act")]
+    Operation(Box<ForwardedRequest>),
     /// Requests a checkpoint chunk. The receiver must support format level 2.
-    Piece(ChunkRequest),
+    #[serde(rename = "piece")]
+    Chunk(ChunkRequest),
     /// Asks the receiver to inject a drill fault. The receiver must support format level 4.
     Inject {
         drill: OperationId,
@@ -105,8 +107,10 @@ pub(crate) enum Response {
     },
     /// The request should be retried later, for the given reason.
     Wait(String),
-    Acted(Result<OperationResponse, OperationError>),
-    Piece(Option<CheckpointChunk>),
+    #[serde(rename = "acted")]
+    Operation(Result<OperationResponse, OperationError>),
+    #[serde(rename = "piece")]
+    Chunk(Option<CheckpointChunk>),
     /// The delay until the fault in milliseconds, or the reason for refusing it.
     Injected(Result<u64, String>),
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use hotspare_types::{NodeId, Slot};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::detector::Observation;
-use crate::raft::RequestError;
+use crate::raft::{RaftTransport, RequestError};
 use crate::tls::PeerTls;
 
 mod dialer;
@@ -29,7 +30,7 @@ mod server;
 
 pub(crate) use dialer::{accepts_connections, dial_forever};
 use frame::{Frame, Kind};
-pub(crate) use handshake::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, check};
+pub(crate) use handshake::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, RefusalReason, check};
 pub(crate) use message::{Heartbeat, Notice, Request, Response};
 pub(crate) use probe::{ProbeResult, probe};
 pub(crate) use server::serve_forever;
@@ -224,22 +225,22 @@ impl Links {
         let answer = self.timed_request(&link, |id| Frame::encode(Kind::Request, id, request), within).await?;
         answer.decode().map_err(|e| link.failed(e))
     }
+}
 
-    /// Sends a Raft request, provided that the peer in `slot` has the node id `to`.
-    pub(crate) async fn raft(
-        &self,
+impl RaftTransport for Links {
+    fn send<'a>(
+        &'a self,
         to: NodeId,
-        slot: &Slot,
+        slot: &'a Slot,
         body: Vec<u8>,
         within: Duration,
-    ) -> Result<Vec<u8>, RequestError> {
-        let link = self.get(slot).ok_or_else(|| RequestError::Unreachable(slot.clone()))?;
-        let there = link.node_id.load(Ordering::Acquire);
-        if there != to.0 {
-            // Another disk holds the slot now, and must not receive the old node's Raft messages.
-            return Err(RequestError::Unreachable(slot.clone()));
-        }
-        let answer = self.timed_request(&link, |id| Ok(Frame { kind: Kind::RaftRequest, id, body }), within).await?;
-        Ok(answer.body)
+    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, RequestError>> + Send + 'a>> {
+        Box::pin(async move {
+            // If another disk holds the slot now, it must not receive the old node's Raft messages.
+            let link = self.get(slot).filter(|link| link.node_id.load(Ordering::Acquire) == to.0);
+            let link = link.ok_or_else(|| RequestError::Unreachable(slot.clone()))?;
+            let frame = |id| Ok(Frame { kind: Kind::RaftRequest, id, body });
+            Ok(self.timed_request(&link, frame, within).await?.body)
+        })
     }
 }

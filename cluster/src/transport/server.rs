@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::dialer::{refusal_of, write_all};
 use super::frame::{self, Frame, Kind, UnexpectedTls};
-use super::handshake::{Hello, Refusal, Welcome};
+use super::handshake::{Hello, Refusal, RefusalReason, Welcome};
 use super::message::{Notice, Request};
 use super::{Handler, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::tls::wrong_slot;
@@ -65,7 +65,7 @@ async fn connection<H: Handler>(
         Err(error) if UnexpectedTls::caused(&error) => {
             report_refusal(&error, from, handler.as_ref());
             // Reply in plaintext, so that the client learns that this node does not use TLS.
-            let refusal = Refusal::new("tls", error.to_string());
+            let refusal = Refusal::tls(error.to_string());
             let refused = Frame::encode(Kind::Welcome, 0, &Welcome::Refused(refusal))?;
             frame::write(&mut writing, &refused, limits.frame_bytes_max).await?;
             net::close_gracefully(reading, writing).await;
@@ -76,20 +76,20 @@ async fn connection<H: Handler>(
     let theirs: Hello = match (first.kind, first.decode()) {
         (Kind::Hello, Ok(hello)) => hello,
         _ => {
-            let reason = "magic".to_owned();
+            let reason = RefusalReason::Magic;
             handler.refused(&Refusal { reason, detail: "something that is no hotspare peer connected".into() });
             return Ok(());
         }
     };
     let named = theirs.probing_slot().unwrap_or_else(|| theirs.slot.clone());
-    let wrong_slot = names.and_then(|names| wrong_slot(&names, &named));
+    let wrong_slot = names.and_then(|names| wrong_slot(&names, &named)).map(Refusal::tls);
     let welcome = match wrong_slot.map_or_else(|| handler.check(&theirs), Err) {
         Ok(protocol) => Welcome::Welcome { protocol, hello: handler.hello() },
         Err(refusal) => Welcome::Refused(refusal),
     };
     frame::write(&mut writing, &Frame::encode(Kind::Welcome, 0, &welcome)?, limits.frame_bytes_max).await?;
     if let Welcome::Refused(refusal) = welcome {
-        if refusal.reason != "myself" {
+        if refusal.reason != RefusalReason::Myself {
             handler.refused(&refusal);
         }
         return Ok(());

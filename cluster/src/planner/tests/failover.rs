@@ -64,7 +64,7 @@ fn each_reason_keeps_a_candidate_out() {
         let plan = world.plan();
         assert!(orders(&plan).is_empty(), "{reason}");
         assert_eq!(plan.withheld.len(), 1, "{reason}");
-        assert_eq!(plan.withheld[0].reason, "no_candidate");
+        assert_eq!(plan.withheld[0].reason.as_ref(), "no_candidate");
         assert!(reasons(&plan.withheld[0].candidates).contains(&(other, reason)), "{reason}: {:?}", plan.withheld);
     }
 }
@@ -93,7 +93,7 @@ fn a_new_process_never_resumes_as_active() {
 fn a_lonely_node_is_ordered_again_when_its_replica_is_restored() {
     let mut world = World::settled(1, 1, 0);
     world.restart(1);
-    assert_eq!(world.plan().withheld[0].reason, "no_candidate");
+    assert_eq!(world.plan().withheld[0].reason.as_ref(), "no_candidate");
     world.replica(1, 0).role = Role::Standby;
     let plan = world.plan();
     assert_eq!((orders(&plan)[0].target, orders(&plan)[0].target_incarnation), (NodeId(1), 1011));
@@ -118,7 +118,7 @@ fn a_partition_whose_actives_die_before_their_first_commit_is_held_and_its_offse
     world.die(active, Cause::ProcessDead);
     let plan = world.plan();
     assert!(orders(&plan).is_empty());
-    assert_eq!((plan.withheld[0].reason, plan.withheld[0].input_offset), ("same_offset", Some(Offset(4711))));
+    assert_eq!((plan.withheld[0].reason.as_ref(), plan.withheld[0].input_offset), ("same_offset", Some(Offset(4711))));
     world.pass(world.settings.antiflap_max);
     assert_eq!(orders(&world.plan()).len(), 1, "one try after the longest pause");
 }
@@ -148,7 +148,7 @@ fn failovers_that_repeat_are_held_back_longer_and_longer() {
             world.pass(Duration::from_millis(pause_s * 1000 - 1));
             let plan = world.plan();
             assert!(orders(&plan).is_empty(), "{case}");
-            assert_eq!(plan.withheld[0].reason, "antiflap", "{case}");
+            assert_eq!(plan.withheld[0].reason.as_ref(), "antiflap", "{case}");
             assert_eq!(plan.withheld[0].remaining, Some(Duration::from_millis(1)), "{case}");
             world.pass(Duration::from_millis(1));
         }
@@ -247,7 +247,7 @@ fn a_barred_replica_is_not_promoted() {
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().stage = Stage::Failed { at: world.wall };
     world.pass(Duration::from_secs(600));
     let plan = world.plan();
-    assert!(orders(&plan).is_empty() && plan.withheld[0].reason == "no_candidate", "{plan:?}");
+    assert!(orders(&plan).is_empty() && plan.withheld[0].reason.as_ref() == "no_candidate", "{plan:?}");
     (1..=3).for_each(|id| world.replica(id, 0).barred = false);
     assert_eq!(orders(&world.plan()).len(), 1);
 }

@@ -219,7 +219,10 @@ fn a_paused_failover_is_recorded_once_and_done_by_an_operator_or_after_the_pause
         world.die(active, Cause::ProcessDead);
         let plan = world.plan();
         assert!(orders(&plan).is_empty());
-        assert_eq!((plan.withheld[0].reason, plan.withheld[0].remaining), ("paused", Some(Duration::from_secs(3600))));
+        assert_eq!(
+            (plan.withheld[0].reason.as_ref(), plan.withheld[0].remaining),
+            ("paused", Some(Duration::from_secs(3600)))
+        );
         world.commit(plan);
         assert!(world.plan().commands.is_empty(), "once");
         let event = world.state.history.events.back().unwrap();
@@ -352,7 +355,7 @@ fn a_cluster_that_only_observes_records_what_it_would_do_and_does_what_is_asked(
     let active = world.active(0);
     world.die(active, Cause::ProcessDead);
     let plan = world.plan();
-    assert!(orders(&plan).is_empty() && plan.withheld[0].reason == "observe_only", "{plan:?}");
+    assert!(orders(&plan).is_empty() && plan.withheld[0].reason.as_ref() == "observe_only", "{plan:?}");
     world.commit(plan);
     let event = world.state.history.events.back().unwrap();
     assert_eq!((event.result, event.withheld.as_deref()), (EventResult::Withheld, Some("observe_only")));
@@ -468,6 +471,11 @@ fn only_blocked_partitions_restart_their_input() {
     world.replica(active, 1).barred = true;
     let zero = PartitionSelector::Partitions(vec![PartitionId(0)]);
     assert!(refusal(world.act(restart(zero))).detail.contains("partition 0 does not stand still"));
+    let node = |id| restart(PartitionSelector::Node(Slot(format!("n{id}"))));
+    assert!(refusal(world.act(node(1 + active % 3))).detail.contains("no partition stands still"));
+    assert!(matches!(world.act(node(9)), Err(OperationError::NotFound(_))));
+    let approval = world.with_facts(|facts| preflight(facts, &world.state, &node(active).act)).unwrap();
+    assert_eq!(approval.steps, [(PartitionId(1), world.entry(1).epoch)]);
     let id = world.act(restart(PartitionSelector::All)).unwrap();
     let (partition, detail) = (PartitionId(1), "250 input records were deleted unread".to_owned());
     assert_eq!(world.state.operations.tasks().into_keys().collect::<Vec<_>>(), [partition]);

@@ -162,7 +162,7 @@ fn a_stuck_active_without_a_standby_stays_and_the_decision_is_recorded() {
     }
     world.replica(active, 0).loop_age_ms = 2_000;
     let plan = world.plan();
-    assert!(plan.withheld.iter().any(|withheld| withheld.reason == "no_candidate"), "{plan:?}");
+    assert!(plan.withheld.iter().any(|withheld| withheld.reason == WithheldReason::NoCandidate), "{plan:?}");
     assert!(orders(&plan).is_empty());
 }
 

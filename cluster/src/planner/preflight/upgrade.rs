@@ -1,0 +1,65 @@
+//! Checks the format levels of the cluster and its nodes.
+
+use hotspare_types::NodeId;
+
+use crate::compat::level;
+use crate::operation::OperationKind;
+use crate::planner::{Facts, NodeFacts};
+use crate::state::State;
+use crate::view::Liveness;
+
+fn describe_level(told: u32) -> String {
+    if told == 0 { "has not told its level yet".to_owned() } else { format!("has level {told}") }
+}
+
+/// Explains why a node other than `without`, or the cluster, does not support an operation yet.
+pub(super) fn unsupported(state: &State, act: &OperationKind, without: Option<NodeId>) -> Option<String> {
+    let (needed, name) = (act.format_level(), act.name());
+    let low = state.nodes.iter().filter(|(id, node)| Some(**id) != without && level(node.format_level) < needed);
+    let low: Vec<String> =
+        low.map(|(_, node)| format!("{} {}", node.slot, describe_level(node.format_level))).collect();
+    if !low.is_empty() {
+        let low = low.join(", ");
+        return Some(format!("{name} needs format level {needed} on every node, but {low}; upgrade them first"));
+    }
+    (!state.has_format_level(needed)).then(|| {
+        let now = level(state.format_level);
+        format!(
+            "{name} needs format level {needed}, the cluster has {now}: hotspare upgrade finalize raises it, for good"
+        )
+    })
+}
+
+/// Explains why the cluster's format level cannot be raised to `wanted`.
+pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -> Option<String> {
+    let now = level(state.format_level);
+    if wanted <= now {
+        return Some(format!("the cluster has format level {now} already, and no level is taken back"));
+    }
+    let fits = |id: &NodeId| {
+        let seen = facts.nodes.get(id);
+        seen.is_some_and(|seen| seen.liveness == Liveness::Live && level(seen.format_level) >= wanted)
+    };
+    if state.nodes.keys().all(fits) {
+        return None;
+    }
+    let of =
+        |(id, node): (&NodeId, &crate::state::Node)| format!("{} {}", node.slot, describe_node(facts.nodes.get(id)));
+    let all: Vec<String> = state.nodes.iter().map(of).collect();
+    Some(format!(
+        "format level {wanted} must be known to every node, and all must live: {}. Upgrade the older ones, start those that \
+         are down, or take them out with hotspare remove",
+        all.join(", ")
+    ))
+}
+
+fn describe_node(seen: Option<&NodeFacts<'_>>) -> String {
+    match seen {
+        Some(seen) if seen.liveness == Liveness::Live && seen.report.is_some() => {
+            format!("(version {}) knows level {}", seen.version, level(seen.format_level))
+        }
+        Some(seen) if seen.liveness == Liveness::Live => "has not told its level yet".to_owned(),
+        Some(seen) => format!("is {:?}", seen.liveness).to_lowercase(),
+        None => "was never heard of".to_owned(),
+    }
+}
