@@ -34,10 +34,10 @@ impl Drill {
         command.args(["--server", &servers.join(","), "--token-file"]).arg(cluster.dir().join("token"));
         command.args(["--abort-after", "60s", "--back-within", "120s"]);
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the command runs");
-        let (say, said) = channel();
+        let (sender, printed) = channel();
         let lines = BufReader::new(process.stderr.take().expect("a pipe")).lines();
-        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| say.send(line)));
-        Self { process, stderr: said, all: Vec::new() }
+        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        Self { process, stderr: printed, all: Vec::new() }
     }
 
     fn text(&mut self) -> String {
@@ -49,9 +49,9 @@ impl Drill {
     fn wait_for(&mut self, cluster: &mut TestCluster<'_>, text: &str) {
         cluster.wait_until(text, WITHIN, |cluster| {
             supervise(cluster);
-            let (said, ended) = (self.text(), self.process.try_wait().expect("a child"));
-            assert!(ended.is_none() || said.contains(text), "the drill ended: {ended:?}\n{said}");
-            said.contains(text).then_some(())
+            let (printed, ended) = (self.text(), self.process.try_wait().expect("a child"));
+            assert!(ended.is_none() || printed.contains(text), "the drill ended: {ended:?}\n{printed}");
+            printed.contains(text).then_some(())
         });
     }
 
@@ -92,8 +92,8 @@ fn start_cluster() -> TestCluster<'static> {
 
 fn wait_fit(cluster: &mut TestCluster<'_>) {
     cluster.wait_until("the cluster is fit for a drill", WITHIN, |cluster| {
-        let (code, said) = Drill::start(cluster, &["kill", "--dry-run"]).end(cluster);
-        assert!([0, 3].contains(&code) && (code == 3 || said.contains("allowed")), "{code} {said}");
+        let (code, printed) = Drill::start(cluster, &["kill", "--dry-run"]).end(cluster);
+        assert!([0, 3].contains(&code) && (code == 3 || printed.contains("allowed")), "{code} {printed}");
         (code == 0).then_some(())
     });
 }
@@ -112,15 +112,19 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
     let mut drill =
         Drill::start(&cluster, &["kill", "kill-successor", "freeze", "--out", &out_text, "--reason", "monthly"]);
     drill.wait_for(&mut cluster, "begins");
-    let (code, said) = Drill::start(&cluster, &["switchover"]).end(&mut cluster);
-    assert!(code == 3 && said.contains("by alice goes on since"), "{code} {said}");
-    let (code, said) = drill.end(&mut cluster);
-    assert_eq!(code, 0, "{said}");
+    let (code, printed) = Drill::start(&cluster, &["switchover"]).end(&mut cluster);
+    assert!(code == 3 && printed.contains("by alice goes on since"), "{code} {printed}");
+    let (code, printed) = drill.end(&mut cluster);
+    assert_eq!(code, 0, "{printed}");
     let found = report(&out);
-    for (place, scenario) in ["kill", "kill-successor", "freeze"].iter().enumerate() {
-        let one = &found["scenarios"][place];
-        assert_eq!((one["scenario"].as_str(), one["verdict"].as_str()), (Some(*scenario), Some("pass")), "{one}");
-        let events = one["samples"][0]["events"].as_array().expect("events");
+    for (index, scenario) in ["kill", "kill-successor", "freeze"].iter().enumerate() {
+        let result = &found["scenarios"][index];
+        assert_eq!(
+            (result["scenario"].as_str(), result["verdict"].as_str()),
+            (Some(*scenario), Some("pass")),
+            "{result}"
+        );
+        let events = result["samples"][0]["events"].as_array().expect("events");
         assert!(events.iter().all(|event| event["operation"] == found["drill"]), "{events:?}");
         // The successor died too, and a third promotion followed.
         let failed = events.iter().filter(|event| event["result"] != "success").count();
@@ -151,8 +155,8 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
     let output = cluster.broker.read_committed(&cluster.output_topic()).pop().expect("an output");
     let wrong = output.text().replace("\"device\":\"", "\"device\":\"nobody-");
     cluster.broker.produce(&cluster.output_topic(), &[Rec::new(output.partition, "nobody", wrong)]);
-    let (code, said) = drill.end(&mut cluster);
-    assert!(code == 6 && said.contains("1 wrong"), "{code} {said}");
+    let (code, printed) = drill.end(&mut cluster);
+    assert!(code == 6 && printed.contains("1 wrong"), "{code} {printed}");
     assert_eq!(report(&out)["verdict"], "fail");
 
     // An interrupted drill is inconclusive and does not block the next drill.
@@ -161,7 +165,7 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
     drill.wait_for(&mut cluster, "drain 1 of 100");
     let pid = i32::try_from(drill.process.id()).expect("a small number");
     kill_process(Pid::from_raw(pid).expect("not 0"), Signal::INT).expect("it runs");
-    let (code, said) = drill.end(&mut cluster);
-    assert!(code == 7 && said.contains("interrupted"), "{code} {said}");
+    let (code, printed) = drill.end(&mut cluster);
+    assert!(code == 7 && printed.contains("interrupted"), "{code} {printed}");
     wait_fit(&mut cluster);
 }

@@ -5,6 +5,7 @@ pub mod drill;
 pub mod generate;
 pub mod history_report;
 pub mod librdkafka;
+pub mod local;
 pub mod observer;
 pub mod outage;
 pub mod verify;

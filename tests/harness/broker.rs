@@ -12,7 +12,7 @@ use rdkafka::producer::BaseProducer;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::records::Failures;
+use super::deliveries::Failures;
 use super::{tail_of, wait_until};
 
 /// A killed broker can rejoin only after its old session expires, so shorten the session from the default 9 s.
@@ -67,7 +67,7 @@ pub struct LogSize {
 struct BrokerProcess {
     child: Child,
     /// When this closes, the watcher kills the broker and removes the data folder.
-    watch: ChildStdin,
+    watchdog: ChildStdin,
 }
 
 impl Broker {
@@ -92,14 +92,14 @@ impl Broker {
     }
 
     /// Starts a broker and waits until it responds. In a cluster, the other brokers must start concurrently.
-    pub fn start_at(site: LaunchOptions, properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
+    pub fn start_at(options: LaunchOptions, properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
         let data = tempfile::Builder::new().prefix("hotspare-kafka-").tempdir().expect("a folder for Kafka's data");
         let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
         let properties: Vec<_> = PROPERTIES.iter().chain(properties).map(owned).collect();
         let listeners: Vec<String> = listeners.iter().map(|&listener| listener.to_owned()).collect();
-        let (running, state) = launch(&site, data.path(), &properties, &listeners);
+        let (running, state) = launch(&options, data.path(), &properties, &listeners);
         let (running, producer) = (Mutex::new(Some(running)), OnceLock::new());
-        Broker { data, properties, listeners, options: site, state, running, producer }
+        Broker { data, properties, listeners, options, state, running, producer }
     }
 
     /// The broker shared by all tests of this binary. A test that stops or pauses a broker must start its own.
@@ -220,7 +220,7 @@ impl Broker {
     fn end(&self, signal: Signal) -> ExitStatus {
         let mut running = self.running().take().expect("the broker is running");
         // Dismiss the watcher, which would otherwise delete the data.
-        running.watch.write_all(b"leave\n").expect("the broker's watcher listens");
+        running.watchdog.write_all(b"leave\n").expect("the broker's watcher listens");
         let pid = Pid::from_child(&running.child);
         kill_process(pid, signal).expect("the broker takes the signal");
         kill_process(pid, Signal::CONT).expect("the broker takes the signal");
@@ -229,7 +229,6 @@ impl Broker {
         })
     }
 
-    /// Ignores poisoning, so that a failed test does not prevent stopping the broker.
     fn running(&self) -> MutexGuard<'_, Option<BrokerProcess>> {
         self.running.lock()
     }
@@ -268,19 +267,19 @@ pub fn wanted_security() -> Vec<String> {
 
 /// Runs the launch script and waits until it prints the broker's addresses.
 fn launch(
-    site: &LaunchOptions,
+    options: &LaunchOptions,
     data: &Path,
     properties: &[(String, String)],
     listeners: &[String],
 ) -> (BrokerProcess, BTreeMap<String, String>) {
     let script = hotspare_types::testing::repository_root().join("deploy/kafka/kafka");
-    let told = data.join("harness.log");
-    let told_file = std::fs::File::create(&told).expect("a file for what the script says");
-    let mut words = site.prefix.iter().map(std::ffi::OsString::from).chain([script.clone().into_os_string()]);
+    let script_log = data.join("harness.log");
+    let script_log_file = std::fs::File::create(&script_log).expect("a file for what the script says");
+    let mut words = options.prefix.iter().map(std::ffi::OsString::from).chain([script.clone().into_os_string()]);
     let mut command = Command::new(words.next().expect("at least the script"));
     // Allow for a busy machine.
     command.env("HOTSPARE_KAFKA_START_TIMEOUT_S", "180");
-    command.args(words).args(["run", "--until-eof", "--remove-data", "--data"]).arg(data).args(&site.arguments);
+    command.args(words).args(["run", "--until-eof", "--remove-data", "--data"]).arg(data).args(&options.arguments);
     for (name, value) in properties {
         command.arg("--property").arg(format!("{name}={value}"));
     }
@@ -290,19 +289,19 @@ fn launch(
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .stderr(told_file)
+        .stderr(script_log_file)
         .spawn()
         .unwrap_or_else(|error| panic!("{} cannot be run: {error}", script.display()));
-    let watch = child.stdin.take().expect("stdin is a pipe");
+    let watchdog = child.stdin.take().expect("stdin is a pipe");
     let mut printed = String::new();
     let read = child.stdout.take().expect("stdout is a pipe").read_to_string(&mut printed);
     let state = pairs(&printed);
     if !state.contains_key("bootstrap") {
         let _ = child.kill();
         let _ = child.wait();
-        panic!("no broker was started ({read:?}); {} says:\n{}", script.display(), tail_of(&told, 40));
+        panic!("no broker was started ({read:?}); {} says:\n{}", script.display(), tail_of(&script_log, 40));
     }
-    (BrokerProcess { child, watch }, state)
+    (BrokerProcess { child, watchdog }, state)
 }
 
 /// Parses `name=value` lines.

@@ -26,9 +26,9 @@ impl BrokerAddress {
         BrokerAddress { prefix: Vec::new(), host: "127.0.0.1".to_owned(), clients, controller }
     }
 
-    pub fn at(place: &NetworkHost) -> BrokerAddress {
-        let port = |number| Port::at(&place.host, number);
-        BrokerAddress { prefix: place.prefix(), host: place.host.clone(), clients: port(9092), controller: port(9093) }
+    pub fn at(host: &NetworkHost) -> BrokerAddress {
+        let port = |number| Port::at(&host.host, number);
+        BrokerAddress { prefix: host.prefix(), host: host.host.clone(), clients: port(9092), controller: port(9093) }
     }
 }
 
@@ -41,22 +41,23 @@ pub struct Brokers {
 
 impl Brokers {
     /// Starts a broker at each address. With three or more, topics have three replicas and `min.insync.replicas=2`.
-    pub fn start(seats: Vec<BrokerAddress>) -> Brokers {
-        let (copies, least) = if seats.len() < 3 { (1, "1") } else { (3, "2") };
+    pub fn start(addresses: Vec<BrokerAddress>) -> Brokers {
+        let (replicas, min_isr) = if addresses.len() < 3 { (1, "1") } else { (3, "2") };
         let list = |each: &dyn Fn((usize, &BrokerAddress)) -> String| {
-            (1..).zip(&seats).map(each).collect::<Vec<_>>().join(",")
+            (1..).zip(&addresses).map(each).collect::<Vec<_>>().join(",")
         };
-        let bootstrap = list(&|(_, seat)| seat.clients.address());
-        let voters = list(&|(id, seat)| format!("{id}@{}", seat.controller.address()));
-        let of_a_cluster = ["--cluster-id", "hotspareTestingCluster", "--voters", &voters].map(str::to_owned).to_vec();
+        let bootstrap = list(&|(_, address)| address.clients.address());
+        let voters = list(&|(id, address)| format!("{id}@{}", address.controller.address()));
+        let cluster_arguments =
+            ["--cluster-id", "hotspareTestingCluster", "--voters", &voters].map(str::to_owned).to_vec();
         // Only a single broker can be secured, because several would need a shared certificate authority.
-        let more = if seats.len() == 1 { wanted_security() } else { of_a_cluster };
-        let site = |id: usize, seat: &BrokerAddress| LaunchOptions {
-            prefix: seat.prefix.clone(),
+        let more = if addresses.len() == 1 { wanted_security() } else { cluster_arguments };
+        let options = |id: usize, address: &BrokerAddress| LaunchOptions {
+            prefix: address.prefix.clone(),
             arguments: [
-                ("--host", seat.host.clone()),
-                ("--port", seat.clients.number.to_string()),
-                ("--controller-port", seat.controller.number.to_string()),
+                ("--host", address.host.clone()),
+                ("--port", address.clients.number.to_string()),
+                ("--controller-port", address.controller.number.to_string()),
                 ("--id", id.to_string()),
             ]
             .into_iter()
@@ -64,29 +65,29 @@ impl Brokers {
             .chain(more.clone())
             .collect(),
             bootstrap: Some(bootstrap.clone()),
-            replication: copies,
+            replication: replicas,
         };
-        let copies = copies.to_string();
+        let replicas = replicas.to_string();
         let properties = [
-            ("offsets.topic.replication.factor", &*copies),
-            ("transaction.state.log.replication.factor", &copies),
-            ("transaction.state.log.min.isr", least),
-            ("share.coordinator.state.topic.replication.factor", &copies),
-            ("share.coordinator.state.topic.min.isr", least),
-            ("default.replication.factor", &copies),
-            ("min.insync.replicas", least),
+            ("offsets.topic.replication.factor", &*replicas),
+            ("transaction.state.log.replication.factor", &replicas),
+            ("transaction.state.log.min.isr", min_isr),
+            ("share.coordinator.state.topic.replication.factor", &replicas),
+            ("share.coordinator.state.topic.min.isr", min_isr),
+            ("default.replication.factor", &replicas),
+            ("min.insync.replicas", min_isr),
             // Remove a killed broker from the in-sync replicas quickly.
             ("replica.lag.time.max.ms", "2000"),
         ];
         let all = std::thread::scope(|scope| {
-            let start = |(id, seat)| {
-                let site = site(id, seat);
-                scope.spawn(move || Broker::start_at(site, &properties, &[]))
+            let start = |(id, address)| {
+                let options = options(id, address);
+                scope.spawn(move || Broker::start_at(options, &properties, &[]))
             };
-            let starting: Vec<_> = (1..).zip(&seats).map(start).collect();
+            let starting: Vec<_> = (1..).zip(&addresses).map(start).collect();
             starting.into_iter().map(|started| started.join().expect("a broker")).collect()
         });
-        Brokers { all, _addresses: seats }
+        Brokers { all, _addresses: addresses }
     }
 
     /// Kills all brokers, truncates each to the size that `kept` returns for its index, and starts them again. Returns whether
@@ -112,8 +113,8 @@ impl Brokers {
 
     /// The `[topics]` section that matches the number of brokers.
     pub fn topics_config(&self) -> String {
-        let (copies, least) = if self.all.len() < 3 { (1, 1) } else { (3, 2) };
-        format!("[topics]\nreplication_factor = {copies}\nmin_insync_replicas = {least}")
+        let (replicas, min_isr) = if self.all.len() < 3 { (1, 1) } else { (3, 2) };
+        format!("[topics]\nreplication_factor = {replicas}\nmin_insync_replicas = {min_isr}")
     }
 
     /// Whether all replicas of a topic are in sync.

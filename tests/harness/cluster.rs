@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use tempfile::TempDir;
+use hotspare_validation::local::{ClusterOptions, LocalCluster, merge};
 use toml::{Table, Value};
 
 use super::broker::Broker;
 use super::network::NetworkHost;
-use super::node::Node;
-use super::ports::Port;
+use super::node::{Node, node_program};
 use super::{unique_name, wait_until_or_explain};
 
 const READY_WITHIN: Duration = Duration::from_secs(90);
@@ -28,9 +27,6 @@ pointer = "/value"
 [window]
 kind = "tumbling"
 size = "10s"
-[topics]
-replication_factor = 1
-min_insync_replicas = 1
 "#;
 
 #[derive(Debug)]
@@ -84,17 +80,9 @@ impl<'b> ClusterBuilder<'b> {
 
     /// Runs each node on its own network host.
     #[must_use]
-    pub fn hosts(mut self, places: &[NetworkHost]) -> Self {
-        self.hosts = places.to_vec();
+    pub fn hosts(mut self, hosts: &[NetworkHost]) -> Self {
+        self.hosts = hosts.to_vec();
         self
-    }
-
-    fn ports(&self) -> Vec<(Port, Port)> {
-        let of = |number| match self.hosts.get(number) {
-            Some(NetworkHost { host, .. }) => (Port::at(host, 7400), Port::at(host, 7401)),
-            None => (Port::reserve(), Port::reserve()),
-        };
-        (0..self.nodes).map(of).collect()
     }
 
     /// Creates the input topic and the files; starts nothing.
@@ -106,44 +94,33 @@ impl<'b> ClusterBuilder<'b> {
         if !self.broker.topics().contains_key(&topic) {
             self.broker.create_topic(&topic, self.partitions, &self.topic_settings);
         }
-        let dir = tempfile::Builder::new().prefix("hotspare-test-").tempdir().expect("a folder for the cluster");
-        let ports = self.ports();
-        let voters = if self.nodes < 3 { 1 } else { 3 };
-        let slots: Vec<String> = (0..self.nodes).map(|number| format!("hotspare-{number}")).collect();
-        let mut nodes = Vec::new();
-        for (number, (peers, http)) in ports.iter().enumerate() {
-            let base = dir.path().join(&slots[number]);
-            std::fs::create_dir(&base).expect("a folder for the node");
-            let mut config = table(DEFAULT_CONFIG);
-            merge(&mut config, base_config(&name, &topic, self.broker, &slots[..voters], &ports[..voters], voters));
-            merge(&mut config, node_config(&slots[number], &base, peers, http));
-            merge(&mut config, self.config.clone());
-            for (_, overrides) in self.per_node.iter().filter(|(node, _)| *node == number) {
-                merge(&mut config, overrides.clone());
+        let options = ClusterOptions {
+            program: &node_program(),
+            name: &name,
+            input_topic: &topic,
+            kafka_properties: self.broker.client_properties(),
+            nodes: self.nodes,
+            voters: if self.nodes < 3 { 1 } else { 3 },
+            hosts: self.hosts.iter().map(|host| host.host.clone()).collect(),
+        };
+        let configure = |index, config: &mut Table| {
+            merge(config, self.config.clone());
+            for (_, overrides) in self.per_node.iter().filter(|(node, _)| *node == index) {
+                merge(config, overrides.clone());
             }
             for (section, key) in &self.removed_keys {
                 if let Some(Value::Table(section)) = config.get_mut(*section) {
                     section.remove(*key);
                 }
             }
-            let file = base.join("hotspare.toml");
-            std::fs::write(&file, config.to_string()).expect("a configuration file");
-            let mut node = Node::new(&slots[number], &file, &base.join("log"), &http.address());
-            node.env.extend(self.env.iter().cloned());
-            if let Some(place) = self.hosts.get(number) {
-                node.move_to(place);
-            }
-            nodes.push(node);
+        };
+        let mut local = LocalCluster::prepare(&options, configure).expect("the cluster's files are written");
+        let mut nodes: Vec<Node> = local.nodes.drain(..).map(Node).collect();
+        nodes.iter_mut().for_each(|node| node.env.extend(self.env.iter().cloned()));
+        for (node, host) in nodes.iter_mut().zip(&self.hosts) {
+            node.command.splice(0..0, host.prefix());
         }
-        TestCluster {
-            broker: self.broker,
-            name,
-            topic,
-            partitions: self.partitions,
-            nodes,
-            dir: Some(dir),
-            _ports: ports,
-        }
+        TestCluster { broker: self.broker, name, topic, partitions: self.partitions, nodes, local }
     }
 
     /// Starts all nodes and waits until they are ready and each partition has an active.
@@ -169,8 +146,8 @@ pub struct TestCluster<'b> {
     pub partitions: i32,
     /// The nodes; `nodes[i]` has the slot `hotspare-i`.
     pub nodes: Vec<Node>,
-    dir: Option<TempDir>,
-    _ports: Vec<(Port, Port)>,
+    /// Owns the folder and the ports.
+    local: LocalCluster,
 }
 
 impl<'b> TestCluster<'b> {
@@ -184,9 +161,10 @@ impl<'b> TestCluster<'b> {
             broker,
             nodes,
             partitions,
+            // Tests produce records with old timestamps, which retention would delete.
             topic_settings: vec![("retention.ms", "-1")],
             removed_keys: Vec::new(),
-            config: Table::new(),
+            config: table(DEFAULT_CONFIG),
             per_node: Vec::new(),
             env: Vec::new(),
             hosts: Vec::new(),
@@ -207,7 +185,7 @@ impl<'b> TestCluster<'b> {
 
     /// Contains a folder for each node, with `hotspare.toml`, `log` and `data`.
     pub fn dir(&self) -> &Path {
-        self.dir.as_ref().expect("kept until the cluster is dropped").path()
+        self.local.dir()
     }
 
     /// Waits until every started node is ready.
@@ -256,64 +234,12 @@ impl Drop for TestCluster<'_> {
             }
         }
         self.nodes.clear();
-        if std::env::var_os("HOTSPARE_TEST_KEEP").is_some()
-            && let Some(dir) = self.dir.take()
-        {
-            eprintln!("=== files of cluster {}: {}", self.name, dir.keep().display());
+        if std::env::var_os("HOTSPARE_TEST_KEEP").is_some() {
+            eprintln!("=== files of cluster {}: {}", self.name, self.local.keep().display());
         }
     }
-}
-
-fn base_config(
-    name: &str,
-    topic: &str,
-    broker: &Broker,
-    slots: &[String],
-    ports: &[(Port, Port)],
-    voters: usize,
-) -> Table {
-    let strings = |list: Vec<String>| Value::Array(list.into_iter().map(Value::String).collect());
-    let mut cluster = Table::new();
-    cluster.insert("name".to_owned(), name.into());
-    cluster.insert("expected_slots".to_owned(), strings(slots.to_vec()));
-    cluster.insert("seeds".to_owned(), strings(ports.iter().map(|(peers, _)| peers.address()).collect()));
-    cluster.insert("voters".to_owned(), Value::Integer(i64::try_from(voters).expect("few voters")));
-    let mut config = Table::new();
-    config.insert("cluster".to_owned(), Value::Table(cluster));
-    config.insert("input".to_owned(), Value::Table(Table::from_iter([("topic".to_owned(), Value::from(topic))])));
-    let properties = broker.client_properties().into_iter().map(|(name, value)| (name, Value::from(value))).collect();
-    config.insert(
-        "kafka".to_owned(),
-        Value::Table(Table::from_iter([("properties".to_owned(), Value::Table(properties))])),
-    );
-    config
-}
-
-fn node_config(slot: &str, base: &Path, peers: &Port, http: &Port) -> Table {
-    let section = |pairs: &[(&str, String)]| {
-        Value::Table(pairs.iter().map(|(key, value)| ((*key).to_owned(), Value::from(value.as_str()))).collect())
-    };
-    Table::from_iter([
-        (
-            "node".to_owned(),
-            section(&[("slot", slot.to_owned()), ("data_dir", base.join("data").display().to_string())]),
-        ),
-        ("peers".to_owned(), section(&[("listen", peers.address()), ("advertise", peers.address())])),
-        ("http".to_owned(), section(&[("listen", http.address())])),
-    ])
 }
 
 fn table(text: &str) -> Table {
     text.parse().unwrap_or_else(|error| panic!("configuration of a test: {error}\n{text}"))
-}
-
-fn merge(base: &mut Table, over: Table) {
-    for (key, value) in over {
-        match (base.get_mut(&key), value) {
-            (Some(Value::Table(inner)), Value::Table(value)) => merge(inner, value),
-            (_, value) => {
-                base.insert(key, value);
-            }
-        }
-    }
 }

@@ -51,9 +51,9 @@ impl Disk {
             .spawn()
             .map_err(|error| error.to_string())?;
         let (watch, stdout) = (keeper.stdin.take().expect("a pipe"), keeper.stdout.take().expect("a pipe"));
-        let mut said = String::new();
-        BufReader::new(stdout).read_line(&mut said).map_err(|error| error.to_string())?;
-        if said != "mounted\n" {
+        let mut line = String::new();
+        BufReader::new(stdout).read_line(&mut line).map_err(|error| error.to_string())?;
+        if line != "mounted\n" {
             let output = keeper.wait_with_output().map_err(|error| error.to_string())?;
             return Err(format!("{}: {}", command.join(" "), String::from_utf8_lossy(&output.stderr).trim()));
         }

@@ -80,12 +80,12 @@ impl Network {
         ip(&["-n", &namespace, "address", "add", &format!("{host}/24"), "dev", "net"])?;
         ip(&["-n", &namespace, "link", "set", "net", "up"])?;
         ip(&["-n", &namespace, "link", "set", "lo", "up"])?;
-        let place = NetworkHost { host, namespace, has_netem: self.has_netem };
-        place.nft("add table inet nemesis")?;
+        let added = NetworkHost { host, namespace, has_netem: self.has_netem };
+        added.nft("add table inet nemesis")?;
         for hook in ["input", "output"] {
-            place.nft(&format!("add chain inet nemesis {hook} {{ type filter hook {hook} priority 0; }}"))?;
+            added.nft(&format!("add chain inet nemesis {hook} {{ type filter hook {hook} priority 0; }}"))?;
         }
-        Ok(place)
+        Ok(added)
     }
 
     /// Describes the delay mechanism that this kernel supports.
@@ -121,8 +121,8 @@ impl NetworkHost {
     }
 
     /// Drops all incoming packets from the other host.
-    pub fn cut_from(&self, there: &NetworkHost) {
-        self.nft(&format!("add rule inet nemesis input ip saddr {} drop", there.host)).expect("a rule");
+    pub fn cut_from(&self, other: &NetworkHost) {
+        self.nft(&format!("add rule inet nemesis input ip saddr {} drop", other.host)).expect("a rule");
     }
 
     /// Delays packets, and drops `lost` percent of them in both directions.

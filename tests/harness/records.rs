@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::Mutex;
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::{DeliveryResult, Header, Headers, Message, OwnedHeaders};
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
+use rdkafka::message::{Header, Headers, Message, OwnedHeaders};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use super::broker::Broker;
+pub use super::deliveries::Failures;
 use super::{unique_name, wait_until};
 
 /// The timeout for one request, and for reading or writing a whole topic.
@@ -133,9 +133,9 @@ impl Broker {
 
     /// The settings of a topic, defaults included.
     pub fn topic_config(&self, name: &str) -> BTreeMap<String, String> {
-        let answer = block_on(self.admin().describe_configs([&ResourceSpecifier::Topic(name)], &admin_options()))
+        let response = block_on(self.admin().describe_configs([&ResourceSpecifier::Topic(name)], &admin_options()))
             .expect("the broker answers");
-        let found = answer[0].as_ref().unwrap_or_else(|error| panic!("topic {name} has no settings: {error}"));
+        let found = response[0].as_ref().unwrap_or_else(|error| panic!("topic {name} has no settings: {error}"));
         found.entries.iter().map(|entry| (entry.name.clone(), entry.value.clone().unwrap_or_default())).collect()
     }
 
@@ -268,31 +268,6 @@ pub fn send(producer: &BaseProducer<Failures>, topic: &str, record: &Rec) {
         );
         producer.poll(Duration::from_millis(10));
         message = back;
-    }
-}
-
-/// Collects the topic and error of each failed delivery.
-#[derive(Debug, Default)]
-pub struct Failures(Mutex<Vec<(String, String)>>);
-
-impl Failures {
-    /// Removes and returns the errors of one topic.
-    pub fn of(&self, topic: &str) -> Vec<String> {
-        let mut all = self.0.lock();
-        all.extract_if(.., |(other, _)| other == topic).map(|(_, error)| error).collect()
-    }
-}
-
-impl ClientContext for Failures {
-    fn error(&self, _error: KafkaError, _reason: &str) {}
-}
-
-impl ProducerContext for Failures {
-    type DeliveryOpaque = ();
-    fn delivery(&self, result: &DeliveryResult<'_>, _opaque: ()) {
-        if let Err((error, message)) = result {
-            self.0.lock().push((message.topic().to_owned(), error.to_string()));
-        }
     }
 }
 

@@ -90,11 +90,11 @@ impl TestCluster<'_> {
 
     /// The history events from the first node that responds, oldest first.
     pub fn history(&self) -> Vec<Value> {
-        let answer = self.nodes.iter().find_map(|node| {
-            let answer = node.http_get("/v1/history?limit=1000").ok()?;
-            (answer.status == 200).then(|| answer.json())
+        let response = self.nodes.iter().find_map(|node| {
+            let response = node.http_get("/v1/history?limit=1000").ok()?;
+            (response.status == 200).then(|| response.json())
         });
-        let mut events = answer.and_then(|answer| answer["events"].as_array().cloned()).unwrap_or_default();
+        let mut events = response.and_then(|response| response["events"].as_array().cloned()).unwrap_or_default();
         events.reverse();
         events
     }

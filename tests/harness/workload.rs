@@ -48,9 +48,9 @@ impl Workload {
     }
 
     fn record(&mut self) -> Rec {
-        let place = self.random.random_range(0..self.now_ms.len());
-        self.now_ms[place] += STEP_MS;
-        let now_ms = self.now_ms[place];
+        let index = self.random.random_range(0..self.now_ms.len());
+        self.now_ms[index] += STEP_MS;
+        let now_ms = self.now_ms[index];
         let device = format!("d{}", self.random.random_range(0..7));
         let value = self.random.random_range(-1.0e6..1.0e6_f64);
         let near_ms = now_ms - self.random.random_range(0..4_000);
@@ -59,7 +59,7 @@ impl Workload {
             format!(r#"{{"device":"{device}","ts":{}.{:03},"value":{value}}}"#, time_ms / 1000, time_ms % 1000)
                 .into_bytes()
         };
-        let partition = i32::try_from(place).expect("few partitions");
+        let partition = i32::try_from(index).expect("few partitions");
         let mut record = Rec::new(partition, device.clone(), Vec::new());
         record.timestamp = now_ms;
         record.value = match self.random.random_range(0..100) {

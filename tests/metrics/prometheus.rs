@@ -11,6 +11,7 @@ use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_harness::{skip, wait_until};
+use hotspare_validation::local::start_prometheus;
 use serde_json::Value;
 
 use crate::expressions::{check, read, records, rule_expressions};
@@ -35,24 +36,8 @@ struct Prometheus {
 impl Prometheus {
     fn start(cluster: &TestCluster<'_>) -> Prometheus {
         let (dir, port) = (cluster.dir().join("prometheus"), Port::reserve());
-        std::fs::create_dir(&dir).expect("a folder");
-        std::fs::write(dir.join("hotspare.yml"), quick_rules()).expect("a file");
-        let targets: Vec<String> = cluster.nodes.iter().map(|node| format!("{:?}", node.http)).collect();
-        let config = format!(
-            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [hotspare.yml]\nscrape_configs:\n\
-             - job_name: hotspare\n  static_configs: [{{targets: [{}]}}]\n",
-            targets.join(", ")
-        );
-        let file = dir.join("prometheus.yml");
-        std::fs::write(&file, config).expect("a file");
-        let program = vec![
-            "prometheus".to_owned(),
-            format!("--config.file={}", file.display()),
-            format!("--storage.tsdb.path={}", dir.join("data").display()),
-            format!("--web.listen-address={}", port.address()),
-        ];
-        let mut process = Node::of_program("prometheus", &file, &dir.join("log"), &port.address(), program);
-        process.start();
+        let targets: Vec<String> = cluster.nodes.iter().map(|node| node.http.clone()).collect();
+        let process = Node(start_prometheus(&dir, &port, &targets, &quick_rules(), 1).expect("Prometheus starts"));
         wait_until("Prometheus is ready", WITHIN, || {
             process.http_get("/-/ready").ok().filter(|answer| answer.status == 200)
         });
