@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use hotspare_api::Exit;
 use hotspare_types::units::Timespan;
 use hotspare_validation::demo;
-use hotspare_validation::demo::{DemoError, Options, RestartPlan, unique_name};
+use hotspare_validation::demo::{DemoError, Options};
+use hotspare_validation::local::unique_name;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::kafka::KafkaArgs;
@@ -62,15 +63,13 @@ impl DemoArgs {
     fn options(&self) -> Result<Options, String> {
         let refused = |why: &str| Err(why.to_owned());
         if self.nodes == 2 {
-            return refused(
-                "two nodes cannot decide anything when one is dead: use --nodes 3 (or 1, without failover)",
-            );
+            return refused("two nodes lose their majority when one dies: use --nodes 3 (or 1, without failover)");
         }
         if self.nodes == 1 && self.kills > 0 {
-            return refused("with one node nobody can take over: use --nodes 3, or --kills 0");
+            return refused("a single node cannot fail over: use --nodes 3, or --kills 0");
         }
         if self.standbys == 0 && self.kills > 0 {
-            return refused("without standbys nobody can take over: use --standbys 1 or more, or --kills 0");
+            return refused("a failover needs a standby: use --standbys 1 or more, or --kills 0");
         }
         if !(self.rate.is_finite() && self.rate >= 1.0) {
             return refused("--rate must be 1 or more");
@@ -78,7 +77,6 @@ impl DemoArgs {
         if self.broker_restart_command.is_none() && self.broker_restarts.is_some_and(|count| count > 0) {
             return refused("--broker-restarts needs --broker-restart-command: add it, or run deploy/demo");
         }
-        let restart_plan = |command| RestartPlan { command, count: self.broker_restarts.unwrap_or(1) };
         Ok(Options {
             kafka: self.kafka.section()?,
             nodes: self.nodes,
@@ -86,13 +84,14 @@ impl DemoArgs {
             standbys: self.standbys,
             kill_every: self.kill_every.get(),
             kills: self.kills,
-            broker_restarts: self.broker_restart_command.clone().map(restart_plan),
+            broker_restart_command: self.broker_restart_command.clone().unwrap_or_default(),
+            broker_restarts: self.broker_restarts.unwrap_or(self.broker_restart_command.is_some().into()),
             rate: self.rate,
             seed: self.seed,
             data: self.data.clone(),
             prometheus: self.prometheus,
             keep: self.keep,
-            name: unique_name(),
+            name: unique_name("demo"),
             stop: Arc::new(AtomicBool::new(false)),
         })
     }
@@ -107,22 +106,11 @@ pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> i
             return Ok(Exit::Usage);
         }
     };
-    let result = match demo::create_input(&options) {
-        Err(error) => Err(error),
-        Ok(()) => {
-            let result = run_until_signal(&options).await;
-            let keeps = args.keep || result.as_ref().is_ok_and(|report| !report.is_pass());
-            if !keeps {
-                demo::delete_topics(&options);
-            }
-            result
-        }
-    };
-    match result {
+    match run_until_signal(&options).await {
         Ok(report) => {
             report.show(out)?;
             if let Some(path) = &args.report
-                && let Err(error) = std::fs::write(path, serde_json::to_string_pretty(&report)?)
+                && let Err(error) = std::fs::write(path, serde_json::to_string_pretty(&report.to_json())?)
             {
                 writeln!(err, "cannot write {}: {error}", path.display())?;
                 return Ok(Exit::Error);
@@ -143,14 +131,12 @@ pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> i
 
 /// Runs the demo on a blocking thread. A signal cancels the demo, which then stops its child processes.
 async fn run_until_signal(options: &Options) -> Result<demo::Report, DemoError> {
-    let failed = DemoError::io("wait for signals");
-    let signals = signal(SignalKind::terminate()).and_then(|terminate| Ok((terminate, signal(SignalKind::hangup())?)));
-    let (mut terminate, mut hangup) = signals.map_err(failed)?;
+    let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
     let owned = options.clone();
     let mut work = tokio::task::spawn_blocking(move || demo::run(&owned));
     loop {
         tokio::select! {
-            done = &mut work => return done.unwrap_or_else(|error| Err(DemoError::Other(error.to_string()))),
+            done = &mut work => return done.map_err(io::Error::other)?,
             _ = tokio::signal::ctrl_c() => options.stop.store(true, Ordering::Relaxed),
             _ = terminate.recv() => options.stop.store(true, Ordering::Relaxed),
             _ = hangup.recv() => options.stop.store(true, Ordering::Relaxed),
@@ -178,15 +164,14 @@ mod tests {
     fn by_default_there_are_three_nodes_four_partitions_and_two_standbys() {
         let options = options("").unwrap();
         assert_eq!((options.nodes, options.partitions, options.standbys), (3, 4, 2));
-        assert!(options.topics()[0].starts_with(&options.name));
     }
 
     #[test]
     fn a_broker_is_restarted_only_if_its_owner_supplies_the_command() {
-        let count = |line| options(line).unwrap().broker_restarts.map(|plan| plan.count);
-        assert_eq!(count(""), None);
-        assert_eq!(count("--broker-restart-command true"), Some(1));
-        assert_eq!(count("--broker-restart-command true --broker-restarts 0"), Some(0));
+        let count = |line| options(line).unwrap().broker_restarts;
+        assert_eq!(count(""), 0);
+        assert_eq!(count("--broker-restart-command true"), 1);
+        assert_eq!(count("--broker-restart-command true --broker-restarts 0"), 0);
     }
 
     #[test]

@@ -85,14 +85,13 @@ fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Resul
     for line in io::stdin().lock().lines() {
         line?;
         let now = Instant::now();
-        let silences = reader.watch(|watch| {
-            let silences = watch.silences(now);
-            watch.begin(now);
-            silences
-        });
-        let shown: std::collections::BTreeMap<_, _> =
+        let mut tracker = reader.tracker();
+        let silences = tracker.silences(now);
+        tracker.begin(now);
+        drop(tracker);
+        let gaps_ms: std::collections::BTreeMap<_, _> =
             silences.into_iter().map(|(partition, time)| (partition, time.as_millis())).collect();
-        writeln!(out, "{}", serde_json::to_string(&shown)?)?;
+        writeln!(out, "{}", serde_json::to_string(&gaps_ms)?)?;
         out.flush()?;
     }
     Ok(Exit::Done)
@@ -101,7 +100,7 @@ fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Resul
 async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let baseline = match args.baseline.as_ref().map(fs::read).transpose()?.map(|text| serde_json::from_slice(&text)) {
         Some(Err(error)) => {
-            writeln!(err, "--baseline is no report of a drill: {error}")?;
+            writeln!(err, "--baseline is not a drill report: {error}")?;
             return Ok(Exit::Usage);
         }
         found => found.and_then(Result::ok),
@@ -118,18 +117,18 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
         stop: Arc::default(),
     };
     let (stop, client, dry_run) = (Arc::clone(&options.stop), args.client.clone(), args.dry_run);
-    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+    let (sender, mut progress) = tokio::sync::mpsc::unbounded_channel();
     let mut work = tokio::task::spawn_blocking(move || {
         if dry_run {
-            return drill::would(&client, &options).map(|_| None);
+            return drill::dry_run(&client, &options).map(|_| None);
         }
-        drill::run(&config, &client, &options, &mut |line| drop(tell.send(line))).map(Some)
+        drill::run(&config, &client, &options, &mut |line| drop(sender.send(line))).map(Some)
     });
     let mut terminate = signal(SignalKind::terminate())?;
     let done = loop {
         tokio::select! {
             biased;
-            Some(line) = told.recv() => writeln!(err, "{line}")?,
+            Some(line) = progress.recv() => writeln!(err, "{line}")?,
             done = &mut work => break done,
             _ = tokio::signal::ctrl_c() => stop.store(true, Ordering::Relaxed),
             _ = terminate.recv() => stop.store(true, Ordering::Relaxed),

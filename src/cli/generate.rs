@@ -78,12 +78,12 @@ pub struct GenerateArgs {
 
 fn ratio(text: &str) -> Result<f64, String> {
     let number = text.parse().ok().filter(|number| (0.0..=1.0).contains(number));
-    number.ok_or_else(|| "write a share from 0 to 1, such as 0.01".to_owned())
+    number.ok_or_else(|| "expected a share from 0 to 1, such as 0.01".to_owned())
 }
 
 fn positive(text: &str) -> Result<f64, String> {
     let number = text.parse().ok().filter(|number: &f64| *number > 0.0 && number.is_finite());
-    number.ok_or_else(|| "write a number above 0".to_owned())
+    number.ok_or_else(|| "expected a number above 0".to_owned())
 }
 
 /// Records per second of a synthetic fleet without `--rate`.
@@ -118,9 +118,9 @@ pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) 
         }
     };
     match done {
-        Ok(Ok(fed)) => {
-            show(&fed, out)?;
-            Ok(if fed.failed == 0 { Exit::Done } else { Exit::Error })
+        Ok(Ok(report)) => {
+            show(&report, out)?;
+            Ok(if report.failed == 0 { Exit::Done } else { Exit::Error })
         }
         Ok(Err(error)) => {
             writeln!(err, "{error}")?;
@@ -139,9 +139,7 @@ pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) 
 
 fn job(args: &GenerateArgs) -> Result<Job, String> {
     if args.late + args.duplicates + args.bad + args.out_of_order > 1.0 {
-        return Err(
-            "--late, --duplicates, --bad and --out-of-order are shares of all records: together at most 1".to_owned()
-        );
+        return Err("--late, --duplicates, --bad and --out-of-order must add up to at most 1".to_owned());
     }
     let config = match &args.config {
         None => None,
@@ -194,19 +192,19 @@ fn options(args: &GenerateArgs, config: Option<&Config>) -> Result<FeedOptions, 
     })
 }
 
-fn show(fed: &FeedReport, out: &mut dyn Write) -> io::Result<()> {
-    if fed.created_topic {
+fn show(report: &FeedReport, out: &mut dyn Write) -> io::Result<()> {
+    if report.created_topic {
         writeln!(out, "the topic did not exist and was created")?;
     }
-    let rate = if fed.elapsed_s > 0.0 { fed.sent as f64 / fed.elapsed_s } else { 0.0 };
+    let rate = if report.elapsed_s > 0.0 { report.sent as f64 / report.elapsed_s } else { 0.0 };
     writeln!(
         out,
         "{} records sent in {:.1} s ({rate:.0} a second), {} acknowledged, {} failed, at most {} ms behind",
-        fed.sent, fed.elapsed_s, fed.acknowledged, fed.failed, fed.behind_ms_max
+        report.sent, report.elapsed_s, report.acknowledged, report.failed, report.behind_ms_max
     )?;
-    let kinds: Vec<_> = fed.kinds.iter().map(|(kind, count)| format!("{kind}={count}")).collect();
+    let kinds: Vec<_> = report.kinds.iter().map(|(kind, count)| format!("{kind}={count}")).collect();
     writeln!(out, "{}", kinds.join(" "))?;
-    match &fed.error {
+    match &report.error {
         Some(error) => writeln!(out, "first failure: {error}"),
         None => Ok(()),
     }

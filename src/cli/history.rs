@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, EXIT_ERROR, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_cluster::{CandidateReason, EventKind, EventResult, HistoryEvent, Incident, Phases};
-use hotspare_validation::history_report;
+use hotspare_validation::html;
 use serde::Deserialize;
 
 const EVENTS_PER_PAGE: u32 = 1000;
@@ -128,7 +128,7 @@ fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write, err: &mut dyn Wr
             return Ok(error.exit_code());
         }
     };
-    let html = history_report::page(&status.cluster, &status.at.to_string(), &events);
+    let html = html::history::page(&status.cluster, &status.at.to_string(), &events);
     if let Err(error) = std::fs::write(file, html) {
         writeln!(err, "cannot write {}: {error}", file.display())?;
         return Ok(EXIT_ERROR);

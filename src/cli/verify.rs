@@ -84,7 +84,7 @@ fn bound(text: &str, open: &str) -> Result<Bound, String> {
         return Ok(None);
     }
     let offset = text.parse().ok().filter(|offset| *offset >= 0).map(Offset);
-    offset.map(Some).ok_or_else(|| format!("write {open} or an offset of the input, 0 or more"))
+    offset.map(Some).ok_or_else(|| format!("expected {open} or a non-negative input offset"))
 }
 
 impl VerifyArgs {

@@ -3,9 +3,10 @@
 pub mod demo;
 pub mod drill;
 pub mod generate;
-pub mod history_report;
+pub mod html;
 pub mod librdkafka;
 pub mod local;
 pub mod observer;
 pub mod outage;
 pub mod verify;
+mod worker;

@@ -35,7 +35,7 @@ impl TestCluster<'_> {
             || {
                 std::thread::sleep(POLL_INTERVAL);
                 match verify::run(&config, &Options::default()) {
-                    Ok(report) if is_consumed(&report) => Some(report),
+                    Ok(report) if report.unverified() == 0 => Some(report),
                     Ok(report) => {
                         *this.borrow_mut().1 = text(&report);
                         None
@@ -116,10 +116,6 @@ fn check_chain(progress: &[Progress]) {
         let checked = invariants::succession(&before.as_commit(), &after.as_commit(), Between::Nothing);
         assert!(checked.is_ok(), "{checked:?}: {before:?}, then {after:?}");
     }
-}
-
-fn is_consumed(report: &Report) -> bool {
-    report.partitions.iter().all(|part| part.next_input_offset >= part.input_end)
 }
 
 /// Formats a report for failure messages.

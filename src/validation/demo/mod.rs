@@ -1,176 +1,154 @@
-//! The demonstration: nodes as child processes on a real Kafka, real readings, and a SIGKILL every few seconds; measured
-//! is what a `read_committed` reader of the output sees, and in the end everything is verified.
+//! The demo: a drill on a local cluster. It replays real readings, kills nodes, restarts the broker and verifies every result.
 
-mod broker;
-mod load;
-mod nodes;
-mod prometheus;
+mod cluster;
+mod faults;
+mod options;
 mod report;
-mod run;
 mod screen;
-mod status;
-mod victim;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-pub use broker::{BrokerRestart, RestartPlan};
-use hotspare_config::KafkaSection;
+use cluster::{DemoCluster, client_args};
+use hotspare_config::Config;
 use hotspare_kafka::{Admin, LogError, NewTopic};
-pub use report::{Kill, Report};
-pub use run::run;
+use options::LoadPlan;
+pub use options::Options;
+pub use report::Report;
+use rustix::process::Signal;
 
-use crate::generate::replay::ReplayError;
-use crate::verify::VerifyError;
+use crate::drill::DrillError;
+use crate::drill::client::ClusterClient;
+use crate::drill::engine::{Drill, poll};
+use crate::generate::feed::spawn_feed;
+use crate::generate::replay::{Mapping, Pace, Readings, Replay, ReplayError};
+use crate::local::{LocalNode, Port, start_prometheus};
+use crate::outage::OutputReader;
+use crate::verify;
 
-/// Nodes end with the demonstration when this is in their environment; also when that is killed.
-pub const DIE_WITH_PARENT: &str = "HOTSPARE_DIE_WITH_PARENT";
-
+const SAMPLE: &str = include_str!("../../../tests/data/iot-telemetry/raw_data_large.json");
+const ALERT_RULES: &str = include_str!("../../../deploy/prometheus/hotspare.yml");
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// What to show.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Where Kafka is.
-    pub kafka: KafkaSection,
-    /// Number of nodes.
-    pub nodes: u32,
-    /// Partitions of the input topic.
-    pub partitions: u32,
-    /// Standbys of each partition.
-    pub standbys: u32,
-    /// Shortest time between two kills.
-    pub kill_every: Duration,
-    /// Number of kills.
-    pub kills: u32,
-    /// Restarts of the broker after the kills; `None` leaves the broker alone.
-    pub broker_restarts: Option<RestartPlan>,
-    /// Records a second.
-    pub rate: f64,
-    /// From which the choice of victims comes.
-    pub seed: u64,
-    /// File with the readings to replay; none: those that the program has.
-    pub data: Option<PathBuf>,
-    /// Whether a Prometheus runs beside it.
-    pub prometheus: bool,
-    /// Whether folder and topics are kept.
-    pub keep: bool,
-    /// Name of the cluster; see [`unique_name`].
-    pub name: String,
-    /// Set by whoever wants it to end.
-    pub stop: Arc<AtomicBool>,
-}
-
-impl Options {
-    /// The input topic.
-    #[must_use]
-    pub fn input(&self) -> String {
-        format!("{}-readings", self.name)
-    }
-
-    /// A property of the Kafka clients that is no secret.
-    fn kafka_property(&self, name: &str) -> Option<String> {
-        self.kafka.properties.get(name).map(|property| property.redacted(name))
-    }
-
-    /// All topics of the demonstration.
-    #[must_use]
-    pub fn topics(&self) -> Vec<String> {
-        let ours = ["changelog", "windows", "dead-letters"].map(|topic| format!("{}-{topic}", self.name));
-        std::iter::once(self.input()).chain(ours).collect()
-    }
-}
-
-/// Why there is no result.
+/// An error that prevents a verdict.
 #[derive(Debug, thiserror::Error)]
 pub enum DemoError {
-    /// Somebody asked for the end.
     #[error("interrupted; there is no verdict")]
     Interrupted,
-    /// No broker.
     #[error(
         "no Kafka broker answers at {servers} ({reason}).\nStart one with: deploy/kafka/kafka start\nor run everything with: \
          deploy/demo"
     )]
-    Unreachable {
-        /// Its address.
-        servers: String,
-        /// What the client says.
-        reason: String,
-    },
-    /// The broker refuses something.
-    #[error("kafka: {0}")]
-    Kafka(String),
-    /// The readings cannot be replayed.
+    Unreachable { servers: String, reason: String },
+    #[error("cannot create the input topic: {0}")]
+    Kafka(LogError),
     #[error(transparent)]
     Data(#[from] ReplayError),
-    /// A file or process.
-    #[error("cannot {what}: {source}")]
-    Io {
-        /// What was tried.
-        what: String,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// The cluster does not do what it should.
-    #[error("waited {waited_s} s in vain until {what}\n{facts}")]
-    Stuck {
-        /// What was waited for.
-        what: String,
-        /// For how long.
-        waited_s: u64,
-        /// Status and ends of logs.
-        facts: String,
-    },
-    /// No verdict.
-    #[error("cannot verify: {0}")]
-    Verify(#[from] VerifyError),
-    /// Anything else.
-    #[error("{0}")]
-    Other(String),
+    #[error("cannot run the local cluster: {0}")]
+    Io(#[from] io::Error),
+    #[error("{logs}{source}")]
+    Drill { source: Box<DrillError>, logs: String },
 }
 
-impl DemoError {
-    /// An error of the system, with what was tried.
-    pub fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
-        move |source| Self::Io { what: what.into(), source }
+/// Runs the demo and blocks until it ends. Keeps the topics and files if the verdict is `fail`.
+pub fn run(options: &Options) -> Result<Report, DemoError> {
+    let admin = || Admin::new(&options.kafka.clients(&options.name), KAFKA_TIMEOUT);
+    let input =
+        NewTopic { name: options.input(), partitions: options.partitions, replication_factor: 1, settings: vec![] };
+    match admin().create(&[input], false).and_then(|results| results.into_iter().collect::<Result<Vec<_>, _>>()) {
+        Ok(_) => {}
+        Err(LogError::Unavailable(reason)) => {
+            return Err(DemoError::Unreachable { servers: options.kafka.servers(), reason });
+        }
+        Err(error) => return Err(DemoError::Kafka(error)),
     }
-}
-
-/// A cluster name that no other demonstration has.
-#[must_use]
-pub fn unique_name() -> String {
-    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |age| age.as_secs());
-    format!("demo-{:06x}{:x}", now_s & 0xff_ffff, std::process::id())
-}
-
-fn admin(options: &Options) -> Admin {
-    Admin::new(&options.kafka.clients(&options.name), KAFKA_TIMEOUT)
-}
-
-/// Creates the input topic; the nodes create theirs. Blocks.
-///
-/// # Errors
-/// No broker answers, or it refuses.
-pub fn create_input(options: &Options) -> Result<(), DemoError> {
-    let topic =
-        NewTopic { name: options.input(), partitions: options.partitions, replication_factor: 1, settings: Vec::new() };
-    let created = admin(options).create(&[topic], false).and_then(|created| created.into_iter().collect());
-    created.map(|_: Vec<bool>| ()).map_err(|error| match error {
-        LogError::Unavailable(reason) => DemoError::Unreachable { servers: options.kafka.servers(), reason },
-        LogError::Configuration(text) => DemoError::Kafka(text),
-        other => DemoError::Kafka(other.to_string()),
-    })
-}
-
-/// Deletes all topics of the demonstration; those that cannot be deleted stay. Blocks.
-pub fn delete_topics(options: &Options) {
-    let topics = options.topics();
-    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
-    if let Err(error) = admin(options).delete(&topics) {
-        tracing::warn!(%error, "topics of the demonstration not deleted");
+    let result = run_cluster(options);
+    let keeps_topics = options.keep || result.as_ref().is_ok_and(|report| !report.is_pass());
+    if !keeps_topics && let Err(error) = admin().delete(&options.topics().each_ref().map(String::as_str)) {
+        tracing::warn!(%error, "cannot delete the demo's topics");
     }
+    result
+}
+
+fn run_cluster(options: &Options) -> Result<Report, DemoError> {
+    let readings = match &options.data {
+        Some(file) => Readings::load(std::slice::from_ref(file), &Mapping::default())?,
+        None => Readings::parse(SAMPLE, &Mapping::default())?,
+    };
+    let plan = LoadPlan::new(readings.len(), readings.span_ms(), options.rate);
+    let mut cluster = DemoCluster::prepare(options, plan.window())?;
+    let config = hotspare_config::load(Some(&cluster.local.nodes[0].config), std::iter::empty(), &[]);
+    let config = config.map_err(|errors| io::Error::other(errors.to_string()))?;
+    cluster.local.nodes.iter_mut().try_for_each(LocalNode::spawn)?;
+    cluster.screen.event(format!("started {} nodes of cluster {}", options.nodes, options.name));
+    let _prometheus = if options.prometheus {
+        let (port, targets) = (Port::try_reserve()?, client_args(&cluster.local.nodes).servers);
+        cluster.screen.event(format!("prometheus shows graphs and alerts at http://{}", port.address()));
+        Some((start_prometheus(&cluster.local.dir().join("prometheus"), &port, &targets, ALERT_RULES, 2)?, port))
+    } else {
+        None
+    };
+    let tail = |node: &LocalNode| format!("--- end of the log of {}\n{}\n", node.slot, node.log_tail(15));
+    let mut report = run_drill(&mut cluster, &config, readings, plan).map_err(|error| match error {
+        DrillError::Interrupted => DemoError::Interrupted,
+        error => DemoError::Drill { source: Box::new(error), logs: cluster.local.nodes.iter().map(tail).collect() },
+    })?;
+    report.kept = (options.keep || !report.is_pass()).then(|| cluster.local.keep().to_owned());
+    Ok(report)
+}
+
+fn run_drill(
+    cluster: &mut DemoCluster<'_>,
+    config: &Config,
+    readings: Readings,
+    plan: LoadPlan,
+) -> Result<Report, DrillError> {
+    let options = cluster.options;
+    if !poll(&options.stop, START_TIMEOUT, || Ok(cluster.unready_node()?.is_none()))? {
+        let reason = cluster.unready_node()?.unwrap_or_default();
+        return Err(DrillError::Failed(format!("the cluster did not start within {START_TIMEOUT:?}: {reason}")));
+    }
+    let mut client = ClusterClient::new(&client_args(&cluster.local.nodes));
+    let status = client.status()?;
+    let mut drill = Drill::new(cluster, client, OutputReader::start(config)?, status, &options.stop);
+    drill.wait_recovered()?;
+    drill.target.screen.event("all nodes are ready, all partitions have an active and warm standbys");
+
+    let replay = Replay::new(readings, Pace::Rate(options.rate), plan.copies, true);
+    drill.target.load = Some(spawn_feed(replay, config)?);
+    drill.target.screen.event(format!("load: {} records a second by about {} devices", options.rate, plan.devices()));
+    drill.expect_outputs()?;
+    let kills = drill.kill_nodes()?;
+    // Restart the broker last, so that its cold JVM does not lengthen the measured outages.
+    let broker_restarts = (0..options.broker_restarts).map(|_| drill.restart_broker(&options.broker_restart_command));
+    let broker_restarts = broker_restarts.collect::<Result<_, _>>()?;
+
+    drill.target.screen.event("stopping the load and waiting until all input is consumed");
+    let load = drill.target.load.take().and_then(|mut load| load.stop()).ok_or(DrillError::Interrupted)?;
+    let load = load.map_err(|error| DrillError::Inconclusive(format!("the load generator failed: {error}")))?;
+    if !drill.wait_for_status(CATCH_UP_TIMEOUT, |status| {
+        status.partitions.iter().all(|part| part.input_lag_records == Some(0))
+    })? {
+        return Err(DrillError::Failed(format!("the cluster did not consume its input within {CATCH_UP_TIMEOUT:?}")));
+    }
+    let check = verify::Options { stop: Arc::clone(&options.stop), ..verify::Options::default() };
+    let mut verify = verify::Report::default();
+    // The reported lag may be a second old, so repeat until the verification covers all input.
+    drill.wait(CATCH_UP_TIMEOUT, |_| {
+        verify = verify::run(config, &check)?;
+        Ok(verify.unverified() == 0)
+    })?;
+    drop(drill);
+    cluster.screen.event(format!("verified: {}", verify.counts()));
+
+    cluster.screen.event("SIGTERM to all nodes");
+    let nodes = &mut cluster.local.nodes;
+    nodes.iter_mut().for_each(|node| _ = node.signal(Signal::TERM));
+    poll(&options.stop, SHUTDOWN_TIMEOUT, || Ok(!nodes.iter_mut().any(LocalNode::is_running)))?;
+    let exit_codes = nodes.iter_mut().map(|node| node.reap()?.code()).collect();
+    Ok(Report { options: options.clone(), plan, kills, broker_restarts, load, verify, exit_codes, kept: None })
 }

@@ -3,12 +3,14 @@
 //! A drill uses the same HTTP API as operators. Injected faults and the drill's lease expire, so a crashed drill needs
 //! no cleanup.
 
-mod hold;
-mod nodes;
+pub(crate) mod client;
+pub(crate) mod engine;
+mod lease;
 mod page;
-mod preflight;
+pub(crate) mod preflight;
 mod probe;
-mod report;
+mod remote;
+pub(crate) mod report;
 mod run;
 mod scenario;
 
@@ -20,9 +22,8 @@ use std::time::Duration;
 use hotspare_api::client::ClientError;
 use hotspare_kafka::LogError;
 use hotspare_types::PartitionId;
-pub use preflight::{Redundancy, objections};
 pub use report::{Baseline, Report, Sample, ScenarioReport};
-pub use run::{run, would};
+pub use run::{dry_run, run};
 pub use scenario::{Measure, Scenario};
 
 use crate::verify::VerifyError;
@@ -59,6 +60,8 @@ pub enum DrillError {
     Verify(#[from] VerifyError),
     #[error("drill.probe: {0}")]
     Probe(String),
+    #[error("cannot start a thread: {0}")]
+    Thread(#[from] std::io::Error),
     #[error("interrupted")]
     Interrupted,
     /// The cluster broke a guarantee, so the verdict is `fail`.

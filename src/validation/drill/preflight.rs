@@ -8,47 +8,47 @@ use super::Scenario;
 
 /// Returns the reasons why a drill must not start now.
 #[must_use]
-pub fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: Option<PartitionId>) -> Vec<String> {
-    let mut found = Vec::new();
+pub(super) fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: Option<PartitionId>) -> Vec<String> {
+    let mut reasons = Vec::new();
     if status.health != HealthState::Ok {
-        found.push(format!("the cluster is not healthy: {}", status.summary));
+        reasons.push(format!("the cluster is not healthy: {}", status.summary));
     }
     if let Some(pause) = &status.pause {
-        found.push(format!(
-            "{} has paused automatic failovers until {}: hotspare resume ends that",
+        reasons.push(format!(
+            "{} has paused automatic failovers until {}. Repair: hotspare resume",
             pause.by, pause.until
         ));
     }
     for node in status.nodes.iter().filter(|node| node.draining) {
-        found.push(format!("{} is being drained: hotspare undrain {} ends that", node.slot, node.slot));
+        reasons.push(format!("{} is being drained. Repair: hotspare undrain {}", node.slot, node.slot));
     }
     for operation in status.operations.iter().filter(|operation| !operation.is_running_drill()) {
-        found.push(format!("{} of {} goes on as {}", operation.act.name(), operation.by, operation.id));
+        reasons.push(format!("{} by {} is still running as {}", operation.act.name(), operation.by, operation.id));
     }
     if let Some(partition) = partition.filter(|wanted| status.partitions.iter().all(|part| part.partition != *wanted)) {
-        found.push(format!("there is no partition {partition}; there are {}", status.partitions.len()));
+        reasons.push(format!("there is no partition {partition}; there are {}", status.partitions.len()));
     }
     let fails = scenarios.iter().any(|scenario| scenario.nodes_down() > 0);
     if fails && status.tolerance.unwrap_or(0) == 0 {
-        found.push("no node may fail now without an outage: see hotspare status".to_owned());
+        reasons.push("no node may fail now without an outage: see hotspare status".to_owned());
     }
     for part in status.partitions.iter().filter(|part| part.promotable == 0) {
-        found.push(format!("partition {} has no standby that could take over", part.partition));
+        reasons.push(format!("partition {} has no standby that could take over", part.partition));
     }
     if scenarios.contains(&Scenario::KillSuccessor)
         && let Some(part) = status.partitions.iter().find(|part| part.standbys.len() < 2)
     {
         let (number, standbys) = (part.partition, part.standbys.len());
-        found.push(format!(
+        reasons.push(format!(
             "kill-successor needs two standbys of each partition, and partition {number} has {standbys}: set replication.standbys = 2"
         ));
     }
-    found
+    reasons
 }
 
 /// The number of live nodes and promotable standbys that a cluster must regain after each fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Redundancy {
+pub(super) struct Redundancy {
     nodes: usize,
     /// The number of promotable standbys, indexed by partition.
     promotable: Vec<u32>,
@@ -56,7 +56,7 @@ pub struct Redundancy {
 
 impl Redundancy {
     #[must_use]
-    pub fn of(status: &StatusDoc) -> Self {
+    pub(super) fn of(status: &StatusDoc) -> Self {
         Self {
             nodes: live_slots(status).count(),
             promotable: status.partitions.iter().map(|part| part.promotable).collect(),
@@ -65,7 +65,7 @@ impl Redundancy {
 
     /// Describes what the cluster still lacks, or returns `None` if it has recovered.
     #[must_use]
-    pub fn missing(&self, status: &StatusDoc) -> Option<String> {
+    pub(super) fn missing(&self, status: &StatusDoc) -> Option<String> {
         let now = Self::of(status);
         if now.nodes < self.nodes {
             let gone = status.nodes.iter().filter(|node| node.state != Liveness::Live).map(|node| node.slot.0.as_str());
@@ -84,7 +84,7 @@ impl Redundancy {
     }
 }
 
-pub(super) fn live_slots(status: &StatusDoc) -> impl Iterator<Item = &str> {
+pub(crate) fn live_slots(status: &StatusDoc) -> impl Iterator<Item = &str> {
     status.nodes.iter().filter(|node| node.state == Liveness::Live).map(|node| node.slot.0.as_str())
 }
 
@@ -122,8 +122,8 @@ mod tests {
         for (spoil, why) in spoilt {
             let mut status = healthy();
             spoil(&mut status);
-            let found = objections(&status, &[Scenario::Kill], None);
-            assert!(found.len() == 1 && found[0].contains(why), "{found:?}");
+            let reasons = objections(&status, &[Scenario::Kill], None);
+            assert!(reasons.len() == 1 && reasons[0].contains(why), "{reasons:?}");
         }
         assert!(
             objections(&healthy(), &[Scenario::Kill], Some(PartitionId(9)))[0].contains("no partition 9; there are 2")

@@ -2,8 +2,6 @@
 //! output.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use hotspare_config::Config;
@@ -11,7 +9,6 @@ use hotspare_windows::formats::InputRules;
 use hotspare_windows::settings::Semantics;
 
 use super::DrillError;
-use crate::generate::feed::{FeedOptions, feed};
 use crate::generate::shape::Shape;
 use crate::generate::{Record, Source};
 
@@ -23,17 +20,17 @@ const RATE: f64 = 50.0;
 const DAY_MS: i64 = 86_400_000;
 
 /// Devices whose event time advances by one window with each reading.
-struct Devices {
+pub(super) struct Probe {
     shape: Shape,
     semantics: Arc<Semantics>,
     /// Each device's name and next event time.
-    all: Vec<(String, i64)>,
+    devices: Vec<(String, i64)>,
     gap: Duration,
     sent: u32,
 }
 
-impl Devices {
-    fn new(config: &Config, drill: &str, partitions: u32) -> Result<Self, DrillError> {
+impl Probe {
+    pub(super) fn new(config: &Config, drill: &str, partitions: u32) -> Result<Self, DrillError> {
         let shape = Shape::of(&config.input).map_err(|error| DrillError::Probe(error.to_string()))?;
         let count = partitions.saturating_mul(DEVICES_PER_PARTITION);
         // Event time advances quickly, so start as far in the past as the input limits allow.
@@ -43,7 +40,7 @@ impl Devices {
         let first_ms = since_ms.max(time_min_ms.saturating_add(DAY_MS));
         let names = (0..count).map(|number| (shape.device(&format!("hotspare-drill-{drill}-{number}")), first_ms));
         Ok(Self {
-            all: names.collect(),
+            devices: names.collect(),
             shape,
             semantics: Arc::clone(config.semantics()),
             gap: Duration::from_secs_f64(1.0 / (RATE * f64::from(partitions.max(1)))),
@@ -52,10 +49,10 @@ impl Devices {
     }
 }
 
-impl Source for Devices {
+impl Source for Probe {
     fn next(&mut self, record: &mut Record) -> bool {
-        let count = self.all.len().max(1);
-        let Some((device, time_ms)) = self.all.get_mut(self.sent as usize % count) else { return false };
+        let count = self.devices.len().max(1);
+        let Some((device, time_ms)) = self.devices.get_mut(self.sent as usize % count) else { return false };
         record.due = self.gap * self.sent;
         record.device.clone_from(device);
         record.value.clear();
@@ -69,41 +66,6 @@ impl Source for Devices {
         *time_ms = end_ms.saturating_add(1);
         self.sent += 1;
         true
-    }
-}
-
-pub(super) struct Probe {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Probe {
-    pub(super) fn start(config: &Config, drill: &str, partitions: u32) -> Result<Self, DrillError> {
-        let mut devices = Devices::new(config, drill, partitions)?;
-        let stop = Arc::new(AtomicBool::new(false));
-        let options = FeedOptions {
-            kafka: config.kafka.clone(),
-            topic: config.input.topic.clone(),
-            stop: Arc::clone(&stop),
-            ..FeedOptions::default()
-        };
-        let send = move || {
-            if let Err(error) = feed(&mut devices, &options) {
-                tracing::error!(%error, "the drill's own readings are not sent");
-            }
-        };
-        let thread = std::thread::Builder::new().name("drill-probe".to_owned()).spawn(send);
-        let thread = thread.map_err(|error| DrillError::Probe(error.to_string()))?;
-        Ok(Self { stop, thread: Some(thread) })
-    }
-}
-
-impl Drop for Probe {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
     }
 }
 
@@ -131,7 +93,7 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             let config = hotspare_config::load(Some(file.path()), std::iter::empty(), &[]);
             let config = config.unwrap_or_else(|errors| panic!("{window}: {errors}"));
-            let mut devices = Devices::new(&config, "op-7", 1).unwrap();
+            let mut devices = Probe::new(&config, "op-7", 1).unwrap();
             let mut store = Store::new(Arc::clone(config.semantics()), PartitionId(0));
             let (mut record, count, rounds) = (Record::default(), i64::from(DEVICES_PER_PARTITION), 30);
             for offset in 0..count * rounds {

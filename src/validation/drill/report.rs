@@ -1,7 +1,6 @@
 //! The drill report and the rules for its verdict.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -10,7 +9,6 @@ use hotspare_cluster::{HistoryEvent, Verdict};
 use hotspare_types::{OperationId, PartitionId, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::page::escaped;
 use super::{Measure, Scenario};
 use crate::outage::Summary;
 use crate::verify;
@@ -95,7 +93,8 @@ pub struct Report {
     pub command: String,
 }
 
-pub(super) fn ms(time: Duration) -> f64 {
+/// Converts to milliseconds with one decimal place.
+pub(crate) fn ms(time: Duration) -> f64 {
     (time.as_secs_f64() * 10_000.0).round() / 10.0
 }
 
@@ -119,8 +118,8 @@ impl ScenarioReport {
             (Some(Summary { count, median, p99, max, .. }), Some(objective_ms)) => {
                 let over = times.iter().filter(|time| **time > objective_ms).count();
                 // With at least 100 samples, the objective applies to p99 instead of the maximum.
-                let is_kept = p99.unwrap_or(*max) <= objective_ms;
-                let verdict = if is_kept { Verdict::Pass } else { Verdict::Fail };
+                let is_met = p99.unwrap_or(*max) <= objective_ms;
+                let verdict = if is_met { Verdict::Pass } else { Verdict::Fail };
                 let within = count - over;
                 (
                     verdict,
@@ -136,7 +135,7 @@ impl ScenarioReport {
 
 impl Report {
     /// Sets the overall verdict. An abort or a verification failure downgrades every scenario.
-    pub(super) fn judge(&mut self, broken: bool) {
+    pub(super) fn judge(&mut self, has_failed: bool) {
         let data = match &self.verify {
             Some(report) if !report.is_clean() => {
                 let verify::Report { lost, duplicated, wrong, .. } = report;
@@ -146,20 +145,23 @@ impl Report {
             Some(report) => Some((Verdict::Unknown, format!("{} input records were not read yet", report.unread))),
             None => Some((Verdict::Unknown, "the outputs were not compared".to_owned())),
         };
-        let early = self.ended_early.clone().map(|why| (if broken { Verdict::Fail } else { Verdict::Unknown }, why));
-        let of_all = [early, data].into_iter().flatten().min_by_key(|(verdict, _)| rank(*verdict));
-        if let Some((verdict, _)) = of_all {
+        let early =
+            self.ended_early.clone().map(|why| (if has_failed { Verdict::Fail } else { Verdict::Unknown }, why));
+        let overall = [early, data].into_iter().flatten().min_by_key(|(verdict, _)| rank(*verdict));
+        if let Some((verdict, _)) = overall {
             for scenario in self.scenarios.iter_mut().filter(|scenario| rank(verdict) < rank(scenario.verdict)) {
                 scenario.verdict = verdict;
             }
         }
-        let of_times =
-            self.scenarios.iter().map(|one| (one.verdict, format!("{}: {}", one.scenario.name(), one.detail)));
-        let worst = of_all.into_iter().chain(of_times).min_by_key(|(verdict, _)| rank(*verdict));
+        let by_scenario = self
+            .scenarios
+            .iter()
+            .map(|result| (result.verdict, format!("{}: {}", result.scenario.name(), result.detail)));
+        let worst = overall.into_iter().chain(by_scenario).min_by_key(|(verdict, _)| rank(*verdict));
         (self.verdict, self.detail) = worst.unwrap_or((Verdict::Unknown, "nothing was done".to_owned()));
         if self.verdict == Verdict::Pass {
             let all: Vec<String> =
-                self.scenarios.iter().map(|one| format!("{}: {}", one.scenario.name(), one.detail)).collect();
+                self.scenarios.iter().map(|result| format!("{}: {}", result.scenario.name(), result.detail)).collect();
             self.detail = format!("nothing lost, duplicated or wrong. {}", all.join(". "));
         }
     }
@@ -172,51 +174,25 @@ impl Report {
             "SCENARIO", "N", "MIN MS", "MEDIAN", "P95", "MAX", "PROMISED"
         )?;
         let shown = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.0}"));
-        for one in &self.scenarios {
-            let of = |figure: fn(&Summary) -> Option<f64>| shown(one.times.as_ref().and_then(figure));
+        for result in &self.scenarios {
+            let of = |figure: fn(&Summary) -> Option<f64>| shown(result.times.as_ref().and_then(figure));
             writeln!(
                 out,
                 "{:<15} {:>4} {:>9} {:>9} {:>9} {:>9} {:>9}  {}",
-                one.scenario.name(),
-                one.samples.len(),
+                result.scenario.name(),
+                result.samples.len(),
                 of(|times| Some(times.min)),
                 of(|times| Some(times.median)),
                 of(|times| times.p95),
                 of(|times| Some(times.max)),
-                shown(one.objective_ms),
-                one.verdict.name()
+                shown(result.objective_ms),
+                result.verdict.name()
             )?;
         }
         if let Some(verify::Report { lost, duplicated, wrong, .. }) = &self.verify {
             writeln!(out, "outputs: {lost} lost, {duplicated} duplicated, {wrong} wrong")?;
         }
         writeln!(out, "verdict: {}: {}", self.verdict.name(), self.detail)
-    }
-
-    /// Renders JUnit XML with one test case for each scenario.
-    #[must_use]
-    pub fn junit(&self) -> String {
-        let count = |wanted| self.scenarios.iter().filter(|one| one.verdict == wanted).count();
-        let mut xml = format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"hotspare drill {}\" tests=\"{}\" failures=\"{}\" \
-             errors=\"{}\" timestamp=\"{}\">\n",
-            escaped(&self.cluster),
-            self.scenarios.len(),
-            count(Verdict::Fail),
-            count(Verdict::Unknown),
-            self.before.at
-        );
-        for one in &self.scenarios {
-            let (name, text) = (one.scenario.name(), escaped(&format!("{}. {}", one.detail, self.detail)));
-            let result = match one.verdict {
-                Verdict::Pass => String::new(),
-                Verdict::Fail => format!("<failure message=\"{text}\"/>"),
-                Verdict::Unknown => format!("<error message=\"{text}\"/>"),
-            };
-            let seconds: f64 = one.samples.iter().filter_map(|sample| sample.whole_ms).sum::<f64>() / 1000.0;
-            writeln!(xml, "  <testcase name=\"{name}\" time=\"{seconds:.1}\">{result}</testcase>").ok();
-        }
-        xml + "</testsuite>\n"
     }
 }
 
@@ -338,7 +314,7 @@ pub(super) mod tests {
         assert!(!pass.junit().contains("message"));
         let fail = report(1);
         assert_eq!((fail.verdict, fail.detail.as_str()), (Verdict::Fail, "1 outputs lost, 0 duplicated, 0 wrong"));
-        assert!(fail.scenarios.iter().all(|one| one.verdict == Verdict::Fail));
+        assert!(fail.scenarios.iter().all(|result| result.verdict == Verdict::Fail));
         assert_eq!(fail.junit().matches("<failure").count(), 2);
         let mut early = report(0);
         early.ended_early = Some("interrupted".into());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_config::KafkaSection;
+use hotspare_config::{Config, KafkaSection};
 use hotspare_kafka::{Admin, LogError, NewTopic};
 use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
@@ -20,6 +20,7 @@ use serde::Serialize;
 
 use super::{Kind, Record, Source};
 use crate::librdkafka::{Context, client_config};
+use crate::worker::Worker;
 
 /// The sleep between send rounds. It lets batches form and keeps CPU use low.
 const TICK: Duration = Duration::from_millis(2);
@@ -86,14 +87,14 @@ pub enum FeedError {
 /// Sends each record of `source` when it is due, then waits for the acknowledgements. Failed deliveries are counted in
 /// the report and are not an error.
 pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<FeedReport, FeedError> {
-    let mut fed = FeedReport { created_topic: create_topic(options)?, ..FeedReport::default() };
+    let mut report = FeedReport { created_topic: create_topic(options)?, ..FeedReport::default() };
     let producer = connect(options)?;
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut record = Record::default();
     let mut has_more = source.next(&mut record);
-    let is_over = |begin: Instant| options.duration.is_some_and(|duration| begin.elapsed() >= duration);
-    let behind = |due: Duration| begin.elapsed().checked_sub(due);
-    while has_more && !options.stop.load(Ordering::Relaxed) && !is_over(begin) {
+    let is_over = |start: Instant| options.duration.is_some_and(|duration| start.elapsed() >= duration);
+    let behind = |due: Duration| start.elapsed().checked_sub(due);
+    while has_more && !options.stop.load(Ordering::Relaxed) && !is_over(start) {
         let now_ms = wall_clock_ms();
         let mut burst = 0;
         while has_more && burst < BURST {
@@ -102,10 +103,10 @@ pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<FeedReport
                 has_more = false;
                 break;
             }
-            fed.behind_ms_max = fed.behind_ms_max.max(u64::try_from(late.as_millis()).unwrap_or(u64::MAX));
+            report.behind_ms_max = report.behind_ms_max.max(u64::try_from(late.as_millis()).unwrap_or(u64::MAX));
             send(&producer, options, &record, now_ms)?;
             options.counts.sent.fetch_add(1, Ordering::Relaxed);
-            *fed.kinds.entry(record.kind.name()).or_default() += 1;
+            *report.kinds.entry(record.kind.name()).or_default() += 1;
             has_more = source.next(&mut record);
             burst += 1;
         }
@@ -114,26 +115,38 @@ pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<FeedReport
             std::thread::sleep(TICK);
         }
     }
-    fed.elapsed_s = begin.elapsed().as_secs_f64();
+    report.elapsed_s = start.elapsed().as_secs_f64();
     // Records that are still unacknowledged after the timeout count as failed.
     let _ = producer.flush(FLUSH_TIMEOUT);
-    finish(&producer, options, fed)
+    finish(&producer, options, report)
 }
 
-fn finish(producer: &Producer, options: &FeedOptions, mut fed: FeedReport) -> Result<FeedReport, FeedError> {
+/// Feeds a cluster's input topic in the background.
+pub(crate) fn spawn_feed(
+    mut source: impl Source + 'static,
+    config: &Config,
+) -> io::Result<Worker<Result<FeedReport, FeedError>>> {
+    let (kafka, topic) = (config.kafka.clone(), config.input.topic.clone());
+    Worker::spawn("feed", move |stop| {
+        let result = feed(&mut source, &FeedOptions { kafka, topic, stop, ..FeedOptions::default() });
+        result.inspect_err(|error| tracing::error!(%error, "cannot send generated readings"))
+    })
+}
+
+fn finish(producer: &Producer, options: &FeedOptions, mut report: FeedReport) -> Result<FeedReport, FeedError> {
     let counts = &options.counts;
-    fed.sent = counts.sent.load(Ordering::Relaxed);
-    fed.acknowledged = counts.acknowledged.load(Ordering::Relaxed);
-    fed.failed = fed.sent.saturating_sub(fed.acknowledged);
-    let mut notes = producer.context().state.notes.lock();
-    fed.error = notes.error.take();
-    if let (Some(ledger), Some(path)) = (notes.ledger.as_mut(), &options.ledger) {
+    report.sent = counts.sent.load(Ordering::Relaxed);
+    report.acknowledged = counts.acknowledged.load(Ordering::Relaxed);
+    report.failed = report.sent.saturating_sub(report.acknowledged);
+    let mut log = producer.context().state.log.lock();
+    report.error = log.error.take();
+    if let (Some(ledger), Some(path)) = (log.ledger.as_mut(), &options.ledger) {
         ledger.flush().map_err(|source| FeedError::Ledger { path: path.clone(), source })?;
     }
-    if let (Some(source), Some(path)) = (notes.ledger_error.take(), &options.ledger) {
+    if let (Some(source), Some(path)) = (log.ledger_error.take(), &options.ledger) {
         return Err(FeedError::Ledger { path: path.clone(), source });
     }
-    Ok(fed)
+    Ok(report)
 }
 
 fn connect(options: &FeedOptions) -> Result<Producer, FeedError> {
@@ -228,7 +241,7 @@ struct DeliveryLog {
 
 struct Deliveries {
     counts: Arc<Counts>,
-    notes: Mutex<DeliveryLog>,
+    log: Mutex<DeliveryLog>,
 }
 
 impl Deliveries {
@@ -236,36 +249,36 @@ impl Deliveries {
         let create =
             |path: &Path| File::create(path).map_err(|source| FeedError::Ledger { path: path.to_owned(), source });
         let ledger = options.ledger.as_deref().map(create).transpose()?.map(BufWriter::new);
-        let notes = Mutex::new(DeliveryLog { ledger, ..DeliveryLog::default() });
-        Ok(Self { counts: Arc::clone(&options.counts), notes })
+        let log = Mutex::new(DeliveryLog { ledger, ..DeliveryLog::default() });
+        Ok(Self { counts: Arc::clone(&options.counts), log })
     }
 }
 
 impl ProducerContext for Context<Deliveries> {
     type DeliveryOpaque = Box<PendingDelivery>;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, note: Self::DeliveryOpaque) {
-        let Deliveries { counts, notes } = &self.state;
+    fn delivery(&self, result: &DeliveryResult<'_>, pending: Self::DeliveryOpaque) {
+        let Deliveries { counts, log } = &self.state;
         let message = match result {
             Ok(message) => message,
             Err((error, _)) => {
                 counts.failed.fetch_add(1, Ordering::Relaxed);
-                let mut notes = notes.lock();
-                notes.error.get_or_insert_with(|| error.to_string());
+                let mut log = log.lock();
+                log.error.get_or_insert_with(|| error.to_string());
                 return;
             }
         };
         counts.acknowledged.fetch_add(1, Ordering::Relaxed);
-        let Some(line) = &note.line else { return };
-        let mut notes = notes.lock();
-        let DeliveryLog { ledger: Some(ledger), ledger_error, .. } = &mut *notes else { return };
+        let Some(line) = &pending.line else { return };
+        let mut log = log.lock();
+        let DeliveryLog { ledger: Some(ledger), ledger_error, .. } = &mut *log else { return };
         let line = LedgerLine {
             partition: message.partition(),
             offset: message.offset(),
             timestamp: line.timestamp,
             key: &line.key,
             value: &line.value,
-            kind: note.kind.name(),
+            kind: pending.kind.name(),
         };
         let written = serde_json::to_writer(&mut *ledger, &line).map_err(io::Error::from);
         if let Err(error) = written.and_then(|()| ledger.write_all(b"\n")) {

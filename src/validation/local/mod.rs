@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, io};
 
 use hotspare_system::wall_clock_ms;
-pub use node::{DIE_WITH_PARENT, LocalNode, tail_of};
+pub use node::{LocalNode, tail_of};
 pub use port::Port;
 pub use prometheus::start_prometheus;
 use tempfile::TempDir;

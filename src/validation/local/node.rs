@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// With this environment variable, a node asks the kernel to kill it when the thread that started it exits.
-pub const DIE_WITH_PARENT: &str = "HOTSPARE_DIE_WITH_PARENT";
+const DIE_WITH_PARENT: &str = "HOTSPARE_DIE_WITH_PARENT";
 
 /// Starts a watchdog and executes the program. The watchdog kills the program if stdin closes before the line `leave` arrives.
 const WATCHDOG: &str = r#"exec 3<&0

@@ -2,8 +2,8 @@
 
 mod reader;
 mod summary;
-mod watch;
+mod tracker;
 
 pub use reader::OutputReader;
 pub use summary::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, Summary, percentile};
-pub use watch::OutageTracker;
+pub use tracker::OutageTracker;

@@ -1,25 +1,23 @@
 //! Consumes the output topic with `read_committed` and records arrival times.
 
-use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::{Event, KafkaLog, LogError, Topic, Topics as _};
-use hotspare_system::sync::Mutex;
+use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::PartitionId;
 
 use super::OutageTracker;
+use crate::worker::Worker;
 
 const POLL: Duration = Duration::from_millis(5);
 
 /// Reads all output partitions on a background thread until dropped.
 pub struct OutputReader {
-    watch: Arc<Mutex<OutageTracker>>,
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    tracker: Arc<Mutex<OutageTracker>>,
+    _worker: Worker,
     pub partitions: u32,
 }
 
@@ -33,34 +31,22 @@ impl OutputReader {
             let (_, end) = log.bounds(Topic::Output, partition)?;
             reader.assign(partition, end)?;
         }
-        let (watch, stop) = (Arc::new(Mutex::new(OutageTracker::default())), Arc::new(AtomicBool::new(false)));
-        let (shared, stopped) = (Arc::clone(&watch), Arc::clone(&stop));
-        let read = move || {
-            while !stopped.load(Ordering::Relaxed) {
+        let tracker = Arc::new(Mutex::new(OutageTracker::default()));
+        let shared = Arc::clone(&tracker);
+        let worker = Worker::spawn("outages", move |stop| {
+            while !stop.load(Ordering::Relaxed) {
                 reader.poll(POLL, &mut |event| {
                     if let Event::Record(partition, record) = event {
-                        let mut watch = shared.lock();
-                        watch.record(partition, Instant::now(), record.producer);
+                        shared.lock().record(partition, Instant::now(), record.producer);
                     }
                 });
             }
-        };
-        let thread = std::thread::Builder::new().name("outages".to_owned()).spawn(read);
-        let thread = thread.map_err(|error: io::Error| LogError::Configuration(error.to_string()))?;
-        Ok(Self { watch, stop, thread: Some(thread), partitions })
+        });
+        Ok(Self { tracker, _worker: worker.map_err(|error| LogError::Configuration(error.to_string()))?, partitions })
     }
 
-    /// Locks the arrival records and passes them to the closure.
-    pub fn watch<T>(&self, look: impl FnOnce(&mut OutageTracker) -> T) -> T {
-        look(&mut self.watch.lock())
-    }
-}
-
-impl Drop for OutputReader {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+    /// Release the guard quickly, because it delays the recording of arrivals.
+    pub fn tracker(&self) -> MutexGuard<'_, OutageTracker> {
+        self.tracker.lock()
     }
 }

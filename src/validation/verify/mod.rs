@@ -77,7 +77,7 @@ pub struct Options {
     pub stop: Arc<AtomicBool>,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
     /// `pass`, `fail`, or `unread` if the results so far are correct but some input is not consumed yet.
     pub verdict: &'static str,
@@ -114,6 +114,15 @@ impl Report {
             examples: all.examples,
             partitions,
         }
+    }
+
+    pub(crate) fn counts(&self) -> String {
+        format!("{} lost, {} duplicated, {} wrong", self.lost, self.duplicated, self.wrong)
+    }
+
+    /// The number of input offsets after the last verified commit, summed over all partitions.
+    pub fn unverified(&self) -> i64 {
+        self.partitions.iter().map(|part| (part.input_end.0 - part.next_input_offset.0).max(0)).sum()
     }
 
     /// Whether nothing is lost, duplicated or wrong.

@@ -29,20 +29,20 @@ struct Arrivals {
 
 impl OutageTracker {
     pub fn record(&mut self, partition: PartitionId, now: Instant, writer: Producer) {
-        let seen = self.partitions.entry(partition).or_default();
-        seen.outputs += 1;
-        seen.silence = seen.silence.max(seen.silent_for(now));
-        (seen.last, seen.writer) = (Some(now), writer);
-        if self.begin.is_some() && seen.successor.is_none() && writer != seen.writer_before {
-            seen.successor = Some(now);
+        let arrivals = self.partitions.entry(partition).or_default();
+        arrivals.outputs += 1;
+        arrivals.silence = arrivals.silence.max(arrivals.silent_for(now));
+        (arrivals.last, arrivals.writer) = (Some(now), writer);
+        if self.begin.is_some() && arrivals.successor.is_none() && writer != arrivals.writer_before {
+            arrivals.successor = Some(now);
         }
     }
 
     /// Starts a new measurement of outages and gaps.
     pub fn begin(&mut self, at: Instant) {
         self.begin = Some(at);
-        for seen in self.partitions.values_mut() {
-            (seen.silence, seen.successor, seen.writer_before) = (Duration::ZERO, None, seen.writer);
+        for arrivals in self.partitions.values_mut() {
+            (arrivals.silence, arrivals.successor, arrivals.writer_before) = (Duration::ZERO, None, arrivals.writer);
         }
     }
 
@@ -55,14 +55,14 @@ impl OutageTracker {
     /// The longest output gap of each partition in the current measurement.
     #[must_use]
     pub fn silences(&self, now: Instant) -> BTreeMap<PartitionId, Duration> {
-        let silence = |seen: &Arrivals| seen.silence.max(seen.silent_for(now));
-        self.partitions.iter().map(|(partition, seen)| (*partition, silence(seen))).collect()
+        let silence = |arrivals: &Arrivals| arrivals.silence.max(arrivals.silent_for(now));
+        self.partitions.iter().map(|(partition, arrivals)| (*partition, silence(arrivals))).collect()
     }
 
     /// The total number of outputs received from a partition.
     #[must_use]
     pub fn outputs(&self, partition: PartitionId) -> u64 {
-        self.partitions.get(&partition).map_or(0, |seen| seen.outputs)
+        self.partitions.get(&partition).map_or(0, |arrivals| arrivals.outputs)
     }
 }
 
@@ -85,21 +85,21 @@ mod tests {
 
     #[test]
     fn an_outage_ends_with_the_first_output_of_another_writer() {
-        let (mut watch, begin) = (OutageTracker::default(), Instant::now());
+        let (mut tracker, begin) = (OutageTracker::default(), Instant::now());
         let (old, new) = (Producer { id: 7, epoch: 3 }, Producer { id: 7, epoch: 4 });
-        watch.record(P, begin, old);
-        watch.record(Q, begin, old);
-        watch.begin(begin + ms(10));
+        tracker.record(P, begin, old);
+        tracker.record(Q, begin, old);
+        tracker.begin(begin + ms(10));
         // The old active wrote this output before it died.
-        watch.record(P, begin + ms(12), old);
-        assert_eq!(watch.outage(P), None);
-        watch.record(P, begin + ms(72), new);
-        watch.record(P, begin + ms(90), new);
-        assert_eq!((watch.outage(P), watch.outage(Q)), (Some(ms(62)), None));
-        assert_eq!(watch.silences(begin + ms(100)), BTreeMap::from([(P, ms(60)), (Q, ms(100))]));
-        assert_eq!(watch.outputs(P), 4);
-        watch.begin(begin + ms(200));
-        watch.record(P, begin + ms(201), new);
-        assert_eq!(watch.outage(P), None, "nobody else has it now");
+        tracker.record(P, begin + ms(12), old);
+        assert_eq!(tracker.outage(P), None);
+        tracker.record(P, begin + ms(72), new);
+        tracker.record(P, begin + ms(90), new);
+        assert_eq!((tracker.outage(P), tracker.outage(Q)), (Some(ms(62)), None));
+        assert_eq!(tracker.silences(begin + ms(100)), BTreeMap::from([(P, ms(60)), (Q, ms(100))]));
+        assert_eq!(tracker.outputs(P), 4);
+        tracker.begin(begin + ms(200));
+        tracker.record(P, begin + ms(201), new);
+        assert_eq!(tracker.outage(P), None, "nobody else has it now");
     }
 }

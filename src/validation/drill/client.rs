@@ -1,0 +1,81 @@
+//! An API client that skips dead and frozen nodes.
+
+use std::time::Duration;
+
+use hotspare_api::client::{Client, ClientArgs, ClientError};
+use hotspare_api::document::StatusDoc;
+use hotspare_api::operations::{Accepted, Request};
+use hotspare_types::OperationId;
+use hotspare_types::units::Timespan;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// An operation may have to wait for the election of a Raft leader.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One client for each node. The node that responded last is tried first.
+pub(crate) struct ClusterClient {
+    clients: Vec<Client>,
+    first: usize,
+}
+
+impl ClusterClient {
+    pub(crate) fn new(args: &ClientArgs) -> Self {
+        Self::with_timeout(args, READ_TIMEOUT)
+    }
+
+    pub(super) fn for_operations(args: &ClientArgs) -> Self {
+        Self::with_timeout(args, OPERATION_TIMEOUT)
+    }
+
+    fn with_timeout(args: &ClientArgs, timeout: Duration) -> Self {
+        let timeout = Timespan::from_ms(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
+        let client =
+            |server: &String| Client::new(&ClientArgs { servers: vec![server.clone()], timeout, ..args.clone() });
+        Self { clients: args.servers.iter().map(client).collect(), first: 0 }
+    }
+
+    pub(super) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ClientError> {
+        self.try_each(|client| client.get(path)?.document())
+    }
+
+    pub(crate) fn status(&mut self) -> Result<StatusDoc, ClientError> {
+        self.get("/v1/status")
+    }
+
+    pub(super) fn submit<R: Request>(&mut self, request: &R, reason: &str) -> Result<OperationId, ClientError> {
+        Ok(self.post::<Accepted>(R::PATH, &request.body(reason, false), &new_request_id())?.operation)
+    }
+
+    /// `id` is the idempotency key, so a retry on another node does not repeat the operation.
+    pub(super) fn post<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &impl Serialize,
+        id: &str,
+    ) -> Result<T, ClientError> {
+        let body = serde_json::to_string(body).unwrap_or_default();
+        self.try_each(|client| client.post(path, &body, id)?.document())
+    }
+
+    fn try_each<T>(&mut self, request: impl Fn(&Client) -> Result<T, ClientError>) -> Result<T, ClientError> {
+        let (count, mut failures) = (self.clients.len(), Vec::new());
+        for index in (0..count).map(|turn| (self.first + turn) % count) {
+            let Some(client) = self.clients.get(index) else { continue };
+            match request(client) {
+                Err(ClientError::Unreachable(reasons)) => failures.extend(reasons),
+                Err(error @ ClientError::Refused { status: 500.., .. }) => failures.push(error.to_string()),
+                response => {
+                    self.first = index;
+                    return response;
+                }
+            }
+        }
+        Err(ClientError::Unreachable(failures))
+    }
+}
+
+pub(super) fn new_request_id() -> String {
+    uuid::Uuid::new_v4().to_string()
+}

@@ -1,0 +1,243 @@
+//! The steps of every drill: wait for a healthy cluster, apply a fault, measure the output and wait for recovery.
+//!
+//! `hotspare drill` runs them on a remote cluster, and `hotspare demo` on its own child processes.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use hotspare_api::document::{PartitionDoc, StatusDoc};
+use hotspare_cluster::HistoryEvent;
+use hotspare_system::wall_clock_ms;
+use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
+use serde::Deserialize;
+
+use super::DrillError;
+use super::client::ClusterClient;
+use super::report::{Sample, ms};
+use crate::outage::OutputReader;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The outage or longest output gap of each partition, in milliseconds.
+pub(crate) type Times = BTreeMap<PartitionId, f64>;
+
+/// The cluster under test.
+pub(crate) trait Target {
+    /// How long the cluster must stay healthy to count as recovered.
+    const STABLE_FOR: Duration;
+
+    /// Runs at every step of every wait. An error aborts the drill.
+    fn tick(&mut self, status: &StatusDoc) -> Result<(), DrillError>;
+
+    fn recovery_timeout(&self) -> Duration;
+
+    /// Describes what the cluster still lacks, or returns `None` if it is healthy. Fails if further waiting is pointless.
+    fn missing(&mut self, status: &StatusDoc, waited: Duration) -> Result<Option<String>, DrillError>;
+
+    /// Checks a status during a failover against the status before the fault. An error aborts the drill.
+    fn check_failover(&self, _before: &StatusDoc, _now: &StatusDoc) -> Result<(), DrillError> {
+        Ok(())
+    }
+}
+
+/// The node that receives a fault.
+pub(crate) struct Victim {
+    pub(crate) slot: Slot,
+    /// The partitions that were active on the node before the fault, with their epochs.
+    pub(crate) epochs: BTreeMap<PartitionId, Epoch>,
+}
+
+impl Victim {
+    pub(crate) fn new(status: &StatusDoc, slot: Slot) -> Self {
+        let actives =
+            status.partitions.iter().filter(|part| part.active.as_ref().is_some_and(|node| node.slot == slot));
+        Self { epochs: actives.map(|part| (part.partition, part.epoch)).collect(), slot }
+    }
+
+    /// Returns a partition of the victim that no successor has taken over yet.
+    pub(crate) fn orphaned_partition(&self, status: &StatusDoc) -> Option<PartitionId> {
+        let orphan = self.epochs.iter().find(|(partition, epoch)| !is_active_after(status, **partition, **epoch));
+        orphan.map(|(partition, _)| *partition)
+    }
+}
+
+pub(super) fn partition_of(status: &StatusDoc, partition: PartitionId) -> Option<&PartitionDoc> {
+    status.partitions.iter().find(|part| part.partition == partition)
+}
+
+/// Whether the partition has a confirmed active with a higher epoch than `epoch`.
+pub(super) fn is_active_after(status: &StatusDoc, partition: PartitionId, epoch: Epoch) -> bool {
+    partition_of(status, partition).is_some_and(|part| part.confirmed && part.epoch > epoch)
+}
+
+/// Polls `is_done` until it returns true, `timeout` expires or `stop` is set. Returns false on timeout.
+pub(crate) fn poll(
+    stop: &AtomicBool,
+    timeout: Duration,
+    mut is_done: impl FnMut() -> Result<bool, DrillError>,
+) -> Result<bool, DrillError> {
+    let start = Instant::now();
+    while !stop.load(Ordering::Relaxed) {
+        let is_done = is_done()?;
+        if is_done || start.elapsed() >= timeout {
+            return Ok(is_done);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Err(DrillError::Interrupted)
+}
+
+pub(crate) struct Drill<'a, T> {
+    pub(crate) target: &'a mut T,
+    pub(crate) reader: OutputReader,
+    /// The newest status that any node returned.
+    pub(crate) status: StatusDoc,
+    pub(super) client: ClusterClient,
+    refreshed_at: Instant,
+    stop: &'a AtomicBool,
+}
+
+impl<'a, T: Target> Drill<'a, T> {
+    pub(crate) fn new(
+        target: &'a mut T,
+        client: ClusterClient,
+        reader: OutputReader,
+        status: StatusDoc,
+        stop: &'a AtomicBool,
+    ) -> Self {
+        Self { target, reader, status, client, refreshed_at: Instant::now(), stop }
+    }
+
+    /// Like [`poll`], but also ticks the target.
+    pub(crate) fn wait(
+        &mut self,
+        timeout: Duration,
+        mut is_done: impl FnMut(&mut Self) -> Result<bool, DrillError>,
+    ) -> Result<bool, DrillError> {
+        poll(self.stop, timeout, || {
+            self.target.tick(&self.status)?;
+            is_done(self)
+        })
+    }
+
+    /// Waits for a new status that satisfies `condition`. Returns false on timeout.
+    pub(crate) fn wait_for_status(
+        &mut self,
+        timeout: Duration,
+        condition: impl Fn(&StatusDoc) -> bool,
+    ) -> Result<bool, DrillError> {
+        self.wait(timeout, |drill| Ok(drill.refresh() && condition(&drill.status)))
+    }
+
+    /// Lets time pass while the status stays current.
+    pub(crate) fn pause(&mut self, duration: Duration) -> Result<(), DrillError> {
+        self.wait_for_status(duration, |_| false).map(drop)
+    }
+
+    /// Fetches the status unless the last request was too recent. Returns whether a new status arrived.
+    pub(crate) fn refresh(&mut self) -> bool {
+        if self.refreshed_at.elapsed() < STATUS_INTERVAL {
+            return false;
+        }
+        let response = self.client.status();
+        self.refreshed_at = Instant::now();
+        response.map(|status| self.status = status).is_ok()
+    }
+
+    /// Waits for a new output from one partition or from all. On timeout, returns a partition that stayed silent.
+    pub(crate) fn wait_for_outputs(
+        &mut self,
+        only: Option<PartitionId>,
+        timeout: Duration,
+    ) -> Result<Option<PartitionId>, DrillError> {
+        let partitions = (0..self.reader.partitions).map(PartitionId).filter(|id| only.is_none_or(|only| only == *id));
+        let mut silent: Vec<_> = partitions.map(|id| (id, self.reader.tracker().outputs(id))).collect();
+        self.wait(timeout, |drill| {
+            silent.retain(|(id, count)| drill.reader.tracker().outputs(*id) == *count);
+            Ok(silent.is_empty())
+        })?;
+        Ok(silent.first().map(|(id, _)| *id))
+    }
+
+    /// Waits until the cluster has been healthy for [`Target::STABLE_FOR`].
+    pub(crate) fn wait_recovered(&mut self) -> Result<(), DrillError> {
+        let (start, mut healthy_since) = (Instant::now(), None);
+        let is_recovered = self.wait(self.target.recovery_timeout(), |drill| {
+            if !drill.refresh() {
+                return Ok(false);
+            }
+            let is_healthy = drill.target.missing(&drill.status, start.elapsed())?.is_none();
+            healthy_since = is_healthy.then(|| healthy_since.unwrap_or_else(Instant::now));
+            Ok(healthy_since.is_some_and(|since| since.elapsed() >= T::STABLE_FOR))
+        })?;
+        if is_recovered {
+            return Ok(());
+        }
+        let missing =
+            self.target.missing(&self.status, start.elapsed())?.unwrap_or_else(|| "no node responds".to_owned());
+        Err(DrillError::Inconclusive(format!(
+            "the cluster did not recover within {} s: {missing}",
+            start.elapsed().as_secs()
+        )))
+    }
+
+    /// Runs `fault` and waits for recovery. The inner result is that of the recovery, so a sample survives a failed recovery.
+    pub(crate) fn sample(
+        &mut self,
+        victim: &Victim,
+        fault: impl FnOnce(&mut Self) -> Result<Times, DrillError>,
+    ) -> Result<(Sample, Result<(), DrillError>), DrillError> {
+        let last_seq = self.newest_events(1)?.first().map_or(0, |event| event.seq);
+        let (at, start) = (WallTime(wall_clock_ms()), Instant::now());
+        let times_ms = fault(self)?;
+        let recovery = self.wait_recovered();
+        let is_complete = victim.epochs.keys().all(|partition| times_ms.contains_key(partition));
+        let sample = Sample {
+            slot: victim.slot.0.clone(),
+            detail: String::new(),
+            at,
+            time_ms: times_ms.values().copied().max_by(f64::total_cmp).filter(|_| is_complete),
+            times_ms,
+            whole_ms: recovery.is_ok().then(|| ms(start.elapsed().saturating_sub(T::STABLE_FOR))),
+            events: self.newest_events(1000)?.into_iter().filter(|event| event.seq > last_seq).collect(),
+        };
+        Ok((sample, recovery))
+    }
+
+    fn newest_events(&mut self, limit: u32) -> Result<Vec<HistoryEvent>, DrillError> {
+        #[derive(Deserialize)]
+        struct History {
+            events: Vec<HistoryEvent>,
+        }
+        Ok(self.client.get::<History>(&format!("/v1/history?limit={limit}"))?.events)
+    }
+
+    /// Measures the time from the start of the tracker to each successor's first output.
+    ///
+    /// After `timeout`, a partition without a successor fails the drill. A partition whose successor published nothing is omitted.
+    pub(crate) fn measure_outages(&mut self, victim: &Victim, timeout: Duration) -> Result<Times, DrillError> {
+        let (start, before, mut times) = (Instant::now(), self.status.clone(), Times::new());
+        let is_done = self.wait(timeout + STATUS_INTERVAL * 5, |drill| {
+            let outage = |id: &PartitionId| Some((*id, ms(drill.reader.tracker().outage(*id)?)));
+            times = victim.epochs.keys().filter_map(outage).collect();
+            if times.len() == victim.epochs.len() {
+                return Ok(true);
+            }
+            if !drill.refresh() {
+                return Ok(false);
+            }
+            drill.target.check_failover(&before, &drill.status)?;
+            match (start.elapsed() >= timeout, victim.orphaned_partition(&drill.status)) {
+                (true, Some(partition)) => Err(DrillError::Failed(format!(
+                    "partition {partition} has no active {} s after the fault on {}",
+                    timeout.as_secs(),
+                    victim.slot
+                ))),
+                (is_late, _) => Ok(is_late),
+            }
+        })?;
+        is_done.then_some(times).ok_or_else(|| DrillError::Inconclusive("no node responds".to_owned()))
+    }
+}
