@@ -2,6 +2,9 @@
 
 mod retained;
 
+use hotspare_types::state_machine::MachineSettings;
+use hotspare_types::state_machine::StateMachine;
+use hotspare_types::changelog::UnreadableRecords;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use hotspare_kafka::CommitResult;
 use hotspare_system::failpoints;
 use hotspare_types::invariants::{Between, Commit};
 use hotspare_types::{Epoch, Offset, PartitionId, invariants};
-use hotspare_windows::changelog::{Origin, Progress, UnreadableRecords};
+use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Applied, Backing, Batch, Store};
@@ -151,7 +154,7 @@ impl Replica {
             is_mid_commit: false,
             is_in_flight: false,
             mismatch: None,
-            unreadable: UnreadableRecords::default(),
+            unreadable: UnreadableRecords::new(Store::describe_key),
             has_skipped: false,
             checks: DigestChecks::default(),
             origin: None,
@@ -324,7 +327,7 @@ impl Replica {
         if own.descends_from(found) || own.supersedes(self.origin.as_ref().map_or("", |origin| &origin.semantics)) {
             return Ok(());
         }
-        let (here, told) = (own.hash(), self.origin.as_ref().and_then(|origin| origin.semantics(found, own)));
+        let (here, told) = (own.hash(), self.origin.as_ref().and_then(|origin| own.decode(&origin.semantics, found)));
         // If compaction removed the commit that changed the settings, records may have been decoded with the wrong
         // settings. The replica must then be rebuilt.
         let next = told.map(Arc::new).filter(|told| is_whole && told.descends_from(here));

@@ -1,5 +1,6 @@
 //! Finds the last commit of a changelog partition by reading only its tail.
 
+use hotspare_types::state_machine::MachineSettings;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,7 +37,7 @@ pub fn effective_settings(
 ) -> Result<(Option<LastCommit>, Arc<Semantics>), LogError> {
     let told = |newest: &LastCommit| {
         let hash = newest.progress.semantics_hash;
-        own.with_hash(hash).or_else(|| newest.origin.as_ref()?.semantics(hash, own).map(Arc::new))
+        own.with_hash(hash).or_else(|| own.decode(&newest.origin.as_ref()?.semantics, hash).map(Arc::new))
     };
     let found = last_commit(log, partition)?;
     let settings = match &found {

@@ -2,6 +2,7 @@
 
 mod retention;
 
+use hotspare_types::state_machine::MachineSettings;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -199,7 +200,7 @@ fn follow(
         return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
     }
     let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
-        let has_settings = replica.origin().is_some_and(|it| it.semantics(other.found, replica.semantics()).is_some());
+        let has_settings = replica.origin().is_some_and(|it| replica.semantics().decode(&it.semantics, other.found).is_some());
         if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
     })?;
     if is_commit && retained.is_none() && replica.is_settled() {

@@ -1,6 +1,10 @@
 //! The types that the data plane and the control plane share. This crate imports no other hotspare crate.
 
+pub mod batch;
 pub mod bytes;
+pub mod changelog;
+pub mod record;
+pub mod state_machine;
 mod ids;
 pub mod invariants;
 mod longest;

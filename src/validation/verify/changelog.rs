@@ -1,10 +1,12 @@
 //! Reads a changelog partition: its state, the commits at which a check can start, and the repairs that it records.
 
+use hotspare_types::state_machine::StateMachine;
+use hotspare_types::changelog::UnreadableRecords;
 use std::sync::Arc;
 
 use hotspare_replica::reseed::MARKER_KEY;
 use hotspare_types::{Epoch, Offset};
-use hotspare_windows::changelog::{Origin, Progress, UnreadableRecords};
+use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Applied, Store};
 
@@ -47,7 +49,7 @@ impl Changelog {
             reseeded_ms: None,
             findings: Findings::default(),
         };
-        let (mut unreadable, mut is_reseeding) = (UnreadableRecords::default(), false);
+        let (mut unreadable, mut is_reseeding) = (UnreadableRecords::new(Store::describe_key), false);
         tail.read(begin, end, |record| {
             let key = record.key.unwrap_or_default();
             if key == MARKER_KEY {

@@ -21,10 +21,7 @@
 mod counters;
 mod entry;
 mod extra;
-mod origin;
 mod progress;
-mod receipts;
-mod unreadable;
 
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
@@ -32,71 +29,27 @@ pub(crate) use entry::{WindowValue, decode_window, last_ms_of, read_window_value
 pub(crate) use extra::{
     SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
 };
-pub use origin::{Headers, Origin};
+pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use progress::Progress;
-pub use receipts::{Receipt, Receipts};
-pub use unreadable::UnreadableRecords;
 
 /// The first byte of each kind of key.
 pub mod kind {
-    pub const PROGRESS: u8 = 0;
+    pub const PROGRESS: u8 = hotspare_types::changelog::PROGRESS_KEY[0];
     pub const WINDOW: u8 = 1;
     pub const SERIES: u8 = 2;
     pub const LOG_TIME: u8 = 3;
     /// The identity of a counted reading.
     pub const IDENTITY: u8 = 4;
     /// Marks an unfinished reseed.
-    pub const RESEED: u8 = 5;
+    pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
 }
 
-/// The version of most values.
-pub const VERSION: u8 = 1;
 /// The version of window and series values that version 1 cannot represent.
 const EXTENDED_VERSION: u8 = 2;
 
-/// A changelog record that cannot be applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ChangelogError {
-    /// A newer version of hotspare wrote the record.
-    #[error(
-        "changelog record of kind {kind} has format version {version}, which this version of hotspare does not know: \
-         upgrade this node"
-    )]
-    Newer {
-        /// The first byte of the key.
-        kind: u8,
-        /// The first byte of the value.
-        version: u8,
-    },
-    /// The record is invalid in every version.
-    #[error("corrupt changelog record of kind {kind} ({key_bytes} bytes key, {value_bytes} bytes value): {what}")]
-    Corrupt {
-        /// The first byte of the key, or 255 if the key is empty.
-        kind: u8,
-        key_bytes: usize,
-        value_bytes: usize,
-        what: &'static str,
-    },
-}
 
-impl ChangelogError {
-    pub(crate) fn corrupt(key: &[u8], value: Option<&[u8]>, what: &'static str) -> Self {
-        Self::Corrupt {
-            kind: key.first().copied().unwrap_or(255),
-            key_bytes: key.len(),
-            value_bytes: value.map_or(0, <[u8]>::len),
-            what,
-        }
-    }
-}
-
-/// Checks the version byte of a value and returns the bytes after it.
+/// Checks the version byte of an entry's value and returns the bytes after it.
 fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], ChangelogError> {
-    let kind = key.first().copied().unwrap_or(255);
-    let newest = if matches!(kind, kind::WINDOW | kind::SERIES) { EXTENDED_VERSION } else { VERSION };
-    match value.split_first() {
-        Some((version, rest)) if (VERSION..=newest).contains(version) => Ok(rest),
-        Some((&version, _)) if version > newest => Err(ChangelogError::Newer { kind, version }),
-        _ => Err(ChangelogError::corrupt(key, Some(value), "it has no version")),
-    }
+let newest = if matches!(key, [kind::WINDOW | kind::SERIES, ..]) { EXTENDED_VERSION } else { VERSION };
+hotspare_types::changelog::strip_version(key, value, newest)
 }

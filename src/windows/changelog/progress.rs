@@ -1,115 +1,41 @@
-//! The progress record, which ends each commit with the input position and a summary of the state.
+//! The encoding of the counters at the end of a progress record.
 
 use hotspare_types::bytes::{Reader, write_varint};
-use hotspare_types::invariants::Commit;
-use hotspare_types::{Epoch, Offset};
+use hotspare_types::changelog::{COUNTER_MAX, ProgressCounters};
 
-use super::{ChangelogError, Counters, VERSION, kind, strip_version};
+use super::Counters;
 use crate::formats::Reason;
 
-/// No real counter, epoch, commit or offset reaches this limit. Larger values are corrupt or forged, and could overflow
-/// later.
-const COUNTER_MAX: u64 = 1 << 56;
+pub type Progress = hotspare_types::changelog::Progress<Counters>;
 
-/// The summary of a commit. The latest progress record in the changelog is authoritative.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
-    /// Version of the format.
-    pub format: u8,
-    /// The epoch of the active that wrote the commit.
-    pub epoch: Epoch,
-    /// The commit number. It starts at 1 and has no gaps, even across failovers.
-    pub commit: u64,
-    /// The first input record that is not part of the state.
-    pub next_input_offset: Offset,
-    /// Log time in milliseconds since 1970 (SEMANTICS 1).
-    pub log_time_ms: i64,
-    /// Exact counters since the first record.
-    pub counters: Counters,
-    /// Sum of the hashes of all entries.
-    pub digest: u128,
-    /// Number of entries.
-    pub entries: u64,
-    /// The hash of the settings that the commit was computed with.
-    pub semantics_hash: u64,
-}
-
-impl Progress {
-    /// Returns the fields that the invariants check.
-    #[must_use]
-    pub fn as_commit(&self) -> Commit {
-        let Self { epoch, commit, next_input_offset, log_time_ms, .. } = self;
-        Commit { epoch: *epoch, number: *commit, next_input: *next_input_offset, log_time_ms: *log_time_ms }
-    }
-
-    /// The key that all progress records share.
-    #[must_use]
-    pub fn key() -> &'static [u8] {
-        &[kind::PROGRESS]
-    }
-
-    /// Encodes the value. The fixed-size head has the version, epoch, commit, next input offset, log time, digest,
-    /// entry count and settings hash. Varints follow: the counters, the non-zero rejections as (code, count), and the
-    /// number of lost records unless it is 0.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(128);
-        out.push(VERSION);
-        out.extend_from_slice(&self.epoch.0.to_be_bytes());
-        out.extend_from_slice(&self.commit.to_be_bytes());
-        out.extend_from_slice(&self.next_input_offset.0.to_be_bytes());
-        out.extend_from_slice(&self.log_time_ms.to_be_bytes());
-        out.extend_from_slice(&self.digest.to_be_bytes());
-        out.extend_from_slice(&self.entries.to_be_bytes());
-        out.extend_from_slice(&self.semantics_hash.to_be_bytes());
-        let counters = &self.counters;
+impl ProgressCounters for Counters {
+/// Writes varints: the plain counters, the non-zero rejections as (code, count), and the lost records unless 0.
+fn encode(&self, out: &mut Vec<u8>) {
         for counter in [
-            counters.records,
-            counters.counted,
-            counters.late,
-            counters.missing,
-            counters.duplicate,
-            counters.null_record,
-            counters.windows_final,
-            counters.dead_letters,
+            self.records,
+            self.counted,
+            self.late,
+            self.missing,
+            self.duplicate,
+            self.null_record,
+            self.windows_final,
+            self.dead_letters,
         ] {
-            write_varint(&mut out, counter);
+            write_varint(out, counter);
         }
-        let rejected: Vec<_> = counters.rejected.in_order().filter(|(_, count)| *count > 0).collect();
-        write_varint(&mut out, rejected.len() as u64);
+        let rejected: Vec<_> = self.rejected.in_order().filter(|(_, count)| *count > 0).collect();
+        write_varint(out, rejected.len() as u64);
         for (reason, count) in rejected {
             out.push(reason.code());
-            write_varint(&mut out, count);
+            write_varint(out, count);
         }
-        if counters.lost > 0 {
-            write_varint(&mut out, counters.lost);
+        if self.lost > 0 {
+            write_varint(out, self.lost);
         }
-        out
-    }
-
-    /// Decodes a value written by [`Progress::encode`].
-    pub fn decode(value: &[u8]) -> Result<Self, ChangelogError> {
-        let rest = strip_version(Self::key(), value)?;
-        decode_payload(&mut Reader::new(rest))
-            .ok_or_else(|| ChangelogError::corrupt(Self::key(), Some(value), "it is no progress record"))
-    }
 }
 
-fn decode_payload(reader: &mut Reader<'_>) -> Option<Progress> {
-    let possible = |number: u64| Some(number).filter(|number| *number <= COUNTER_MAX);
-    let mut progress = Progress {
-        format: VERSION,
-        epoch: Epoch(possible(reader.u64()?)?),
-        commit: possible(reader.u64()?)?,
-        // Reading the offset as unsigned also rejects negative values.
-        next_input_offset: Offset(i64::try_from(possible(reader.u64()?)?).ok()?),
-        log_time_ms: reader.i64()?,
-        counters: Counters::default(),
-        digest: reader.u128()?,
-        entries: reader.u64()?,
-        semantics_hash: reader.u64()?,
-    };
-    let counters = &mut progress.counters;
+fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+    let mut counters = Self::default();
     for counter in [
         &mut counters.records,
         &mut counters.counted,
@@ -132,7 +58,10 @@ fn decode_payload(reader: &mut Reader<'_>) -> Option<Progress> {
     if !reader.is_at_end() {
         counters.lost = reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count))?;
     }
-    if reader.is_at_end() { Some(progress) } else { None }
+Some(counters)
+}
+
+fn input_records(&self) -> u64 { self.records }
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ use std::borrow::Cow;
 pub(crate) use document::from_base64;
 pub(crate) use evidence::{Candidate, Fault, Reading};
 use format::InputFormat;
-use hotspare_types::Offset;
+pub use hotspare_types::record::InputRecord;
 pub(crate) use identity::Identity;
 pub(crate) use influx::to_json as influx_to_json;
 pub use json::Documents;
@@ -52,25 +52,7 @@ pub use tables::{
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
 
-/// One record of the input topic, borrowed from the Kafka client.
-#[derive(Clone, Debug)]
-pub struct InputRecord<'a> {
-    pub offset: Offset,
-    /// The Kafka timestamp in Unix milliseconds. Negative if the record has none.
-    pub timestamp_ms: i64,
-    pub key: Option<&'a [u8]>,
-    /// `None` for a null value, which differs from an empty value.
-    pub value: Option<&'a [u8]>,
-    /// Names and values, in record order.
-    pub headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
-}
 
-impl<'a> InputRecord<'a> {
-    /// The value of the last header with this name.
-    fn header(&self, name: &str) -> Option<&'a [u8]> {
-        self.headers.iter().rev().find(|(header, _)| header == name).and_then(|(_, value)| *value)
-    }
-}
 
 /// An enum instead of a trait object, so that the callback for each reading can be inlined.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use hotspare_types::{Offset, PartitionId, invariants};
 
-use super::batch::Pending;
+use hotspare_types::batch::Pending;
 use super::changes::OpenBatch;
 use super::dead_letter::DeadLetterBuilder;
 use super::identities::Identities;

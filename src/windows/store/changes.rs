@@ -7,7 +7,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::DeadLetter;
 use super::active::Engine;
-use super::batch::{Batch, BatchBuffers, Records};
+use super::Batch;
+use hotspare_types::batch::{BatchBuffers, Records};
 use super::series::{SeriesId, prefetching, render_window};
 use crate::changelog::{EntryKey, Progress, VERSION, log_time_value};
 use crate::formats::Identity;

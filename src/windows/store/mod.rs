@@ -5,7 +5,6 @@
 
 mod active;
 mod arena;
-mod batch;
 mod changes;
 mod dead_letter;
 mod explain;
@@ -18,13 +17,14 @@ mod series;
 mod silence;
 mod standby;
 mod state;
+mod state_machine;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use active::Engine;
-pub use batch::{Batch, ChangelogRecord, Output, Pending};
-pub use dead_letter::DeadLetter;
+pub use hotspare_types::batch::{ChangelogRecord, Output, Pending};
+pub use hotspare_types::record::DeadLetter;
 use dead_letter::DeadLetterBuilder;
 use explain::AppliedCandidate;
 use hotspare_types::{Epoch, Offset, PartitionId};
@@ -44,18 +44,9 @@ use crate::settings::{Change, ReconfigureError, Semantics};
 use crate::window::text::as_string;
 use crate::window::write_output;
 
-/// The effect of applying a changelog record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Applied {
-    /// An entry was inserted or replaced.
-    Entry,
-    /// An entry was deleted, or did not exist.
-    Tombstone,
-    /// A progress record. The caller should compare its digest and entry count with the store's.
-    Progress(Box<Progress>),
-    /// A record of an unknown kind was skipped.
-    Unknown,
-}
+
+pub type Applied = hotspare_types::changelog::Applied<Counters>;
+pub type Batch = hotspare_types::batch::Batch<Counters>;
 
 /// The complete state of one partition.
 #[derive(Debug)]

@@ -6,11 +6,10 @@
 
 use std::borrow::Cow;
 
-use hotspare_types::Offset;
+use crate::Offset;
 use serde::{Deserialize, Serialize};
 
-use super::Receipts;
-use crate::settings::Semantics;
+use super::receipts::{Receipts, is_default};
 
 const HEADER: &str = "hotspare.origin";
 
@@ -52,9 +51,6 @@ pub struct Origin {
     pub format_level: u32,
 }
 
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
 
 fn differ(one: &str, other: &str) -> bool {
     !one.is_empty() && !other.is_empty() && one != other
@@ -72,14 +68,6 @@ impl Origin {
     #[must_use]
     pub fn headers(&self) -> Headers {
         serde_json::to_vec(self).map_or_else(|_| Vec::new(), |value| vec![(HEADER.to_owned(), Some(value))])
-    }
-
-    /// Returns the recorded settings if they have this hash and the same input topic as `own`. A node never switches
-    /// input topics.
-    #[must_use]
-    pub fn semantics(&self, hash: u64, own: &Semantics) -> Option<Semantics> {
-        let found = Semantics::from_serialized(&self.semantics).filter(|found| found.hash() == hash);
-        found.filter(|found| found.topic() == own.topic())
     }
 
     /// Returns an error message if a different cluster wrote the commit.

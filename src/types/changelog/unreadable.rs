@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::Offset;
+use crate::Offset;
 
-use super::{ChangelogError, EntryKey, Progress, SeriesKey};
+use super::error::ChangelogError;
+use super::progress::PROGRESS_KEY;
 
 /// The maximum number of tracked keys. Beyond it, the whole changelog counts as unreadable.
 const KEYS_MAX: usize = 1000;
@@ -14,18 +15,24 @@ const KEYS_MAX: usize = 1000;
 const SHOWN_BYTES: usize = 64;
 
 /// The unreadable records that have not been superseded.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct UnreadableRecords {
     by_key: BTreeMap<Box<[u8]>, (Offset, ChangelogError)>,
-    too_many: bool,
+too_many: bool,
+describe_key: fn(&[u8]) -> Option<String>,
 }
 
 impl UnreadableRecords {
+/// `describe_key` explains the key of an entry in messages.
+#[must_use]
+pub fn new(describe_key: fn(&[u8]) -> Option<String>) -> Self { Self { by_key: BTreeMap::new(), too_many: false, describe_key } }
+
     /// Records the result of applying a changelog record. Returns `true` if the record is unreadable.
-    pub fn track(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>, error: Option<ChangelogError>) -> bool {
+    #[inline]
+pub fn track(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>, error: Option<ChangelogError>) -> bool {
         // A tombstone supersedes an unreadable record even if the key is malformed.
-        let stands = error.filter(|_| value.is_some() || key == Progress::key());
-        let Some(error) = stands else {
+        let error = error.filter(|_| value.is_some() || key == PROGRESS_KEY);
+        let Some(error) = error else {
             if !self.by_key.is_empty() {
                 self.by_key.remove(key);
             }
@@ -58,7 +65,7 @@ impl UnreadableRecords {
     /// Whether the latest progress record is unreadable, which leaves the input position unknown.
     #[must_use]
     pub fn has_progress(&self) -> bool {
-        self.by_key.contains_key(Progress::key())
+        self.by_key.contains_key(PROGRESS_KEY)
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
@@ -72,7 +79,7 @@ impl UnreadableRecords {
     }
 
     pub fn clear(&mut self) {
-        *self = Self::default();
+        *self = Self::new(self.describe_key);
     }
 }
 
@@ -83,6 +90,7 @@ impl std::fmt::Display for UnreadableRecords {
         let Some((key, (offset, error))) = first else { return out.write_str("no unreadable changelog record") };
         write!(out, "changelog offset {offset}, key ")?;
         write_key(out, key)?;
+if **key == *PROGRESS_KEY { out.write_str(" (progress record)")?; } else if let Some(description) = (self.describe_key)(key) { write!(out, " ({description})")?; }
         write!(out, ": {error}")?;
         match self.by_key.len() - 1 {
             0 => Ok(()),
@@ -98,19 +106,8 @@ fn write_key(out: &mut std::fmt::Formatter<'_>, key: &[u8]) -> std::fmt::Result 
     }
     if key.len() > SHOWN_BYTES {
         write!(out, "… ({} bytes)", key.len())?;
-    }
-    let of = |SeriesKey { device, metric }: SeriesKey<'_>| format!("device {device:?}, metric {metric:?}");
-    match EntryKey::decode(key) {
-        Some(EntryKey::Progress) => write!(out, " (progress record)"),
-        Some(EntryKey::Window(window)) => {
-            let series = SeriesKey { device: window.device, metric: window.metric };
-            write!(out, " (window from {} ms of {})", window.start_ms, of(series))
-        }
-        Some(EntryKey::Series(series)) => write!(out, " (series of {})", of(series)),
-        Some(EntryKey::Identity(series, _)) => write!(out, " (identity of {})", of(series)),
-        Some(EntryKey::LogTime(before)) => write!(out, " (log-time fact before input offset {before})"),
-        Some(EntryKey::Unknown) | None => Ok(()),
-    }
+}
+Ok(())
 }
 
 #[cfg(test)]
@@ -123,25 +120,25 @@ mod tests {
 
     #[test]
     fn a_record_is_tracked_until_it_is_superseded() {
-        let mut unreadable = UnreadableRecords::default();
+        let mut unreadable = UnreadableRecords::new(|_| None);
         assert!(unreadable.track(Offset(7), b"\x01no key", Some(b"x"), Some(newer())));
-        assert!(unreadable.track(Offset(8), Progress::key(), Some(b"\x09"), Some(newer())));
+        assert!(unreadable.track(Offset(8), PROGRESS_KEY, Some(b"\x09"), Some(newer())));
         assert!(!unreadable.track(Offset(9), b"another", Some(b"x"), None));
-        let said = unreadable.to_string();
+        let message = unreadable.to_string();
         for part in ["offset 7", "016e6f206b6579", "version 9", "1 others"] {
-            assert!(said.contains(part), "{part}: {said}");
+            assert!(message.contains(part), "{part}: {message}");
         }
         // Only another progress record supersedes a progress record. A tombstone does not.
-        assert!(unreadable.track(Offset(10), Progress::key(), None, Some(newer())));
+        assert!(unreadable.track(Offset(10), PROGRESS_KEY, None, Some(newer())));
         assert!(unreadable.has_progress());
-        assert!(!unreadable.track(Offset(11), Progress::key(), Some(b"x"), None));
+        assert!(!unreadable.track(Offset(11), PROGRESS_KEY, Some(b"x"), None));
         assert!(!unreadable.track(Offset(12), b"\x01no key", None, Some(newer())));
         assert!(unreadable.is_empty() && unreadable.first().is_none());
     }
 
     #[test]
     fn overflow_is_permanent() {
-        let mut unreadable = UnreadableRecords::default();
+        let mut unreadable = UnreadableRecords::new(|_| None);
         for number in 0..=KEYS_MAX {
             unreadable.track(Offset(0), &number.to_be_bytes(), Some(b"x"), Some(newer()));
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::DeadLetter;
+use crate::record::DeadLetter;
 use crate::changelog::Progress;
 
 /// Buffers that grow beyond this size are freed instead of being reused.
@@ -29,27 +29,28 @@ impl Pending {
 
 /// The records of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Batch {
-    pub(super) buffers: BatchBuffers,
+pub struct Batch<C> {
+    pub buffers: BatchBuffers,
     /// Sorted by input offset.
     pub dead_letters: Vec<Arc<DeadLetter>>,
     /// Written to the changelog after the entries.
-    pub progress: Progress,
+    pub progress: Progress<C>,
 }
 
-impl Batch {
+impl<C> Batch<C> {
     /// The full values of changed entries, and tombstones for deleted entries.
     #[must_use]
     pub fn entries<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
         self.buffers.entries.changelog()
     }
 
-    /// The final outputs in closing order, followed by the non-final outputs.
+    /// The outputs in publishing order.
     #[must_use]
     pub fn outputs(&self) -> impl DoubleEndedIterator<Item = Output<'_>> + ExactSizeIterator {
-        self.buffers.outputs.iter().map(|(key, value)| Output { key, value })
+        self.buffers.outputs.outputs()
     }
 }
+
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChangelogRecord<'a> {
@@ -61,22 +62,20 @@ pub struct ChangelogRecord<'a> {
 /// A record of the output topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Output<'a> {
-    /// The device name.
     pub key: &'a [u8],
-    /// The rendered window (SEMANTICS 8).
     pub value: &'a [u8],
 }
 
 /// The record buffers of a batch. The next batch reuses them unless they are still shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct BatchBuffers {
-    pub(super) entries: Arc<Records>,
-    pub(super) outputs: Arc<Records>,
+pub struct BatchBuffers {
+    pub entries: Arc<Records>,
+    pub outputs: Arc<Records>,
 }
 
 /// Key-value records packed into one buffer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Records {
+pub struct Records {
     bytes: Vec<u8>,
     /// The key start, value start and end of each record.
     ends: Vec<(usize, usize, usize)>,
@@ -84,7 +83,8 @@ pub(super) struct Records {
 
 impl Records {
     /// Appends a record whose value is written in place. Returns the key and value as one slice.
-    pub(super) fn put(&mut self, key: &[u8], write_value: impl FnOnce(&mut Vec<u8>)) -> &[u8] {
+    #[inline]
+pub fn put(&mut self, key: &[u8], write_value: impl FnOnce(&mut Vec<u8>)) -> &[u8] {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         write_value(&mut self.bytes);
@@ -92,7 +92,8 @@ impl Records {
         &self.bytes[start..]
     }
 
-    pub(super) fn clear(&mut self) {
+    #[inline]
+pub fn clear(&mut self) {
         if self.bytes.capacity() > KEPT_BYTES_MAX {
             *self = Self::default();
         }
@@ -101,20 +102,28 @@ impl Records {
     }
 
     /// Replaces the contents with a copy of `others`, reusing the allocation.
-    pub(super) fn copy_from(&mut self, others: &Records) {
+    #[inline]
+pub fn copy_from(&mut self, others: &Records) {
         self.clear();
         self.bytes.extend_from_slice(&others.bytes);
         self.ends.extend_from_slice(&others.ends);
     }
 
     /// Iterates over the records, treating an empty value as a tombstone.
-    pub(super) fn changelog<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
+    #[inline]
+pub fn changelog<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
         let record =
             |(key, value): (_, &'a [u8])| ChangelogRecord { key, value: Some(value).filter(|it| !it.is_empty()) };
         self.iter().map(record)
     }
 
-    fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
+#[inline]
+pub fn outputs(&self) -> impl DoubleEndedIterator<Item = Output<'_>> + ExactSizeIterator {
+self.iter().map(|(key, value)| Output { key, value })
+}
+
+#[inline]
+fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
         self.ends.iter().map(|(start, middle, end)| (&self.bytes[*start..*middle], &self.bytes[*middle..*end]))
     }
 }

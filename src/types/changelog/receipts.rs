@@ -1,9 +1,8 @@
 //! Receipts let a replica check that the output and dead-letter topics still hold the committed records.
 
-use hotspare_types::Offset;
+use crate::Offset;
 use serde::{Deserialize, Serialize};
 
-use super::origin::is_default;
 
 /// One receipt for each published topic. A topic without a receipt is not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,4 +30,8 @@ pub struct Receipt {
     /// During a replay: from this offset on, the topic holds records that the replay will produce again.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_from: Option<Offset>,
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

@@ -1,0 +1,32 @@
+//! The parts of the changelog format that do not depend on the state machine.
+//!
+//! The first byte of a key is its kind, and the first byte of a value is its version. A state machine may use any key
+//! except [`PROGRESS_KEY`] and [`RESEED_KEY`].
+
+mod error;
+mod origin;
+mod progress;
+mod receipts;
+mod unreadable;
+
+pub use error::{ChangelogError, VERSION, strip_version};
+pub use origin::{Headers, Origin};
+pub use progress::{COUNTER_MAX, PROGRESS_KEY, Progress, ProgressCounters};
+pub use receipts::{Receipt, Receipts};
+pub use unreadable::UnreadableRecords;
+
+/// The key of the record that is live during a reseed of several transactions. It makes standbys retain their state.
+pub const RESEED_KEY: &[u8] = &[5];
+
+/// The effect of applying a changelog record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied<C> {
+    /// An entry was inserted or replaced.
+    Entry,
+    /// An entry was deleted, or did not exist.
+    Tombstone,
+    /// A progress record. The caller should compare its digest and entry count with the state's.
+    Progress(Box<Progress<C>>),
+    /// A record of an unknown kind was skipped.
+    Unknown,
+}

@@ -1,0 +1,80 @@
+//! Input records and their dead letters.
+
+use std::borrow::Cow;
+
+use crate::Offset;
+
+/// One record of the input topic, borrowed from the Kafka client.
+#[derive(Clone, Debug)]
+pub struct InputRecord<'a> {
+    pub offset: Offset,
+    /// The Kafka timestamp in Unix milliseconds. Negative if the record has none.
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    /// `None` for a null value, which differs from an empty value.
+    pub value: Option<&'a [u8]>,
+    /// Names and values, in record order.
+    pub headers: Vec<(Cow<'a, str>, Option<&'a [u8]>)>,
+}
+
+impl<'a> InputRecord<'a> {
+    /// The value of the last header with this name.
+    #[inline]
+pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+        self.headers.iter().rev().find(|(header, _)| header == name).and_then(|(_, value)| *value)
+    }
+}
+
+/// The number of `hotspare.*` headers that a dead letter adds to the original headers.
+pub const ADDED_HEADERS: usize = 6;
+
+/// A record for the dead-letter topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// The record's offset in the input partition.
+    pub offset: Offset,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    /// The original headers, followed by the `hotspare.*` headers.
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    /// The number of readings per outcome, such as `late=2,not_numeric=1`.
+    pub reasons: String,
+    /// A JSON array with `[body, metric, reason]` for the first 100 readings.
+    pub readings: String,
+}
+
+impl DeadLetter {
+    /// Returns a copy without the value, for a record that is too large for the broker. The header
+    /// `hotspare.value_omitted` holds the value's length.
+    #[must_use]
+    pub fn without_value(&self) -> Self {
+        let mut letter = Self { value: None, ..self.clone() };
+        let length = self.value.as_ref().map_or(0, Vec::len);
+        letter.headers.push(("hotspare.value_omitted".to_owned(), Some(length.to_string().into_bytes())));
+        letter
+    }
+
+    /// Returns a copy that also omits the original key and headers. `hotspare.key_omitted` holds the key's length, and
+    /// `hotspare.headers_omitted` the number of headers.
+    #[must_use]
+    pub fn without_record(&self) -> Self {
+        let mut letter = self.without_value();
+        let key = letter.key.take();
+        // Select the added headers by position, because original headers may have the same names.
+        let ours = letter.headers.len().min(ADDED_HEADERS + 1);
+        let theirs = letter.headers.len() - ours;
+        letter.headers.drain(..theirs);
+        let omitted = [("hotspare.key_omitted", key.map_or(0, |key| key.len())), ("hotspare.headers_omitted", theirs)];
+        for (name, count) in omitted {
+            letter.headers.push((name.to_owned(), Some(count.to_string().into_bytes())));
+        }
+        letter
+    }
+
+    /// The approximate size in a batch.
+    pub fn bytes(&self) -> usize {
+        let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
+        length(&self.key) + length(&self.value) + headers
+    }
+}

@@ -1,0 +1,171 @@
+//! The interface between replication and the state that it replicates.
+
+use std::sync::Arc;
+
+use crate::{
+    Epoch, Offset, PartitionId,
+    batch::{Batch, Pending},
+    changelog::{Applied, ChangelogError, Progress, ProgressCounters},
+    record::InputRecord,
+};
+
+/// The deterministic state of one partition, stored as key-value entries.
+///
+/// An active applies input records to an *open batch* and seals the batch into a transaction. A standby restores the entries
+/// of committed batches. Both must reach the same entries, wherever the batches were cut.
+pub trait StateMachine: Send + Sized + 'static {
+    type Settings: MachineSettings;
+    type Counters: ProgressCounters;
+    /// Node-local storage options, which must not affect the results.
+    type Storage: Clone + Default + Send + Sync;
+
+    fn empty(settings: Arc<Self::Settings>, partition: PartitionId, storage: &Self::Storage) -> Self;
+
+    fn settings(&self) -> &Arc<Self::Settings>;
+
+    /// The progress record that was last sealed or restored.
+    fn progress(&self) -> Option<&Progress<Self::Counters>>;
+
+    /// Must be cheap, because replicas call it in every loop iteration.
+    fn summary(&self) -> Summary;
+
+    /// Visits the key and value of every entry in any order, including the changes of the open batch.
+    fn for_each_entry(&self, visit: impl FnMut(&[u8], &[u8]));
+
+    /// Applies an input record to the open batch.
+    fn apply(&mut self, record: &InputRecord<'_>);
+
+    /// Counts a record on which [`Self::apply`] panicked, without applying it.
+    fn reject(&mut self, record: &InputRecord<'_>);
+
+    /// Counts input records that were deleted before they were read.
+    fn count_lost(&mut self, records: u64);
+
+    /// The size of the open batch.
+    fn pending(&self) -> Pending;
+
+    /// Closes the open batch as the next commit, and opens a new batch.
+    fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch<Self::Counters>;
+
+    /// Discards the open batch. Must also work after a panic in [`Self::apply`].
+    fn roll_back(&mut self);
+
+    /// Discards the open batch and the last sealed batch. Called at most once after each [`Self::seal`].
+    fn unseal(&mut self);
+
+    /// Applies a changelog record while the open batch is empty. An error leaves the state unchanged.
+    ///
+    /// Entries may be buffered until the next progress record or [`Self::flush`].
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied<Self::Counters>, ChangelogError>;
+
+    /// Switches to compatible settings between two batches. If `is_committed` is false, the switch belongs to the next batch,
+    /// and [`Self::unseal`] reverts it.
+    fn switch_settings(&mut self, settings: Arc<Self::Settings>, is_committed: bool);
+
+    /// Plans the change that an operator requested, starting at an input offset. An error explains the refusal.
+    fn plan_change(&self, request: &SettingsRequest, offset: Offset, allows_upgrade: bool) -> SettingsPlan<Self::Settings>;
+
+    /// Plans a switch to this program's newest rules, if the settings were recorded with older rules.
+    fn plan_upgrade(&self, _offset: Offset) -> Option<SettingsPlan<Self::Settings>> {
+        None
+    }
+
+    /// Advances log time to the timestamp of the next record, firing at most about `timers_max` timers. Returns false if more
+    /// timers are due; the caller then commits and calls again.
+    fn advance_time(&mut self, _log_time_ms: i64, _timers_max: usize) -> bool {
+        true
+    }
+
+    /// Advances log time while no input follows `next_input`, if that fires any timer.
+    fn tick(&mut self, _next_input: Offset, _log_time_ms: i64, _timers_max: usize) {}
+
+    /// Applies the entries that [`Self::restore`] has buffered.
+    fn flush(&mut self) {}
+
+    /// Hints that an input record with this key follows shortly.
+    fn prefetch(&mut self, _key: &[u8]) {}
+
+    /// Hints that this many entries are about to be restored.
+    fn reserve(&mut self, _entries: u64) {}
+
+    /// Describes the key of an entry for error messages.
+    fn describe_key(_key: &[u8]) -> Option<String> {
+        None
+    }
+}
+
+/// The settings that determine a state machine's results, with the history of their changes. Every commit records them.
+pub trait MachineSettings: Send + Sync + Sized + 'static {
+    /// Identifies the settings and their history in progress records and checkpoints.
+    fn hash(&self) -> u64;
+
+    /// The hashes of all settings whose state can continue with these settings, starting with [`Self::hash`].
+    fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64>;
+
+    /// The text to record in the origin of a commit.
+    fn encode(&self) -> &str;
+
+    /// Decodes the settings of a commit, if they have this hash and a node configured with `self` can run them.
+    fn decode(&self, encoded: &str, hash: u64) -> Option<Self>;
+
+    /// Finds the settings with this hash among the current and earlier versions of `self`.
+    fn version(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>>;
+
+    /// The same settings without their history, for a new partition.
+    fn for_new_state(&self) -> Option<Self>;
+
+    /// The configuration keys whose values differ.
+    fn differing_keys(&self, other: &Self) -> Vec<String>;
+
+    /// Whether the encoded settings are predecessors that are too old to appear in [`Self::compatible_hashes`].
+    fn has_forgotten(&self, _encoded: &str) -> bool {
+        false
+    }
+
+    /// The identity and version of an output that later outputs can replace. A replay publishes only newer versions. With
+    /// `None`, the bytes of the record identify the output.
+    fn identify_output(&self, _value: &[u8]) -> Option<(u128, u64)> {
+        None
+    }
+}
+
+/// Key figures of a state.
+#[derive(Clone, Copy, Debug)]
+pub struct Summary {
+    pub partition: PartitionId,
+    /// The wrapping sum of `xxh3_128(key ++ value)` over all entries, without the open batch.
+    pub digest: u128,
+    /// The number of entries, without the open batch.
+    pub entries: u64,
+    /// Log time, including the open batch.
+    pub log_time_ms: i64,
+    /// Whether the open batch has consumed a record or advanced log time.
+    pub has_changes: bool,
+    /// The number of items consumed up to the last commit. One input record can hold several items.
+    pub consumed: u64,
+    /// The number of independent keys. One key can have several entries.
+    pub keys: usize,
+    /// The approximate memory use.
+    pub bytes: u64,
+    /// The hash of the settings without their history, which is comparable with a configuration file.
+    pub settings_hash: u64,
+}
+
+/// An operator's request for new settings.
+#[derive(Clone, Debug)]
+pub struct SettingsRequest {
+    pub settings: String,
+    /// If set, the change is refused unless [`Summary::settings_hash`] has this hexadecimal value.
+    pub expected_hash: Option<String>,
+}
+
+/// A planned change of settings, or the reason why the change is refused.
+pub type SettingsPlan<S> = Result<SettingsChange<S>, String>;
+
+#[derive(Debug)]
+pub struct SettingsChange<S> {
+    /// `None` if the requested settings are already in force.
+    pub settings: Option<Arc<S>>,
+    /// The result to show to the operator.
+    pub description: String,
+}
