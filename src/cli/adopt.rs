@@ -7,8 +7,9 @@ use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
 use hotspare_node::http::ActBody;
 use hotspare_node::topics::{RepairPlan, Role, TopicsError, ensure, repair, wanted};
-use hotspare_replica::newest::effective_settings;
+use hotspare_replica::last_commit::effective_settings;
 use hotspare_types::PartitionId;
+use hotspare_windows::store::Store;
 
 use crate::operate;
 use crate::operate::OperationArgs;
@@ -51,7 +52,7 @@ fn look(config: &Config) -> Result<Looked, TopicsError> {
     };
     let failed = |error| TopicsError::new(config, error);
     let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
-    let (_, settings) = effective_settings(&log, config.semantics(), PartitionId(0)).map_err(failed)?;
+    let (_, settings) = effective_settings::<Store>(&log, config.semantics(), PartitionId(0)).map_err(failed)?;
     if !settings.closes_idle_windows() {
         let why = "Kafka sends some devices to other partitions from now on, and nothing would close the windows that they leave open. \
                    Repair: set window.idle_close, then hotspare config apply";

@@ -9,9 +9,10 @@ use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_node::http::ActBody;
 use hotspare_node::topics::{Role, Severity, TopicProblem, ensure};
-use hotspare_replica::newest::effective_settings;
+use hotspare_replica::last_commit::effective_settings;
 use hotspare_types::PartitionId;
 use hotspare_windows::settings::{Difference, Semantics};
+use hotspare_windows::store::Store;
 
 use crate::operate;
 use crate::operate::OperationArgs;
@@ -123,7 +124,7 @@ fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
     let own = config.semantics();
     let mut looked = ClusterSettings { found: BTreeMap::new(), other: None, rules: Vec::new() };
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
-        let (newest, settings) = effective_settings(&log, own, partition)?;
+        let (newest, settings) = effective_settings::<Store>(&log, own, partition)?;
         looked.rules.extend(rules(&settings).map(|rules| format!("partition {partition}: {rules}")));
         let what = match newest.map(|newest| newest.progress.semantics_hash) {
             None => Comparison::NoCommit,

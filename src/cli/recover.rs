@@ -11,8 +11,9 @@ use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_node::certificates;
 use hotspare_replica::amendment::amend;
-use hotspare_replica::newest::highest_epoch;
+use hotspare_replica::last_commit::highest_epoch;
 use hotspare_types::{NodeId, Slot, WallTime};
+use hotspare_windows::changelog::Counters;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
@@ -135,7 +136,7 @@ async fn recover(args: &RecoverArgs, config: &Config, out: &mut dyn Write) -> Re
     )?;
     // The changelogs are those of the cluster before, under its id.
     for partition in highest_known {
-        let taken = amend(&log, partition, |_, origin| done.cluster_id.clone_into(&mut origin.cluster_id));
+        let taken = amend::<Counters>(&log, partition, |_, origin| done.cluster_id.clone_into(&mut origin.cluster_id));
         if let Err(error) = taken {
             let id = &done.cluster_id;
             writeln!(
@@ -158,5 +159,5 @@ fn highest(
 ) -> Result<BTreeMap<hotspare_types::PartitionId, hotspare_types::Epoch>, LogError> {
     let there = log.partitions(Topic::Changelog)?.unwrap_or(0);
     let partitions = survivor.partitions().into_iter().filter(|partition| partition.0 < there);
-    partitions.map(|partition| Ok((partition, highest_epoch(log, partition)?))).collect()
+    partitions.map(|partition| Ok((partition, highest_epoch::<Counters>(log, partition)?))).collect()
 }

@@ -11,6 +11,7 @@ use hotspare_node::backup::{BackupError, Manifest, Plan, ResumeAt};
 use hotspare_node::topics::TopicsError;
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
+use hotspare_windows::changelog::Counters;
 
 use crate::topics::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
 
@@ -248,7 +249,7 @@ fn show(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
 
 fn show_files(files: &[CheckpointFile], out: &mut dyn Write) -> Result<(), Failure> {
     for file in files {
-        let progress = file.progress().map_err(BackupError::Damaged)?;
+        let progress = file.progress::<Counters>().map_err(BackupError::Damaged)?;
         writeln!(
             out,
             "partition {}: commit {}, {} entries, {} bytes, {} counted readings, next input offset {}, log time {}",

@@ -30,7 +30,7 @@ struct Output<'a> {
 
 /// Returns a device's newest final outputs, oldest first, at most `count` per metric and window name. Finds nothing
 /// unless the output format is JSON.
-pub fn closed_windows(
+pub(crate) fn closed_windows(
     log: &dyn Topics,
     partition: PartitionId,
     device: &str,

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use hotspare_replica::machine::StateObserver;
 use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
 use hotspare_types::table::{Entry, Table};
@@ -85,7 +86,7 @@ impl Devices {
     }
 
     /// Records the devices that the store has added or removed, and returns the newly split devices.
-    pub fn note(&self, store: &mut Store) -> Vec<SplitDevice> {
+    fn note(&self, store: &mut Store) -> Vec<SplitDevice> {
         let moves = store.take_series_events();
         if moves.is_empty() {
             return Vec::new();
@@ -113,7 +114,7 @@ impl Devices {
     }
 
     /// Removes all devices of a partition whose replica has left this node.
-    pub fn forget(&self, partition: PartitionId) {
+    fn forget(&self, partition: PartitionId) {
         let partition = number_of(partition);
         let mut book = self.lock();
         let hashes: Vec<u64> =
@@ -130,6 +131,28 @@ impl Devices {
         let mut named: Vec<_> = book.names.keys().filter_map(|hash| book.split(*hash)).collect();
         named.sort_by(|a, b| a.device.cmp(&b.device));
         (book.others.len(), named)
+    }
+}
+
+impl StateObserver<Store> for Devices {
+    fn attach(&self, store: &mut Store) {
+        store.watch_devices();
+    }
+
+    fn committed(&self, store: &mut Store) {
+        let describe = |SplitDevice { device, partitions }| format!("{device:?} on {partitions:?}");
+        let split: Vec<_> = self.note(store).into_iter().map(describe).collect();
+        if !split.is_empty() {
+            tracing::warn!(
+                event = "device_on_two_partitions",
+                devices = split.join(", "),
+                "the windows of these devices are split by partition: produce their records with the device as the key"
+            );
+        }
+    }
+
+    fn detach(&self, partition: PartitionId) {
+        self.forget(partition);
     }
 }
 

@@ -2,6 +2,8 @@
 
 pub mod backup;
 pub mod certificates;
+mod closed_windows;
+pub mod devices;
 mod faults;
 mod folder;
 pub mod http;
@@ -10,6 +12,7 @@ mod memory;
 mod options;
 mod peers;
 mod process;
+pub mod replication;
 mod supervisor;
 pub mod topics;
 mod traces;
@@ -24,7 +27,6 @@ use hotspare_config::Config;
 use hotspare_config::sections::DrillSection;
 use hotspare_kafka::{KafkaLog, Log, LogError};
 use hotspare_replica::checkpoint::CheckpointServer;
-use hotspare_replica::status::Statuses;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem};
@@ -36,6 +38,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::http::{App, Auth, Health};
+use crate::replication::Statuses;
 
 const TICK: Duration = Duration::from_millis(100);
 /// The minimum time that a shutdown waits for the final commits.
@@ -154,6 +157,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let app = App {
         cluster: cluster.clone(),
         statuses: parts.statuses.clone(),
+        devices: parts.devices.clone(),
         config: Arc::clone(&config),
         health: Arc::clone(&health),
         log: Arc::clone(&parts.log),
@@ -191,7 +195,7 @@ async fn start_control_plane(
     pretended: &VersionOverride,
     tls: Option<Arc<PeerTls>>,
 ) -> Result<SupervisorOptions, NodeError> {
-    let statuses = Statuses::default();
+    let (statuses, devices) = (Statuses::default(), devices::Devices::default());
     let reporter = Reporter {
         statuses: statuses.clone(),
         watch: KafkaWatch::start(Arc::clone(&log), Arc::clone(health), statuses.meters().clone())?,
@@ -206,7 +210,8 @@ async fn start_control_plane(
     let cluster = Cluster::start(options::cluster(config, pretended, tls), Arc::new(reporter)).await?;
     Ok(SupervisorOptions {
         cluster,
-        restore: options::restore(config, &log, &statuses),
+        restore: options::restore(config, &log, &statuses, &devices),
+        devices,
         rules: options::active(config),
         name: format!("{} at {}", config.node.slot, config.peers.advertise),
         log,

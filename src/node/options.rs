@@ -6,14 +6,16 @@ use hotspare_cluster::tls::PeerTls;
 use hotspare_cluster::{Options, Settings};
 use hotspare_config::Config;
 use hotspare_kafka::Log;
-use hotspare_replica::active::ActiveOptions;
+use hotspare_replica::active::{ActiveOptions, StartPosition};
 use hotspare_replica::checkpoint;
-use hotspare_replica::restore::Restorer;
-use hotspare_replica::snapshot::CheckpointOptions;
-use hotspare_replica::status::Statuses;
+use hotspare_replica::checkpointer::CheckpointOptions;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_types::{FORMAT_LEVEL, Slot};
+use hotspare_windows::settings::InputStart;
 use hotspare_windows::store::Backing;
+
+use crate::devices::Devices;
+use crate::replication::{Restorer, Statuses};
 
 /// The typical size of a changelog record, used to convert `checkpoint.changelog_bytes` into a record count.
 const CHANGELOG_RECORD_BYTES: u64 = 128;
@@ -73,7 +75,11 @@ pub(super) fn cluster(config: &Config, pretended: &VersionOverride, tls: Option<
 
 pub(super) fn active(config: &Config) -> ActiveOptions {
     ActiveOptions {
-        input_start: config.input.start,
+        input_start: match config.input.start {
+            InputStart::Earliest => StartPosition::Earliest,
+            InputStart::Latest => StartPosition::Latest,
+            InputStart::At(time) => StartPosition::AtMs(time.as_millisecond()),
+        },
         commit_interval: config.active.commit_interval.get(),
         commit_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
         commit_bytes_max: usize::try_from(config.active.commit_bytes_max.get()).unwrap_or(usize::MAX),
@@ -82,7 +88,7 @@ pub(super) fn active(config: &Config) -> ActiveOptions {
     }
 }
 
-pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses) -> Restorer {
+pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, devices: &Devices) -> Restorer {
     let rules = CheckpointOptions {
         folder: config.node.data_dir.join("checkpoints"),
         cluster: config.cluster.name.clone(),
@@ -101,7 +107,8 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses) 
         semantics: Arc::clone(config.semantics()),
         rules,
         statuses: statuses.clone(),
-        backing: if config.state.on_disk {
+        observer: Some(Arc::new(devices.clone())),
+        storage: if config.state.on_disk {
             Backing::Files(config.node.data_dir.join("state"))
         } else {
             Backing::Memory

@@ -58,7 +58,7 @@ fn translate_targets(level: &str) -> String {
     let moved = [
         ("hotspare::partition", "hotspare_replica"),
         ("hotspare::checkpoint", "hotspare_replica::checkpoint"),
-        ("hotspare::http", "hotspare_node::http"),
+        ("hotspare::http", "crate::http"),
         ("hotspare::store", "hotspare_windows::store"),
         ("hotspare::", "hotspare_"),
     ];

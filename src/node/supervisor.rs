@@ -1,28 +1,30 @@
 //! Reconciles this node's replicas with the cluster's assignments: restores, promotes, demotes and releases them.
 
-mod handing;
+mod handover;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use handing::OutgoingHandover;
+use handover::OutgoingHandover;
 use hotspare_cluster::{
-    Assignment, Assignments, Cluster, EventKind, OperationKind, PromotionOutcome, PromotionResult, Task, View,
+    Assignment, Assignments, Cluster, EventKind, Liveness, OperationKind, PromotionOutcome, PromotionResult, Task, View,
 };
 use hotspare_kafka::{Log, LogError};
-use hotspare_replica::active::{ActiveOptions, Tenure, TenureEnd};
-use hotspare_replica::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent, all_nodes_know_rules};
-use hotspare_replica::restore::Restorer;
-use hotspare_replica::standby::{StandbyEvent, Standbys};
-use hotspare_replica::status::Statuses;
+use hotspare_replica::active::{ActiveOptions, StartPosition, Tenure, TenureEnd};
+use hotspare_replica::control::{HandoverResult, PromotionStats, TaskKind, TenureControl, TenureEvent};
+use hotspare_replica::standby::StandbyEvent;
 use hotspare_system::thread;
 use hotspare_types::metrics::catalogue::FENCED;
+use hotspare_types::state_machine::SettingsRequest;
 use hotspare_types::{Epoch, EventId, NodeId, OperationId, PartitionId, PromotionPhases};
 use hotspare_windows::changelog::Origin;
-use hotspare_windows::settings::InputStart;
+use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use crate::devices::Devices;
+use crate::replication::{Restorer, Standbys, Statuses};
 
 /// Minimum delay before a fenced active tries again, because a legitimate successor may have fenced it.
 const RENEW_AFTER: Duration = Duration::from_secs(1);
@@ -76,6 +78,7 @@ pub(super) struct SupervisorOptions {
     pub(super) restore: Restorer,
     pub(super) rules: ActiveOptions,
     pub(super) statuses: Statuses,
+    pub(super) devices: Devices,
     /// This node's slot and address, for display.
     pub(super) name: String,
     /// How long a shutdown waits for the successors of this node's actives.
@@ -203,7 +206,7 @@ impl Supervisor {
                 control.allow_new_rules(knows_rules);
                 if let Some(task) = task.filter(|task| held.dispatched_operation != Some(task.operation)) {
                     held.dispatched_operation = Some(task.operation);
-                    control.submit(task);
+                    submit_task(control, task);
                 }
             }
             State::Following if ordered => {
@@ -242,8 +245,8 @@ impl Supervisor {
         let wanted = Arc::clone(&held.wanted);
         let (restore, link, news) = (self.parts.restore.clone(), self.standbys.link(), self.events.clone());
         thread::spawn(move || {
-            if let Some((replica, checkpoints)) = restore.run(partition, || wanted.load(Ordering::Acquire)) {
-                link.follow((Box::new(replica), checkpoints));
+            if let Some(replica) = restore.run(partition, || wanted.load(Ordering::Acquire)) {
+                link.follow(replica);
                 drop(news.send(SupervisorEvent::Restored(partition)));
             }
         });
@@ -258,9 +261,9 @@ impl Supervisor {
         held.attempted_epoch = epoch;
         (held.renew_at, held.leaving) = (None, None);
         held.dispatched_operation = task.as_ref().map(|task| task.operation);
-        task.into_iter().for_each(|task| control.submit(task));
+        task.into_iter().for_each(|task| submit_task(&control, task));
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed, "promoting");
-        let input_start = if assignment.adopted { InputStart::Earliest } else { self.parts.rules.input_start };
+        let input_start = if assignment.adopted { StartPosition::Earliest } else { self.parts.rules.input_start };
         let tenure = Tenure {
             partition,
             epoch,
@@ -425,10 +428,32 @@ impl Supervisor {
     }
 }
 
+/// Whether the format level permits this program's rules, and every node is live and reports the same rules.
+fn all_nodes_know_rules(view: &View) -> bool {
+    let rules = program_rules();
+    view.format_level >= RULES_FORMAT_LEVEL
+        && view.nodes.iter().all(|node| {
+            node.state == Liveness::Live && node.report.as_ref().is_some_and(|report| report.rules == rules)
+        })
+}
+
+fn submit_task(control: &TenureControl, Task { operation, by, act }: Task) {
+    let kind = match act {
+        OperationKind::Configure { settings, before } => {
+            TaskKind::Configure(SettingsRequest { settings, expected_hash: before })
+        }
+        OperationKind::RestartInput { from, .. } => TaskKind::RestartInput(from),
+        // No other operation creates tasks.
+        _ => return,
+    };
+    control.submit(hotspare_replica::control::Task { operation, by, kind });
+}
+
 fn has_live_standby(view: &View, assignment: &Assignment) -> bool {
-    assignment.standbys.iter().any(|standby| {
-        view.nodes.iter().any(|node| node.node_id == *standby && node.state == hotspare_cluster::Liveness::Live)
-    })
+    assignment
+        .standbys
+        .iter()
+        .any(|standby| view.nodes.iter().any(|node| node.node_id == *standby && node.state == Liveness::Live))
 }
 
 /// Why a tenure was fenced, as far as this node knows.

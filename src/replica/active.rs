@@ -1,6 +1,8 @@
 //! One tenure of an active: fence, catch up, then process input and commit. Each tenure runs on its own thread.
 
 mod committing;
+mod handover;
+mod idle_clock;
 mod promotion;
 mod recovery;
 mod tasks;
@@ -10,21 +12,22 @@ use std::time::{Duration, Instant};
 
 use committing::InFlightCommit;
 use fail::fail_point;
+use handover::Handover;
+pub use handover::Predecessor;
 use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
 use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
+use hotspare_types::record::InputRecord;
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, EventId, Offset, PartitionId, Problem, PromotionPhases, PromotionPoint, Role};
-use hotspare_windows::changelog::Origin;
-use hotspare_windows::formats::InputRecord;
-use hotspare_windows::settings::InputStart;
+use idle_clock::IdleClock;
 use promotion::PromotionResult;
 use recovery::EndWatch;
 
 use crate::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent};
 use crate::drilled;
-use crate::handover::{Handover, Predecessor};
 use crate::machine::{ApplyPanic, Replica};
-use crate::quiet::IdleClock;
 use crate::standby::{OwnedReplica, StandbyHandle};
 use crate::status::{PromotionBar, Statuses};
 
@@ -39,7 +42,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone, Copy)]
 pub struct ActiveOptions {
     /// Where to start reading the input if the changelog has no commit.
-    pub input_start: InputStart,
+    pub input_start: StartPosition,
     /// Longest time between commits while there is something to commit.
     pub commit_interval: Duration,
     /// The max number of changed entries in one transaction.
@@ -50,6 +53,14 @@ pub struct ActiveOptions {
     pub promote_timeout: Duration,
     /// The broker aborts a transaction that stays open for longer than this.
     pub transaction_timeout: Duration,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum StartPosition {
+    Earliest,
+    Latest,
+    /// The first record at or after this time, in Unix milliseconds.
+    AtMs(i64),
 }
 
 /// How a tenure ended.
@@ -74,7 +85,7 @@ pub enum TenureEnd {
 }
 
 /// An assignment to be the active of a partition for one epoch.
-pub struct Tenure {
+pub struct Tenure<M: StateMachine> {
     pub partition: PartitionId,
     pub epoch: Epoch,
     /// Whether this process was already the active in this epoch.
@@ -85,17 +96,17 @@ pub struct Tenure {
     pub writer: Origin,
     pub log: Arc<dyn Log>,
     /// The standby thread, which owns the replica before and after the tenure.
-    pub standbys: StandbyHandle,
+    pub standbys: StandbyHandle<M>,
     pub rules: ActiveOptions,
-    pub statuses: Statuses,
+    pub statuses: Statuses<M>,
     pub control: Arc<TenureControl>,
     /// In a switchover, the old active, which keeps working until this node is ready.
     pub predecessor: Option<Predecessor>,
 }
 
-struct ActiveLoop {
-    tenure: Tenure,
-    owned: OwnedReplica,
+struct ActiveLoop<M: StateMachine> {
+    tenure: Tenure<M>,
+    owned: OwnedReplica<M>,
     /// `None` while the commit thread holds the writer.
     writer: Option<Box<dyn Writer>>,
     in_flight: Option<InFlightCommit>,
@@ -126,7 +137,7 @@ enum ReadOutcome {
     Lost(String),
 }
 
-impl Tenure {
+impl<M: StateMachine> Tenure<M> {
     /// Runs the tenure until it ends.
     pub fn run(self, tell: impl Fn(TenureEvent)) -> TenureEnd {
         let (partition, epoch) = (self.partition, self.epoch);
@@ -155,8 +166,8 @@ impl Tenure {
     }
 }
 
-impl ActiveLoop {
-    fn replica(&mut self) -> &mut Replica {
+impl<M: StateMachine> ActiveLoop<M> {
+    fn replica(&mut self) -> &mut Replica<M> {
         &mut self.owned.0
     }
 
@@ -277,7 +288,7 @@ impl ActiveLoop {
     fn read(&mut self, wait: Duration) -> ReadOutcome {
         let (replica, next_input) = (&mut self.owned.0, &mut self.next_input);
         let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
-        let (batch_begin, acts_max) = (self.batch_begin, self.tenure.rules.commit_entries_max);
+        let (batch_begin, timers_max) = (self.batch_begin, self.tenure.rules.commit_entries_max);
         let (quiet, oldest_ms, underway) = (&mut self.quiet, &mut self.oldest_ms, self.in_flight.is_some());
         let mut outcome = ReadOutcome::More;
         self.input.poll(wait, &mut |event| {
@@ -286,13 +297,13 @@ impl ActiveLoop {
             }
             match event {
                 Event::Record(_, record) if record.offset < *next_input => {}
-                Event::Record(_, record) if !replica.raise_log_time(record.timestamp_ms, acts_max) => {
+                Event::Record(_, record) if !replica.state_mut().advance_time(record.timestamp_ms, timers_max) => {
                     outcome = ReadOutcome::Full;
                 }
                 Event::Record(_, record) => {
                     quiet.mark_unread();
                     if let Some(key) = record.later_key {
-                        replica.expect(key);
+                        replica.state_mut().prefetch(key);
                     }
                     *oldest_ms = Some(oldest_ms.map_or(record.timestamp_ms, |oldest| oldest.min(record.timestamp_ms)));
                     let next = Offset(record.offset.0 + 1);
@@ -342,11 +353,11 @@ impl ActiveLoop {
 
     /// Advances log time while the input is idle, so that timers fire without new records.
     fn advance_idle_time(&mut self) {
-        let (next, acts_max) = (self.next_input, self.tenure.rules.commit_entries_max);
-        let log_time_ms = self.replica().store().log_time_ms();
+        let (next, timers_max) = (self.next_input, self.tenure.rules.commit_entries_max);
+        let log_time_ms = self.replica().state().summary().log_time_ms;
         let now_ms = self.quiet.tick(log_time_ms, Instant::now(), wall_clock_ms());
         if let Some(now_ms) = now_ms {
-            self.replica().log_time_fact(next, now_ms, acts_max);
+            self.replica().state_mut().tick(next, now_ms, timers_max);
         }
     }
 

@@ -1,22 +1,12 @@
 //! Lets an operator amend a changelog by appending a modified progress record. The state entries do not change.
 
-use hotspare_kafka::{CommitError, FenceResult, Log, LogError, Message, Topic};
+use hotspare_kafka::{FenceResult, Log, Message, Topic};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
-use hotspare_windows::changelog::{Origin, Progress};
 
-use crate::newest::{LastCommit, last_commit};
-
-/// Why nothing was amended.
-#[derive(Debug, thiserror::Error)]
-pub enum AmendError {
-    /// The changelog cannot be read, or its writer not be fenced.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// The record was not taken.
-    #[error(transparent)]
-    Commit(#[from] CommitError),
-}
+use crate::last_commit::{LastCommit, last_commit};
+use crate::reseed::RewriteError;
 
 /// The warning that both `restart-input` commands print before they read a replaced topic.
 pub const MIRROR_WARNING: &str = "warning: if the input topic was replaced by a copy (a mirror or a restore), --from start counts \
@@ -38,8 +28,8 @@ pub struct InputRestart {
 impl InputRestart {
     /// Plans the restart after a commit, for the input with this id and these bounds. `None`: the commit's offset can be read.
     #[must_use]
-    pub fn plan(
-        progress: &Progress,
+    pub fn plan<C>(
+        progress: &Progress<C>,
         origin: Option<&Origin>,
         topic_id: &str,
         (first, end): (Offset, Offset),
@@ -51,8 +41,8 @@ impl InputRestart {
 
     /// As [`InputRestart::plan`], but also where the commit's offset can be read.
     #[must_use]
-    pub fn new(
-        progress: &Progress,
+    pub fn new<C>(
+        progress: &Progress<C>,
         origin: Option<&Origin>,
         topic_id: &str,
         (first, end): (Offset, Offset),
@@ -97,19 +87,18 @@ impl InputRestart {
 
 /// Fences the partition and appends a modified copy of its last readable progress record. Returns the new commit, or
 /// `None` if there is no such record. An error leaves the changelog unchanged.
-pub fn amend(
+pub fn amend<C: ProgressCounters>(
     log: &dyn Log,
     partition: PartitionId,
-    change: impl FnOnce(&mut Progress, &mut Origin),
-) -> Result<Option<LastCommit>, AmendError> {
+    change: impl FnOnce(&mut Progress<C>, &mut Origin),
+) -> Result<Option<LastCommit<C>>, RewriteError> {
     let FenceResult { mut writer, .. } = log.fence(partition)?;
-    let Some(mut newest) = last_commit(log, partition)? else { return Ok(None) };
+    let Some(mut newest) = last_commit::<C>(log, partition)? else { return Ok(None) };
     let mut origin = newest.origin.take().unwrap_or_default();
     newest.progress.commit += 1;
     change(&mut newest.progress, &mut origin);
     let (value, headers) = (newest.progress.encode(), origin.headers());
-    let record =
-        Message { topic: Topic::Changelog, key: Some(Progress::key()), value: Some(&value), headers: &headers };
+    let record = Message { topic: Topic::Changelog, key: Some(PROGRESS_KEY), value: Some(&value), headers: &headers };
     writer.transact(&[record])?;
     Ok(Some(LastCommit { origin: Some(origin), ..newest }))
 }

@@ -7,16 +7,12 @@
 use std::collections::BTreeMap;
 
 use hotspare_kafka::{Chunk, Log, LogEntry, LogError, Message, OwnedRecord, Topic, Writer};
+use hotspare_types::changelog::{PROGRESS_KEY, Receipt, Receipts};
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::changelog::{Progress, Receipt};
 use xxhash_rust::xxh3::Xxh3Default;
-
-use crate::machine::Replica;
 
 /// The scan of a topic that other applications share ends after this many of their records, so that they cannot delay a failover.
 const FOREIGN_RECORDS_MAX: usize = 50_000;
-/// How far before its position a replica looks for its progress record, if it does not know the offset.
-const PROGRESS_LOOK_BACK: i64 = 64;
 
 /// The hash by which a receipt identifies a record.
 pub(super) fn hash(message: &Message<'_>) -> u64 {
@@ -61,23 +57,15 @@ pub(super) struct LoggedTransaction {
 
 /// What the topics hold if Kafka has kept the last commit of a replica.
 pub(super) struct Expectation {
-    progress: Option<Progress>,
+    /// The encoded progress record.
+    pub(super) progress: Option<Vec<u8>>,
     /// The progress record is at or after this offset.
-    progress_from: Offset,
-    changelog_start: Offset,
-    receipts: Vec<(Topic, Receipt)>,
+    pub(super) progress_from: Offset,
+    pub(super) changelog_start: Offset,
+    pub(super) receipts: Vec<(Topic, Receipt)>,
 }
 
 impl Expectation {
-    pub(super) fn of(replica: &Replica) -> Self {
-        Self {
-            progress: replica.progress().cloned(),
-            progress_from: replica.progress_offset().unwrap_or(Offset((replica.next().0 - PROGRESS_LOOK_BACK).max(0))),
-            changelog_start: replica.origin().map_or(Offset(0), |origin| origin.changelog_start),
-            receipts: replica.publisher.receipts().map(|(topic, receipt)| (topic, receipt.clone())).collect(),
-        }
-    }
-
     /// Whether the changelog starts too late to be sure that it has all entries.
     pub(super) fn is_trimmed(&self, changelog: &Chunk) -> bool {
         self.progress.is_some() && changelog.start > self.changelog_start
@@ -126,13 +114,12 @@ impl Auditor<'_> {
     pub(super) fn has_last_commit(&self, expected: &Expectation, changelog: Chunk) -> Result<bool, LogError> {
         let mut last = None;
         let end = self.scan(Topic::Changelog, changelog, &mut |transaction| {
-            let progress =
-                transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(Progress::key()));
+            let progress = transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(PROGRESS_KEY));
             if let Some(record) = progress.filter(|_| transaction.is_committed) {
                 last = record.value;
             }
         })?;
-        Ok(end != ScanEnd::Open && last == expected.progress.as_ref().map(Progress::encode))
+        Ok(end != ScanEnd::Open && last == expected.progress)
     }
 
     /// Finds the transaction of a receipt, and passes each record that the writer committed after it to `later`.
@@ -241,4 +228,9 @@ impl Auditor<'_> {
 /// Whether the receipt belongs to an earlier topic of the same name.
 pub(super) fn is_replaced(receipt: &Receipt, chunk: &Chunk) -> bool {
     !receipt.topic_id.is_empty() && !chunk.topic_id.is_empty() && receipt.topic_id != chunk.topic_id
+}
+
+/// The receipt of the output topic or of the dead-letter topic.
+pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<Receipt> {
+    if topic == Topic::Output { &mut receipts.output } else { &mut receipts.dead_letters }
 }

@@ -9,6 +9,7 @@ use hotspare_kafka::LogIdentity;
 use hotspare_system::sync::Mutex;
 use hotspare_system::{thread, wall_clock_ms};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::checkpoint::{CheckpointError, Directory, DirectoryOptions, Header, ListedFile, Snapshot};
@@ -33,8 +34,7 @@ pub struct CheckpointOptions {
 }
 
 /// Takes the checkpoints of one partition.
-#[derive(Debug, Clone)]
-pub struct Checkpointer {
+pub struct Checkpointer<M: StateMachine> {
     rules: CheckpointOptions,
     directory: Arc<Directory>,
     identity: LogIdentity,
@@ -43,19 +43,19 @@ pub struct Checkpointer {
     /// The last write failed, so the next one is due after the interval even without new records.
     failed: Arc<AtomicBool>,
     /// Time and changelog offset of the last checkpoint. Without a time, the next one is due at once.
-    last: Arc<Mutex<(Option<Instant>, Offset)>>,
-    statuses: Statuses,
+    last: Mutex<(Option<Instant>, Offset)>,
+    statuses: Statuses<M>,
 }
 
-impl Checkpointer {
+impl<M: StateMachine> Checkpointer<M> {
     /// Opens the partition's folder, creating it if necessary.
     pub fn open(
         rules: &CheckpointOptions,
         identity: LogIdentity,
         partition: PartitionId,
-        statuses: &Statuses,
+        statuses: &Statuses<M>,
     ) -> Result<Self, CheckpointError> {
-        let directory = Directory::open(rules.folder.join(partition.to_string()), rules.files)?;
+        let directory = Directory::open::<M::Counters>(rules.folder.join(partition.to_string()), rules.files)?;
         Ok(Self {
             directory: Arc::new(directory),
             rules: rules.clone(),
@@ -64,7 +64,7 @@ impl Checkpointer {
             busy: Arc::default(),
             failed: Arc::default(),
             // Stagger the partitions, so that a node does not write all checkpoints at once.
-            last: Arc::new(Mutex::new((Some(Instant::now() - spread(partition, rules.interval)), Offset(0)))),
+            last: Mutex::new((Some(Instant::now() - spread(partition, rules.interval)), Offset(0))),
             statuses: statuses.clone(),
         })
     }
@@ -72,11 +72,6 @@ impl Checkpointer {
     #[must_use]
     pub fn directory(&self) -> &Directory {
         &self.directory
-    }
-
-    #[must_use]
-    pub fn rules(&self) -> &CheckpointOptions {
-        &self.rules
     }
 
     /// The changelog to which the checkpoints belong.
@@ -103,10 +98,10 @@ impl Checkpointer {
     /// Writes the state of the replica's last commit among the set-aside files. Blocks, and only logs a failure.
     ///
     /// The file carries the origin at every format level, because older programs never look into that folder.
-    pub fn save_aside(&self, replica: &Replica) {
+    pub fn save_aside(&self, replica: &Replica<M>) {
         let Some(header) = self.header(replica) else { return };
-        let (partition, store) = (self.partition, replica.store());
-        match self.directory.write_aside(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value))) {
+        let (partition, state) = (self.partition, replica.state());
+        match self.directory.write_aside(&header, |sink| state.for_each_entry(|key, value| sink.entry(key, value))) {
             Ok(path) => tracing::info!(%partition, path = %path.display(), "state saved"),
             Err(error) => {
                 tracing::error!(%partition, %error, "checkpoint not written");
@@ -125,13 +120,13 @@ impl Checkpointer {
 
     /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
     /// commit boundary, and also periodically while the changelog is idle.
-    pub fn take_if_due(&self, replica: &Replica) {
+    pub fn take_if_due(&self, replica: &Replica<M>) {
         if self.is_due(replica) {
             self.take(replica);
         }
     }
 
-    pub(super) fn is_due(&self, replica: &Replica) -> bool {
+    pub(super) fn is_due(&self, replica: &Replica<M>) -> bool {
         let (at, offset) = *self.last.lock();
         let news = replica.next().0.saturating_sub(offset.0);
         (news > 0 || self.failed.load(Ordering::Acquire))
@@ -139,11 +134,11 @@ impl Checkpointer {
     }
 
     /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
-    pub(super) fn take_too_early(&self, replica: &Replica) {
+    pub(super) fn take_too_early(&self, replica: &Replica<M>) {
         fail::fail_point!("checkpoint_before_commit", |_| self.take_if_due(replica));
     }
 
-    fn take(&self, replica: &Replica) {
+    fn take(&self, replica: &Replica<M>) {
         let Some(mut header) = self.header(replica) else { return };
         if self.statuses.format_level() < ORIGIN_FORMAT_LEVEL {
             header.origin = None;
@@ -153,34 +148,35 @@ impl Checkpointer {
         }
         *self.last.lock() = (Some(Instant::now()), replica.next());
         let mut snapshot = Snapshot::new();
-        replica.store().for_each_entry(|key, value| snapshot.entry(key, value));
-        let this = self.clone();
+        replica.state().for_each_entry(|key, value| snapshot.entry(key, value));
+        let (directory, statuses, partition) = (Arc::clone(&self.directory), self.statuses.clone(), self.partition);
+        let (failed, busy) = (Arc::clone(&self.failed), Arc::clone(&self.busy));
         thread::spawn(move || {
-            let (meters, begin) = (this.statuses.meters(), Instant::now());
-            let result = this.directory.write_snapshot(&header, snapshot);
-            this.failed.store(result.is_err(), Ordering::Release);
+            let (meters, begin) = (statuses.meters(), Instant::now());
+            let result = directory.write_snapshot(&header, snapshot);
+            failed.store(result.is_err(), Ordering::Release);
             match result {
                 Ok(written) => {
-                    tracing::debug!(partition = %this.partition, offset = %header.changelog_offset, bytes = written.bytes,
+                    tracing::debug!(%partition, offset = %header.changelog_offset, bytes = written.bytes,
                         "checkpoint written");
                     meters.time(&CHECKPOINT_SECONDS, &[], begin.elapsed());
-                    this.statuses.update(this.partition, |status| {
+                    statuses.update(partition, |status| {
                         status.checkpoint_at = Some(Instant::now());
                         status.checkpoint_bytes = Some(written.bytes);
                         status.checkpoint_problem = None;
                     });
                 }
                 Err(error) => {
-                    tracing::error!(partition = %this.partition, %error, "checkpoint not written");
+                    tracing::error!(%partition, %error, "checkpoint not written");
                     meters.count(&CHECKPOINT_FAILURES, &[error.stage()]);
-                    this.statuses.update(this.partition, |status| status.checkpoint_problem = Some(error.to_string()));
+                    statuses.update(partition, |status| status.checkpoint_problem = Some(error.to_string()));
                 }
             }
-            this.busy.store(false, Ordering::Release);
+            busy.store(false, Ordering::Release);
         });
     }
 
-    fn header(&self, replica: &Replica) -> Option<Header> {
+    fn header(&self, replica: &Replica<M>) -> Option<Header> {
         Some(Header {
             created_at_ms: wall_clock_ms() - self.staleness_ms(),
             origin: replica.origin().map(|origin| (**origin).clone()),

@@ -3,20 +3,25 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Liveness, OperationKind, Task, View};
 use hotspare_system::mpsc::{Receiver, Sender, channel};
 use hotspare_system::sync::Mutex;
+use hotspare_types::state_machine::SettingsRequest;
 use hotspare_types::{InputPosition, Offset, OperationId, PromotionPhases};
-use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
 
-/// Whether the format level permits this program's rules, and every node is live and reports the same rules.
-#[must_use]
-pub fn all_nodes_know_rules(view: &View) -> bool {
-    let rules = program_rules();
-    view.format_level >= RULES_FORMAT_LEVEL
-        && view.nodes.iter().all(|node| {
-            node.state == Liveness::Live && node.report.as_ref().is_some_and(|report| report.rules == rules)
-        })
+/// One partition's share of an operation.
+#[derive(Debug)]
+pub struct Task {
+    pub operation: OperationId,
+    /// The requesting operator.
+    pub by: String,
+    pub kind: TaskKind,
+}
+
+#[derive(Debug)]
+pub enum TaskKind {
+    Configure(SettingsRequest),
+    /// Resume at this position if the committed input offset no longer exists.
+    RestartInput(InputPosition),
 }
 
 /// Signals from the node to the thread of an active.
@@ -34,7 +39,7 @@ pub struct TenureControl {
 
 impl Default for TenureControl {
     fn default() -> Self {
-        let (tell_left, left) = channel();
+        let (handover_sender, left) = channel();
         let (stop, finish, checkpoint, new_rules_allowed, rules_checked, task) = Default::default();
         Self {
             stop,
@@ -42,7 +47,7 @@ impl Default for TenureControl {
             checkpoint,
             new_rules_allowed,
             rules_checked,
-            handover_sender: tell_left,
+            handover_sender,
             handover_receiver: Mutex::new(left),
             task,
         }
@@ -85,7 +90,7 @@ impl TenureControl {
         self.new_rules_allowed.load(Ordering::Acquire)
     }
 
-    /// Whether the active should look for newer rules now. True once, and once more after each [`Control::recheck_rules`].
+    /// Whether the active should look for newer rules now. True once, and once more after each [`Self::recheck_rules`].
     pub(super) fn take_rules_check(&self) -> bool {
         self.allows_new_rules() && !self.rules_checked.swap(true, Ordering::AcqRel)
     }
@@ -119,7 +124,7 @@ impl TenureControl {
     pub(super) fn requested_restart(&self) -> Option<(OperationId, InputPosition)> {
         let task = self.task.lock();
         match task.as_ref()? {
-            Task { operation, act: OperationKind::RestartInput { from, .. }, .. } => Some((*operation, *from)),
+            Task { operation, kind: TaskKind::RestartInput(from), .. } => Some((*operation, *from)),
             _ => None,
         }
     }

@@ -1,30 +1,31 @@
-//! A replica's life: Standby → Promoting → Active → Fenced.
+//! Hot-standby replication of a [`StateMachine`](hotspare_types::state_machine::StateMachine) through a Kafka changelog.
 //!
-//! [`machine`] decides, without clock or Kafka; the threads around it read, write and wait:
-//! one for all standbys of a node ([`standby`]), one for each active ([`active`]), one for each restore ([`restore`]).
-//! A [`machine::Replica`] is owned by exactly one of them and handed on whole, so that no state is ever shared.
+//! [`machine`] holds the state transitions of a replica and does no IO. A node runs one thread for all its standbys
+//! ([`standby`]), one for each active ([`active`]) and one for each restore ([`restore`]). Exactly one thread owns a
+//! [`machine::Replica`] at a time, so threads never share state.
 
 pub mod active;
 pub mod amendment;
 mod audit;
 pub mod checkpoint;
-pub mod closed;
+pub mod checkpointer;
 pub mod control;
-pub mod devices;
+#[cfg(test)]
+mod counter;
+#[cfg(test)]
+mod crash_tests;
 pub mod drilled;
 pub mod fetch;
-pub mod handover;
+pub mod last_commit;
 pub mod machine;
-pub mod newest;
 mod publisher;
 pub mod queries;
-mod quiet;
 pub mod rate;
 pub mod reseed;
 pub mod restore;
-pub mod snapshot;
+pub mod scan;
 pub mod standby;
 pub mod status;
-#[cfg(test)]
-mod tests;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod transaction;

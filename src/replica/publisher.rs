@@ -2,16 +2,14 @@
 //! are ahead of the state are not published twice when the input is replayed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::changelog::{Receipt, Receipts};
 use hotspare_types::{IncidentKind, Offset, WallTime};
-use hotspare_windows::changelog::{Receipt, Receipts};
-use hotspare_windows::settings::OutputFormat;
-use hotspare_windows::window::OutputKey;
-use xxhash_rust::xxh3::xxh3_128;
 
-use crate::audit::{Auditor, Outcome, hash, is_replaced};
+use crate::audit::{Auditor, Outcome, hash, is_replaced, receipt_of};
 use crate::transaction::Transaction;
 
 /// An active keeps this many bytes of its newest records for each topic, in case the topic loses its tail.
@@ -22,15 +20,16 @@ const LOOK_BACK: i64 = 1_000;
 /// The kind of an incident, and its description for the operator.
 pub(super) type Finding = (IncidentKind, String);
 
+/// Returns the identity and version of an output, as the state machine's settings define them.
+pub(super) type IdentifyOutput = Arc<dyn Fn(&[u8]) -> Option<(u128, u64)> + Send + Sync>;
+
 /// The publishing side of an active.
-#[derive(Debug)]
 pub(super) struct Publisher {
     topics: [TopicPublisher; 2],
     /// A replay is over when an input record at or after this offset is committed.
     pub(super) replay_end: Offset,
 }
 
-#[derive(Debug)]
 struct TopicPublisher {
     topic: Topic,
     receipt: Receipt,
@@ -78,11 +77,11 @@ impl Publisher {
         auditor: Auditor<'_>,
         chunks: Vec<Chunk>,
         is_detached: bool,
-        format: OutputFormat,
+        identify: &IdentifyOutput,
     ) -> Result<Vec<Finding>, LogError> {
         let mut findings = Vec::new();
         for (own, chunk) in self.topics.iter_mut().zip(chunks) {
-            own.recover(auditor, chunk, is_detached, format, &mut findings)?;
+            own.recover(auditor, chunk, is_detached, identify, &mut findings)?;
         }
         Ok(findings)
     }
@@ -113,11 +112,6 @@ impl Publisher {
     }
 }
 
-/// The receipt of the output topic or of the dead-letter topic.
-pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<Receipt> {
-    if topic == Topic::Output { &mut receipts.output } else { &mut receipts.dead_letters }
-}
-
 impl TopicPublisher {
     fn new(topic: Topic, receipt: Receipt) -> Self {
         let journal = Journal::after(receipt.clone());
@@ -129,7 +123,7 @@ impl TopicPublisher {
         auditor: Auditor<'_>,
         chunk: Chunk,
         is_detached: bool,
-        format: OutputFormat,
+        identify: &IdentifyOutput,
         findings: &mut Vec<Finding>,
     ) -> Result<(), LogError> {
         let topic = self.topic;
@@ -150,13 +144,13 @@ impl TopicPublisher {
             *self = Self { is_denied: chunk.is_denied, ..Self::new(topic, fresh) };
             return Ok(());
         }
-        let mut published = PublishedSet::new(format);
+        let mut published = PublishedSet::new(identify);
         let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut |message| published.insert(message))?;
         let (is_ahead, is_kept) = (!published.versions.is_empty(), outcome == Outcome::Kept);
         self.missing = match outcome {
             Outcome::Kept => Vec::new(),
             Outcome::Aborted(records) => published.missing(topic, &records),
-            Outcome::Lost => self.recover_tail(auditor, format, findings)?,
+            Outcome::Lost => self.recover_tail(auditor, identify, findings)?,
             Outcome::Open => {
                 return Err(LogError::Unavailable(format!("a transaction in the {topic} topic stays open")));
             }
@@ -192,13 +186,13 @@ impl TopicPublisher {
     fn recover_tail(
         &self,
         auditor: Auditor<'_>,
-        format: OutputFormat,
+        identify: &IdentifyOutput,
         findings: &mut Vec<Finding>,
     ) -> Result<Vec<OwnedRecord>, LogError> {
         let (topic, before) = (self.topic, &self.journal.before);
         let chunk = auditor.chunk(topic, before.from)?;
         let (start, end) = (chunk.start, chunk.end);
-        let mut kept = PublishedSet::new(format);
+        let mut kept = PublishedSet::new(identify);
         let aborted = match auditor.outcome(topic, before, chunk, &mut |message| kept.insert(message))? {
             Outcome::Aborted(records) => records,
             Outcome::Kept | Outcome::Open => Vec::new(),
@@ -226,7 +220,6 @@ fn describe_loss(topic: Topic, since_ms: Option<i64>) -> String {
 }
 
 /// The newest transactions that this replica has committed to a topic.
-#[derive(Debug)]
 struct Journal {
     /// The receipt of the transaction before them.
     before: Receipt,
@@ -234,7 +227,6 @@ struct Journal {
     bytes: usize,
 }
 
-#[derive(Debug)]
 struct JournalEntry {
     receipt: Receipt,
     records: Vec<OwnedRecord>,
@@ -273,25 +265,21 @@ impl Journal {
     }
 }
 
-/// The windows and dead letters that a topic holds.
-#[derive(Debug)]
+/// The outputs and dead letters that a topic holds.
 struct PublishedSet {
-    format: OutputFormat,
-    /// The highest published count of each window; the max for a final window and for a dead letter.
+    identify: IdentifyOutput,
+    /// The highest published version of each identity. Records without versions have `u64::MAX`.
     versions: BTreeMap<u128, u64>,
 }
 
 impl PublishedSet {
-    fn new(format: OutputFormat) -> Self {
-        Self { format, versions: BTreeMap::new() }
+    fn new(identify: &IdentifyOutput) -> Self {
+        Self { identify: Arc::clone(identify), versions: BTreeMap::new() }
     }
 
     fn identify(&self, message: &Message<'_>) -> (u128, u64) {
         let output = message.value.filter(|_| message.topic == Topic::Output);
-        match output.and_then(|value| OutputKey::of(self.format, value)) {
-            Some(key) => (xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }),
-            None => (hash(message).into(), u64::MAX),
-        }
+        output.and_then(|value| (self.identify)(value)).unwrap_or_else(|| (hash(message).into(), u64::MAX))
     }
 
     fn insert(&mut self, message: &Message<'_>) {
@@ -300,7 +288,7 @@ impl PublishedSet {
         *known = version.max(*known);
     }
 
-    /// Whether this record, or a newer state of its window, is published.
+    /// Whether this record, or a newer version of it, is published.
     fn covers(&self, message: &Message<'_>) -> bool {
         let (identity, version) = self.identify(message);
         self.versions.get(&identity).is_some_and(|known| *known >= version)

@@ -2,18 +2,17 @@
 //! state.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, Log, LogError, Topic};
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_system::sync::Mutex;
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId, Role};
-use hotspare_windows::store::{Query, QueryPage, StaleCursor};
 use tokio::sync::oneshot;
 
 use crate::machine::Replica;
-use crate::status::Statuses;
 
 /// For this long after a query, replica threads poll more often, because more queries are likely.
 const FAST_POLL_PERIOD: Duration = Duration::from_secs(5);
@@ -22,34 +21,32 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for reading the tail of the changelog.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A shared queue of pending queries.
-#[derive(Clone, Debug, Default)]
-pub struct Queries(Arc<Shared>);
-
-#[derive(Debug, Default)]
-struct Shared {
+/// The pending queries of a node.
+pub(crate) struct Queries<M: StateMachine> {
     /// The number of pending queries. Lets replica threads skip the lock when there are none.
     waiting: AtomicUsize,
-    book: Mutex<QueryQueue>,
-}
-
-#[derive(Debug, Default)]
-struct QueryQueue {
-    questions: BTreeMap<PartitionId, Vec<PendingQuery>>,
-    asked_at: Option<Instant>,
+    pending: Mutex<BTreeMap<PartitionId, Vec<PendingQuery<M>>>>,
+    queried_at: Mutex<Option<Instant>>,
     /// Caches the offset range at the end of each changelog that holds only markers and aborted records.
-    empty_ends: BTreeMap<PartitionId, (Offset, Offset)>,
+    empty_ends: Mutex<BTreeMap<PartitionId, (Offset, Offset)>>,
 }
 
-#[derive(Debug)]
-struct PendingQuery {
-    query: Query,
-    reply: oneshot::Sender<Result<QueryResponse, StaleCursor>>,
+impl<M: StateMachine> Default for Queries<M> {
+    fn default() -> Self {
+        let (waiting, pending, queried_at, empty_ends) = Default::default();
+        Self { waiting, pending, queried_at, empty_ends }
+    }
+}
+
+struct PendingQuery<M> {
+    /// Has no strong references once the client has stopped waiting.
+    client: Weak<()>,
+    respond: Box<dyn FnOnce(&M) + Send>,
 }
 
 #[derive(Clone, Debug)]
-pub struct QueryResponse {
-    pub found: QueryPage,
+pub struct QueryResponse<T> {
+    pub found: T,
     /// The epoch of the last included commit, or 0 before the first commit.
     pub epoch: Epoch,
     /// The number of the last included commit, or 0 before the first commit.
@@ -60,8 +57,8 @@ pub struct QueryResponse {
 
 /// A query response with its staleness.
 #[derive(Clone, Debug)]
-pub struct DatedResponse {
-    pub answer: QueryResponse,
+pub struct DatedResponse<T> {
+    pub answer: QueryResponse<T>,
     /// The role of the replica that responded.
     pub role: Role,
     /// The known number of committed changelog records that the response does not include.
@@ -81,99 +78,59 @@ pub enum QueryError {
     OtherState,
 }
 
-impl Queries {
-    fn book(&self) -> MutexGuard<'_, QueryQueue> {
-        self.0.book.lock()
-    }
-
+impl<M: StateMachine> Queries<M> {
     /// The poll timeout for a replica thread, which is shorter after a recent query.
-    pub(super) fn poll_timeout(&self, usual: Duration, asked_lately: Duration) -> Duration {
-        let is_late = |at: Instant| at.elapsed() < FAST_POLL_PERIOD;
-        if self.book().asked_at.is_some_and(is_late) { usual.min(asked_lately) } else { usual }
+    pub(super) fn poll_timeout(&self, usual: Duration, fast: Duration) -> Duration {
+        if self.queried_at.lock().is_some_and(|at| at.elapsed() < FAST_POLL_PERIOD) { usual.min(fast) } else { usual }
     }
 
     /// Serves the pending queries for this replica, unless a commit is in progress.
-    pub(super) fn serve(&self, replica: &Replica) {
-        if self.0.waiting.load(Ordering::Relaxed) == 0 || !replica.is_queryable() {
+    pub(super) fn serve(&self, replica: &Replica<M>) {
+        if self.waiting.load(Ordering::Relaxed) == 0 || !replica.is_queryable() {
             return;
         }
-        let questions = self.book().questions.remove(&replica.partition()).unwrap_or_default();
-        self.0.waiting.fetch_sub(questions.len(), Ordering::Relaxed);
-        for PendingQuery { query, reply } in questions {
-            if reply.is_closed() {
-                continue;
-            }
-            let progress = replica.progress();
-            let answer = replica.store().find_open(&query).map(|found| QueryResponse {
-                found,
-                epoch: progress.map_or(Epoch(0), |progress| progress.epoch),
-                commit: progress.map_or(0, |progress| progress.commit),
-                next_input: progress.map_or(Offset(0), |progress| progress.next_input_offset),
-            });
-            // The client may have disconnected.
-            drop(reply.send(answer));
+        let queries = self.pending.lock().remove(&replica.partition()).unwrap_or_default();
+        self.waiting.fetch_sub(queries.len(), Ordering::Relaxed);
+        for query in queries.into_iter().filter(|query| query.client.strong_count() > 0) {
+            (query.respond)(replica.state());
         }
     }
 
-    async fn submit(&self, partition: PartitionId, query: Query) -> Result<QueryResponse, QueryError> {
-        let (reply, answer) = oneshot::channel();
-        {
-            let mut book = self.book();
-            book.asked_at = Some(Instant::now());
-            book.questions.entry(partition).or_default().push(PendingQuery { query, reply });
-            self.0.waiting.fetch_add(1, Ordering::Relaxed);
+    pub(super) async fn submit<T: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
+    ) -> Result<QueryResponse<T>, QueryError> {
+        let (sender, response) = oneshot::channel();
+        let respond = Box::new(move |state: &M| {
+            let position = state.progress().map(|it| (it.epoch, it.commit, it.next_input_offset));
+            let (epoch, commit, next_input) = position.unwrap_or((Epoch(0), 0, Offset(0)));
+            // The client may have disconnected.
+            drop(sender.send(read(state).map(|found| QueryResponse { found, epoch, commit, next_input })));
+        });
+        let client = Arc::new(());
+        *self.queried_at.lock() = Some(Instant::now());
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        self.pending
+            .lock()
+            .entry(partition)
+            .or_default()
+            .push(PendingQuery { client: Arc::downgrade(&client), respond });
+        if let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
+            return response;
         }
-        if let Ok(Ok(answer)) = tokio::time::timeout(RESPONSE_TIMEOUT, answer).await {
-            return answer.map_err(|StaleCursor| QueryError::OtherState);
+        drop(client);
+        for queries in self.pending.lock().values_mut() {
+            let abandoned = queries.extract_if(.., |query| query.client.strong_count() == 0).count();
+            self.waiting.fetch_sub(abandoned, Ordering::Relaxed);
         }
-        self.forget_closed();
         Err(QueryError::Busy)
     }
 
-    /// Drops the queries of clients that are no longer waiting.
-    fn forget_closed(&self) {
-        let mut book = self.book();
-        let mut closed = 0;
-        for questions in book.questions.values_mut() {
-            closed += questions.extract_if(.., |question| question.reply.is_closed()).count();
-        }
-        self.0.waiting.fetch_sub(closed, Ordering::Relaxed);
-    }
-}
-
-/// Queries this node's replica of a partition. If the replica was not caught up within `max_age`, first checks the end
-/// of the changelog in Kafka.
-pub async fn query(
-    log: Arc<dyn Log>,
-    statuses: &Statuses,
-    partition: PartitionId,
-    query: Query,
-    max_age: Duration,
-) -> Result<DatedResponse, QueryError> {
-    let status = statuses.get(partition).ok_or(QueryError::NotHere)?;
-    let role =
-        Some(status.role).filter(|role| matches!(role, Role::Active | Role::Standby)).ok_or(QueryError::NotHere)?;
-    let mut level_at = status.caught_up_at;
-    if level_at.is_none_or(|at| at.elapsed() > max_age) {
-        let (now, queries) = (Instant::now(), statuses.queries().clone());
-        let looked = tokio::task::spawn_blocking(move || queries.is_caught_up(&*log, partition, status.applied));
-        if let Ok(Ok(true)) = looked.await {
-            level_at = level_at.max(Some(now));
-            statuses.update(partition, |status| status.caught_up_at = status.caught_up_at.max(Some(now)));
-        }
-    }
-    let stale = || QueryError::Stale(level_at.map(|at| at.elapsed()));
-    let level_at = level_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
-    let answer = statuses.queries().submit(partition, query).await?;
-    let lag_records = statuses.get(partition).map_or(0, |status| status.lag_records());
-    Ok(DatedResponse { answer, role, lag_records, age: level_at.elapsed() })
-}
-
-impl Queries {
     /// Whether the changelog has no committed records from `next` on. Markers and aborted records do not count.
-    fn is_caught_up(&self, log: &dyn Log, partition: PartitionId, next: Offset) -> Result<bool, LogError> {
+    pub(super) fn is_caught_up(&self, log: &dyn Log, partition: PartitionId, next: Offset) -> Result<bool, LogError> {
         let (_, end) = log.bounds(Topic::Changelog, partition)?;
-        if end <= next || self.book().empty_ends.get(&partition) == Some(&(next, end)) {
+        if end <= next || self.empty_ends.lock().get(&partition) == Some(&(next, end)) {
             return Ok(true);
         }
         let mut reader = log.reader(Topic::Changelog, "query")?;
@@ -192,7 +149,7 @@ impl Queries {
         }
         let is_level = found.unwrap_or(Ok(false))?;
         if is_level {
-            self.book().empty_ends.insert(partition, (next, end));
+            self.empty_ends.lock().insert(partition, (next, end));
         }
         Ok(is_level)
     }

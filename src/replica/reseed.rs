@@ -4,19 +4,19 @@
 //! record. It can therefore be interrupted at any step, and be repeated from the same state or from another one.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fail::fail_point;
-use hotspare_kafka::{CommitError, CommitResult, Event, FenceResult, Log, LogError, OwnedRecord, Topic, Writer};
+use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Topic, Writer};
+use hotspare_types::changelog::{
+    Origin, PROGRESS_KEY, Progress, ProgressCounters, RESEED_KEY, Receipt, Receipts, VERSION,
+};
+use hotspare_types::state_machine::{StateMachine, recompute_digest};
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::changelog::{Origin, Progress, Receipt, Receipts, VERSION, kind};
-use hotspare_windows::store::Store;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The key of the record that is live during a reseed of several transactions. It tells standbys to retain their state.
-pub const MARKER_KEY: &[u8] = &[kind::RESEED];
+use crate::scan::read_through;
 
-const POLL: Duration = Duration::from_millis(100);
 /// Max wait for the next changelog record.
 const STALL: Duration = Duration::from_secs(10);
 
@@ -28,9 +28,9 @@ pub struct Limits {
     pub bytes: usize,
 }
 
-/// Why a reseed is unfinished.
+/// Why a reseed or an amendment of the changelog failed.
 #[derive(Debug, thiserror::Error)]
-pub enum ReseedError {
+pub enum RewriteError {
     /// The changelog cannot be read or fenced.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -43,8 +43,8 @@ pub enum ReseedError {
 }
 
 /// The commit that completed a reseed.
-pub(super) struct ReseedCommit {
-    pub(super) progress: Progress,
+pub(super) struct ReseedCommit<C> {
+    pub(super) progress: Progress<C>,
     pub(super) origin: Origin,
     pub(super) committed: CommitResult,
     /// The number of entries and tombstones that were written.
@@ -58,22 +58,27 @@ pub(super) struct ReseedCommit {
 ///
 /// The new commit follows both the state's commit and the changelog's. If `origin` marks an input restart after the
 /// state's commit, the mark moves to the new commit.
-pub fn reseed_offline(log: &dyn Log, store: &Store, origin: Origin, limits: Limits) -> Result<Progress, ReseedError> {
-    let FenceResult { mut writer, .. } = log.fence(store.partition())?;
-    Ok(reseed(log, &mut *writer, store, Epoch(0), origin, limits)?.progress)
+pub fn reseed_offline<M: StateMachine>(
+    log: &dyn Log,
+    state: &M,
+    origin: Origin,
+    limits: Limits,
+) -> Result<Progress<M::Counters>, RewriteError> {
+    let FenceResult { mut writer, .. } = log.fence(state.summary().partition)?;
+    Ok(reseed(log, &mut *writer, state, Epoch(0), origin, limits)?.progress)
 }
 
 /// Reseeds with a writer that has just fenced the partition.
-pub(super) fn reseed(
+pub(super) fn reseed<M: StateMachine>(
     log: &dyn Log,
     writer: &mut dyn Writer,
-    store: &Store,
+    state: &M,
     epoch: Epoch,
     mut origin: Origin,
     limits: Limits,
-) -> Result<ReseedCommit, ReseedError> {
-    let own = store.progress().filter(|own| own.digest == store.recompute_digest()).ok_or(ReseedError::Unproven)?;
-    let Index { start, mut hashes, newest } = Index::read(log, store.partition())?;
+) -> Result<ReseedCommit<M::Counters>, RewriteError> {
+    let own = state.progress().filter(|own| own.digest == recompute_digest(state)).ok_or(RewriteError::Unproven)?;
+    let Index { start, mut hashes, newest } = Index::<M::Counters>::read(log, state.summary().partition)?;
     let (found_epoch, found_commit) = newest.map_or((Epoch(0), 0), |newest| (newest.epoch, newest.commit));
     let commit = own.commit.max(found_commit) + 1;
     let progress = Progress { epoch: epoch.max(own.epoch).max(found_epoch), commit, ..own.clone() };
@@ -82,10 +87,10 @@ pub(super) fn reseed(
     }
     (origin.reseeded_at, origin.changelog_start) = (commit, start);
 
-    let had_marker = hashes.remove(MARKER_KEY).is_some();
+    let had_marker = hashes.remove(RESEED_KEY).is_some();
     let mut batch = BatchWriter { writer, limits, pending: Vec::new(), bytes: 0, records: 0, has_marker: false };
     let mut result = Ok(());
-    store.for_each_entry(|key, value| {
+    state.for_each_entry(|key, value| {
         if result.is_ok() && hashes.remove(key) != Some(xxh3_128(value)) {
             result = batch.push(key, Some(value));
         }
@@ -93,9 +98,9 @@ pub(super) fn reseed(
     result?;
     hashes.keys().try_for_each(|key| batch.push(key, None))?;
     if had_marker || batch.has_marker {
-        batch.pending.push(record(MARKER_KEY, None));
+        batch.pending.push(record(RESEED_KEY, None));
     }
-    batch.pending.push(OwnedRecord { headers: origin.headers(), ..record(Progress::key(), Some(&progress.encode())) });
+    batch.pending.push(OwnedRecord { headers: origin.headers(), ..record(PROGRESS_KEY, Some(&progress.encode())) });
     let committed = batch.commit()?;
     Ok(ReseedCommit { progress, origin, committed, records: batch.records, found_commit })
 }
@@ -113,44 +118,27 @@ fn record(key: &[u8], value: Option<&[u8]>) -> OwnedRecord {
 }
 
 /// What a changelog partition holds.
-struct Index {
+struct Index<C> {
     start: Offset,
     /// The hash of the value of each live key.
     hashes: BTreeMap<Vec<u8>, u128>,
-    newest: Option<Progress>,
+    newest: Option<Progress<C>>,
 }
 
-impl Index {
+impl<C: ProgressCounters> Index<C> {
     fn read(log: &dyn Log, partition: PartitionId) -> Result<Self, LogError> {
         let (start, end) = log.bounds(Topic::Changelog, partition)?;
         let mut index = Self { start, hashes: BTreeMap::new(), newest: None };
         let mut reader = log.reader(Topic::Changelog, "reseed")?;
-        reader.assign(partition, start)?;
-        let (mut next, mut moved_at) = (start, Instant::now());
-        while next < end {
-            let (before, mut result) = (next, Ok(()));
-            reader.poll(POLL, &mut |event| match event {
-                Event::Record(_, record) => {
-                    next = Offset(record.offset.0 + 1);
-                    index.apply(record.key.unwrap_or_default(), record.value);
-                }
-                Event::End(_, end) => next = end,
-                Event::Error(_, LogError::Unavailable(_)) | Event::Undecided(..) => {}
-                Event::Error(_, error) => result = Err(error),
-            });
-            result?;
-            if next > before {
-                moved_at = Instant::now();
-            } else if moved_at.elapsed() > STALL {
-                return Err(LogError::Unavailable(format!("the changelog returns nothing after offset {next}")));
-            }
-        }
+        read_through(&mut *reader, partition, start..end, STALL, |record| {
+            index.apply(record.key.unwrap_or_default(), record.value)
+        })?;
         Ok(index)
     }
 
     fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         match value {
-            Some(value) if key == Progress::key() => self.newest = Progress::decode(value).ok().or(self.newest.take()),
+            Some(value) if key == PROGRESS_KEY => self.newest = Progress::decode(value).ok().or(self.newest.take()),
             Some(value) => drop(self.hashes.insert(key.to_vec(), xxh3_128(value))),
             None => drop(self.hashes.remove(key)),
         }
@@ -171,7 +159,7 @@ impl BatchWriter<'_> {
     fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CommitError> {
         if self.pending.len() >= self.limits.entries || self.bytes >= self.limits.bytes {
             if !std::mem::replace(&mut self.has_marker, true) {
-                self.pending.insert(0, record(MARKER_KEY, Some(&[VERSION])));
+                self.pending.insert(0, record(RESEED_KEY, Some(&[VERSION])));
             }
             self.commit()?;
         }

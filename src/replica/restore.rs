@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::{Log, LogEntry, LogError, Topic};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS};
+use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, PartitionId, Problem, Role};
-use hotspare_windows::changelog::Progress;
-use hotspare_windows::settings::Semantics;
-use hotspare_windows::store::{Backing, Store};
 
 use crate::checkpoint::{CheckpointFile, Directory, Header, RefusalReason, RefusedCheckpoint, Requirements};
+use crate::checkpointer::{CheckpointOptions, Checkpointer};
 use crate::fetch::{FETCH_RECORDS_MIN, Peers, fetch};
-use crate::machine::Replica;
-use crate::newest::{LastCommit, effective_settings};
-use crate::snapshot::{CheckpointOptions, Checkpointer};
+use crate::last_commit::{LastCommit, effective_settings};
+use crate::machine::{Replica, StateObserver};
+use crate::standby::OwnedReplica;
 use crate::status::Statuses;
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -32,29 +32,43 @@ pub enum RestoreError {
 }
 
 /// Restores the replicas of one node.
-#[derive(Clone)]
-pub struct Restorer {
+pub struct Restorer<M: StateMachine> {
     pub log: Arc<dyn Log>,
     /// The settings in this node's configuration.
-    pub semantics: Arc<Semantics>,
+    pub semantics: Arc<M::Settings>,
     pub rules: CheckpointOptions,
-    pub statuses: Statuses,
-    /// The node's resources for new states.
-    pub backing: Backing,
+    pub statuses: Statuses<M>,
+    pub storage: M::Storage,
+    pub observer: Option<Arc<dyn StateObserver<M>>>,
     /// The peers to download checkpoints from, or `None` to disable downloads.
     pub peers: Option<Arc<dyn Peers>>,
     /// Partitions whose next restore must use the changelog, because their last replica turned out to be wrong.
     pub distrusted: Arc<Mutex<BTreeSet<PartitionId>>>,
 }
 
-impl Restorer {
+impl<M: StateMachine> Clone for Restorer<M> {
+    fn clone(&self) -> Self {
+        Self {
+            log: self.log.clone(),
+            semantics: self.semantics.clone(),
+            rules: self.rules.clone(),
+            statuses: self.statuses.clone(),
+            storage: self.storage.clone(),
+            observer: self.observer.clone(),
+            peers: self.peers.clone(),
+            distrusted: self.distrusted.clone(),
+        }
+    }
+}
+
+impl<M: StateMachine> Restorer<M> {
     /// Restores a replica, retrying until it succeeds or `wanted` returns false.
-    pub fn run(&self, partition: PartitionId, wanted: impl Fn() -> bool) -> Option<(Replica, Checkpointer)> {
+    pub fn run(&self, partition: PartitionId, wanted: impl Fn() -> bool) -> Option<OwnedReplica<M>> {
         let (mut said, begin) = (false, Instant::now());
         while wanted() {
             match self.try_restore(partition, &wanted) {
                 Ok((mut restored, source)) => {
-                    restored.0.tell_devices(self.statuses.devices().clone());
+                    restored.0.set_observer(self.observer.clone());
                     self.statuses.update(partition, |status| {
                         status.problem = None;
                         status.role = Role::Restoring;
@@ -86,7 +100,7 @@ impl Restorer {
     pub fn distrust(&self, partition: PartitionId) {
         self.distrusted().insert(partition);
         let folder = self.rules.folder.join(partition.to_string());
-        match Directory::open(folder, self.rules.files) {
+        match Directory::open::<M::Counters>(folder, self.rules.files) {
             Ok(directory) => directory.set_all_aside(),
             Err(error) => tracing::error!(%partition, %error, "checkpoints cannot be set aside"),
         }
@@ -96,12 +110,12 @@ impl Restorer {
         &self,
         partition: PartitionId,
         wanted: &dyn Fn() -> bool,
-    ) -> Result<((Replica, Checkpointer), &'static str), RestoreError> {
+    ) -> Result<(OwnedReplica<M>, &'static str), RestoreError> {
         let identity = self.log.identity()?;
         let (log_start, log_end) = self.log.bounds(Topic::Changelog, partition)?;
         // The settings in the changelog take precedence over this node's configuration.
-        let (newest, semantics) = &effective_settings(&*self.log, &self.semantics, partition)?;
-        let differences: Vec<_> = semantics.differences(&self.semantics).into_iter().map(|it| it.key).collect();
+        let (newest, semantics) = &effective_settings::<M>(&*self.log, &self.semantics, partition)?;
+        let differences = semantics.differing_keys(&self.semantics);
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \
                 the changelog, which count; hotspare config diff shows the values");
@@ -112,14 +126,14 @@ impl Restorer {
             kafka_cluster_id: checkpoints.identity().kafka_cluster_id.clone(),
             changelog_topic_id: checkpoints.identity().changelog_topic_id.clone(),
             partition,
-            semantics_hashes: semantics.lineage().map(|semantics| semantics.hash()).collect(),
+            semantics_hashes: semantics.compatible_hashes().collect(),
             age_max_ms: Some(self.rules.age_max.as_millis().try_into().unwrap_or(u64::MAX)),
             now_ms: wall_clock_ms(),
             log_start: Some(log_start),
             log_end: Some(log_end),
         };
         let reseeded_at = newest.as_ref().and_then(|newest| newest.origin.as_ref()).map_or(0, |it| it.reseeded_at);
-        let restored = |replica: Replica| replica.restored(&self.backing, reseeded_at);
+        let restored = |replica: Replica<M>| Box::new(replica.restored(&self.storage, reseeded_at));
         if let Some(replica) = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref()) {
             return Ok(((restored(replica), checkpoints), "checkpoint"));
         }
@@ -140,23 +154,23 @@ impl Restorer {
             }
         }
         tracing::info!(%partition, from = %log_start, to = %log_end, "restoring from the changelog");
-        let store = Store::with_backing(Arc::clone(semantics), partition, &self.backing);
-        Ok(((restored(Replica::from_store(store, log_start)), checkpoints), "changelog"))
+        let state = M::empty(Arc::clone(semantics), partition, &self.storage);
+        Ok(((restored(Replica::new(state, log_start)), checkpoints), "changelog"))
     }
 
     /// Restores a replica from the newest valid local checkpoint.
     fn newest_checkpoint(
         &self,
-        semantics: &Arc<Semantics>,
-        checkpoints: &Checkpointer,
+        semantics: &Arc<M::Settings>,
+        checkpoints: &Checkpointer<M>,
         expect: &Requirements,
-        newest: Option<&LastCommit>,
-    ) -> Option<Replica> {
+        newest: Option<&LastCommit<M::Counters>>,
+    ) -> Option<Replica<M>> {
         let partition = expect.partition;
         let load = |loaded: CheckpointFile| {
             check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
             if self.is_aborted(&loaded.header) {
-                let commit = Progress::decode(&loaded.header.progress).map_or(0, |progress| progress.commit);
+                let commit = loaded.progress::<M::Counters>().map_or(0, |progress| progress.commit);
                 let newest = newest.map_or(0, |newest| newest.progress.commit);
                 return Err(loaded.refused(RefusalReason::CommitNotInChangelog { commit, newest }));
             }
@@ -197,22 +211,22 @@ impl Restorer {
 
     fn load(
         &self,
-        semantics: &Arc<Semantics>,
+        semantics: &Arc<M::Settings>,
         partition: PartitionId,
         mut loaded: CheckpointFile,
-    ) -> Result<Replica, RefusedCheckpoint> {
-        let mut store = Store::with_backing(Arc::clone(semantics), partition, &self.backing);
-        store.watch_devices();
-        load_checkpoint(&mut store, &mut loaded)?;
+    ) -> Result<Replica<M>, RefusedCheckpoint> {
+        let mut state = M::empty(Arc::clone(semantics), partition, &self.storage);
+        self.observer.iter().for_each(|observer| observer.attach(&mut state));
+        load_checkpoint(&mut state, &mut loaded)?;
         let next: Offset = loaded.header.changelog_offset;
         tracing::info!(%partition, offset = %next, entries = loaded.header.entries, "restored from a checkpoint");
-        Ok(Replica::from_store(store, next))
+        Ok(Replica::new(state, next))
     }
 }
 
 /// Checks that the changelog continues the checkpoint. Offsets cannot show this: a truncated changelog grows again.
-fn check_commit(header: &Header, newest: Option<&LastCommit>) -> Result<(), RefusalReason> {
-    let progress = Progress::decode(&header.progress)?;
+fn check_commit<C: ProgressCounters>(header: &Header, newest: Option<&LastCommit<C>>) -> Result<(), RefusalReason> {
+    let progress = Progress::<C>::decode(&header.progress)?;
     let commit = progress.commit;
     let Some(newest) = newest.filter(|newest| commit < newest.progress.commit || progress == newest.progress) else {
         return Err(RefusalReason::CommitNotInChangelog {
@@ -225,30 +239,30 @@ fn check_commit(header: &Header, newest: Option<&LastCommit>) -> Result<(), Refu
 }
 
 /// Loads a checkpoint into an empty state. After an error, the state must be discarded.
-pub fn load_checkpoint(store: &mut Store, loaded: &mut CheckpointFile) -> Result<(), RefusedCheckpoint> {
-    store.reserve(loaded.header.entries);
+pub fn load_checkpoint(state: &mut impl StateMachine, loaded: &mut CheckpointFile) -> Result<(), RefusedCheckpoint> {
+    state.reserve(loaded.header.entries);
     let mut applied = Ok(());
     loaded.for_each_entry(|key, value| {
         if applied.is_ok() {
-            applied = store.apply_changelog(key, Some(value)).map(|_| ());
+            applied = state.restore(key, Some(value)).map(|_| ());
         }
     })?;
     applied
-        .and_then(|()| store.apply_changelog(Progress::key(), Some(&loaded.header.progress)))
+        .and_then(|()| state.restore(PROGRESS_KEY, Some(&loaded.header.progress)))
         .map_err(|error| loaded.refused(error.into()))?;
-    loaded.check_digest(store.digest())
+    loaded.check_digest(state.summary().digest)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use hotspare_kafka::TopicNames;
-    use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig};
+    use hotspare_kafka::model::NewRecord;
     use hotspare_types::{CheckpointChunk, ChunkRequest};
 
     use super::*;
-    use crate::checkpoint::DirectoryOptions;
+    use crate::counter::{Counter, NoSettings, RecordCount, empty_progress};
+    use crate::testing::{Node, broker};
 
     /// An empty set of peers that counts how often it is consulted.
     #[derive(Default)]
@@ -265,55 +279,13 @@ mod tests {
         }
     }
 
-    fn restore(folder: &std::path::Path, records: i64, peers: &Arc<CountingPeers>) -> Restorer {
-        let mut kafka = Kafka::default();
-        kafka.create_topic("changelog", 1, TopicConfig { compact: true, ..TopicConfig::default() }).unwrap();
-        let record = |number: i64| NewRecord {
-            key: Some(number.to_string().into()),
-            value: Some("x".into()),
-            ..NewRecord::default()
-        };
-        kafka.append("changelog", 0, &(0..records).map(record).collect::<Vec<_>>()).unwrap();
-        let options = ModelOptions {
-            cluster: "plant".to_owned(),
-            topics: TopicNames {
-                input: "readings".to_owned(),
-                changelog: "changelog".to_owned(),
-                output: "windows".to_owned(),
-                dead_letters: "dead-letters".to_owned(),
-            },
-            transaction_timeout: Duration::from_millis(500),
-            operation_timeout: Duration::from_millis(500),
-        };
-        let world = Arc::new(SeededWorld::new(1, 0, 1_800_000_000_000));
-        let rules = CheckpointOptions {
-            folder: folder.to_owned(),
-            cluster: "plant".to_owned(),
-            interval: Duration::from_secs(60),
-            changelog_records: 1_000_000,
-            files: DirectoryOptions::default(),
-            age_max: Duration::from_secs(3600),
-        };
-        Restorer {
-            log: Arc::new(ModelLog::new(Arc::new(Mutex::new(kafka)), world, options)),
-            semantics: Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap()),
-            rules,
-            statuses: Statuses::default(),
-            backing: Backing::Memory,
-            peers: Some(Arc::clone(peers) as Arc<dyn Peers>),
-            distrusted: Arc::default(),
-        }
-    }
-
     #[test]
     fn a_checkpoint_is_refused_unless_the_changelog_continues_its_commit() {
-        let semantics = Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap());
-        let first = Store::new(semantics, PartitionId(0)).batch(hotspare_types::Epoch(1), Offset(0)).progress;
-        let progress = |commit, digest| Progress { commit, digest, ..first.clone() };
+        let progress = |commit, digest| Progress { commit, digest, ..empty_progress(0) };
         let identity = hotspare_kafka::LogIdentity::default();
         let header = Header::new("plant", &identity, PartitionId(0), Offset(70), &progress(7, 1));
         let check = |commit, digest, reseeded_at| {
-            let origin = Some(hotspare_windows::changelog::Origin { reseeded_at, ..Default::default() });
+            let origin = Some(hotspare_types::changelog::Origin { reseeded_at, ..Default::default() });
             check_commit(
                 &header,
                 Some(&LastCommit { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }),
@@ -321,24 +293,32 @@ mod tests {
         };
         let missing = |newest| Err(RefusalReason::CommitNotInChangelog { commit: 7, newest });
         assert_eq!([check(7, 1, 7), check(9, 2, 0)], [Ok(()), Ok(())]);
-        assert_eq!([check(6, 1, 0), check(7, 2, 0), check_commit(&header, None)], [6, 7, 0].map(missing));
+        assert_eq!(
+            [check(6, 1, 0), check(7, 2, 0), check_commit::<RecordCount>(&header, None)],
+            [6, 7, 0].map(missing)
+        );
         assert_eq!(check(9, 2, 8), Err(RefusalReason::BeforeReseed { commit: 7, reseeded_at: 8 }));
     }
 
     #[test]
     fn peers_are_used_only_for_large_changelogs_and_not_after_a_divergence() {
-        let folder = tempfile::tempdir().unwrap();
-        let asked = Arc::<CountingPeers>::default();
+        let (kafka, asked) = (broker(), Arc::<CountingPeers>::default());
+        let mut node = Node::<Counter>::start(&kafka, NoSettings, 0, 0);
+        node.standbys.stop();
+        let restorer = Restorer { peers: Some(asked.clone()), ..node.restore.clone() };
+        let record = NewRecord { key: Some("key".into()), value: Some("x".into()), ..NewRecord::default() };
+        let append = |count: i64| kafka.lock().append("changelog", 0, &vec![record.clone(); count as usize]).unwrap();
         let partition = PartitionId(0);
-        let run = |restore: &Restorer| {
+        let run = |restore: &Restorer<Counter>| {
             restore.run(partition, || true).expect("it is wanted");
             asked.0.load(Ordering::Relaxed)
         };
-        assert_eq!(run(&restore(folder.path(), FETCH_RECORDS_MIN - 1, &asked)), 0, "it is read as fast");
-        let large = restore(folder.path(), FETCH_RECORDS_MIN, &asked);
-        assert_eq!(run(&large), 1);
-        large.distrust(partition);
-        assert_eq!(run(&large), 1, "from the changelog");
-        assert_eq!(run(&large), 2, "once");
+        append(FETCH_RECORDS_MIN - 1);
+        assert_eq!(run(&restorer), 0, "a short changelog is replayed");
+        append(1);
+        assert_eq!(run(&restorer), 1);
+        restorer.distrust(partition);
+        assert_eq!(run(&restorer), 1, "from the changelog");
+        assert_eq!(run(&restorer), 2, "once");
     }
 }

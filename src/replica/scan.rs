@@ -3,22 +3,36 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{Event, LogError, Record, Topic, Topics};
+use hotspare_kafka::{Event, LogError, Reader, Record, Topic, Topics};
 use hotspare_types::{Offset, PartitionId};
 
 const POLL: Duration = Duration::from_millis(100);
-/// Max wait for the next record.
-const STALL: Duration = Duration::from_secs(30);
+/// The usual limit on the wait for the next record.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Calls `each` with the committed records of the range, in order.
-pub(super) fn scan(
+/// Visits the committed records of the range in order.
+pub fn scan(
     log: &dyn Topics,
     topic: Topic,
     partition: PartitionId,
     range: Range<Offset>,
     mut each: impl FnMut(&Record<'_>),
 ) -> Result<(), LogError> {
-    let mut reader = log.reader(topic, "state")?;
+    read_through(&mut *log.reader(topic, "state")?, partition, range.clone(), STALL_TIMEOUT, |record| {
+        if range.contains(&record.offset) {
+            each(record)
+        }
+    })
+}
+
+/// Like [`scan`], but also visits any later records that arrive with the last fetch.
+pub(crate) fn read_through(
+    reader: &mut dyn Reader,
+    partition: PartitionId,
+    range: Range<Offset>,
+    stall_timeout: Duration,
+    mut each: impl FnMut(&Record<'_>),
+) -> Result<(), LogError> {
     reader.assign(partition, range.start)?;
     let (mut next, mut moved_at) = (range.start, Instant::now());
     while next < range.end {
@@ -26,9 +40,7 @@ pub(super) fn scan(
         reader.poll(POLL, &mut |event| match event {
             Event::Record(_, record) => {
                 next = Offset(record.offset.0 + 1);
-                if range.contains(&record.offset) {
-                    each(&record);
-                }
+                each(&record);
             }
             Event::End(_, end) => next = next.max(end),
             Event::Error(_, LogError::Unavailable(_)) | Event::Undecided(..) => {}
@@ -37,7 +49,7 @@ pub(super) fn scan(
         result?;
         if next > before {
             moved_at = Instant::now();
-        } else if moved_at.elapsed() > STALL {
+        } else if moved_at.elapsed() > stall_timeout {
             return Err(LogError::Unavailable(format!("partition {partition} returns nothing after offset {next}")));
         }
     }

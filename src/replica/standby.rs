@@ -2,7 +2,6 @@
 
 mod retention;
 
-use hotspare_types::state_machine::MachineSettings;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -11,14 +10,14 @@ use fail::fail_point;
 use hotspare_kafka::{Event, Log, LogError, Reader, Record, Topic};
 use hotspare_system::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use hotspare_system::thread::{self, JoinHandle};
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, RESEED_KEY};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
+use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, PartitionId, Problem, Role, invariants};
-use hotspare_windows::changelog::{Origin, Progress};
 use tokio::sync::oneshot;
 
+use crate::checkpointer::Checkpointer;
 use crate::machine::{Divergence, Replica, SettingsMismatch};
-use crate::reseed::MARKER_KEY;
-use crate::snapshot::Checkpointer;
 use crate::status::Statuses;
 
 /// How long the thread waits for records before it checks for commands.
@@ -29,11 +28,14 @@ const IDLE: Duration = Duration::from_millis(100);
 const LSO_EVERY: Duration = Duration::from_secs(1);
 
 /// A replica and its checkpointer, which move between threads together.
-pub type OwnedReplica = (Box<Replica>, Checkpointer);
+pub type OwnedReplica<M> = (Box<Replica<M>>, Checkpointer<M>);
 
-enum Command {
-    Follow(OwnedReplica),
-    HandOver { partition: PartitionId, until: Arc<OnceLock<Offset>>, reply: SyncSender<OwnedReplica> },
+/// The offset that a requested replica must reach, and the channel to the waiting promotion.
+type ReplicaRequest<M> = (Arc<OnceLock<Offset>>, SyncSender<OwnedReplica<M>>);
+
+enum Command<M: StateMachine> {
+    Follow(OwnedReplica<M>),
+    HandOver { partition: PartitionId, until: Arc<OnceLock<Offset>>, reply: SyncSender<OwnedReplica<M>> },
     Keep(PartitionId),
     Drop(PartitionId),
     Stop,
@@ -55,17 +57,17 @@ pub enum StandbyEvent {
 }
 
 /// Owns the thread that runs all standbys of a node.
-pub struct Standbys {
-    commands: Sender<Command>,
+pub struct Standbys<M: StateMachine> {
+    commands: Sender<Command<M>>,
     thread: Option<JoinHandle<()>>,
     /// Closed when the thread ends.
     ended: oneshot::Receiver<()>,
 }
 
-impl Standbys {
+impl<M: StateMachine> Standbys<M> {
     pub fn start(
         log: Arc<dyn Log>,
-        statuses: Statuses,
+        statuses: Statuses<M>,
         told: impl Fn(StandbyEvent) + Send + 'static,
     ) -> Result<Self, LogError> {
         let (commands, inbox) = channel();
@@ -93,14 +95,14 @@ impl Standbys {
         Ok(Self { commands, thread: Some(thread), ended })
     }
 
-    fn send(&self, command: Command) {
+    fn send(&self, command: Command<M>) {
         // The send fails only after `stop`, when commands no longer matter.
         let _ = self.commands.send(command);
     }
 
     /// A handle for the threads of actives.
     #[must_use]
-    pub fn link(&self) -> StandbyHandle {
+    pub fn link(&self) -> StandbyHandle<M> {
         StandbyHandle(self.commands.clone())
     }
 
@@ -130,19 +132,24 @@ impl Standbys {
 }
 
 /// Transfers replicas to and from the standby thread.
-#[derive(Clone)]
-pub struct StandbyHandle(Sender<Command>);
+pub struct StandbyHandle<M: StateMachine>(Sender<Command<M>>);
 
-impl StandbyHandle {
+impl<M: StateMachine> Clone for StandbyHandle<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<M: StateMachine> StandbyHandle<M> {
     /// Gives a replica to the standby thread, which follows the changelog from the replica's position.
-    pub fn follow(&self, owned: OwnedReplica) {
+    pub fn follow(&self, owned: OwnedReplica<M>) {
         let _ = self.0.send(Command::Follow(owned));
     }
 
     /// Requests a replica. The standby thread sends it once `until` is set and the changelog is applied up to that
     /// offset.
     #[must_use]
-    pub fn request(&self, partition: PartitionId, until: &Arc<OnceLock<Offset>>) -> Receiver<OwnedReplica> {
+    pub fn request(&self, partition: PartitionId, until: &Arc<OnceLock<Offset>>) -> Receiver<OwnedReplica<M>> {
         // Use a rendezvous channel, so that a replica cannot be lost in the buffer of a cancelled promotion.
         let (reply, answer) = sync_channel(0);
         let _ = self.0.send(Command::HandOver { partition, until: Arc::clone(until), reply });
@@ -155,16 +162,16 @@ impl StandbyHandle {
     }
 }
 
-struct Worker {
+struct Worker<M: StateMachine> {
     reader: Box<dyn Reader>,
     log: Arc<dyn Log>,
-    inbox: Receiver<Command>,
-    statuses: Statuses,
+    inbox: Receiver<Command<M>>,
+    statuses: Statuses<M>,
     on_event: Box<dyn Fn(StandbyEvent) + Send>,
-    replicas: BTreeMap<PartitionId, OwnedReplica>,
+    replicas: BTreeMap<PartitionId, OwnedReplica<M>>,
     /// Proven states that the changelog may lack. Their partitions are rebuilt in `replicas` meanwhile.
-    retained: BTreeMap<PartitionId, Box<Replica>>,
-    requested: BTreeMap<PartitionId, (Arc<OnceLock<Offset>>, SyncSender<OwnedReplica>)>,
+    retained: BTreeMap<PartitionId, Box<Replica<M>>>,
+    requested: BTreeMap<PartitionId, ReplicaRequest<M>>,
     lso_asked_at: Instant,
 }
 
@@ -185,22 +192,24 @@ impl FollowError {
 }
 
 /// Applies one changelog record.
-fn follow(
-    (replica, checkpoints): &mut OwnedReplica,
-    retained: Option<&Replica>,
+#[inline]
+fn follow<M: StateMachine>(
+    (replica, checkpoints): &mut OwnedReplica<M>,
+    retained: Option<&Replica<M>>,
     record: &Record<'_>,
-    statuses: &Statuses,
+    statuses: &Statuses<M>,
 ) -> Result<(), FollowError> {
     if replica.is_unconfirmed() {
         return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
     }
-    if record.key == Some(Progress::key()) {
+    if record.key == Some(PROGRESS_KEY) {
         replica.set_origin(Origin::from_headers(&record.headers()));
-    } else if record.key == Some(MARKER_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
+    } else if record.key == Some(RESEED_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
         return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
     }
     let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
-        let has_settings = replica.origin().is_some_and(|it| replica.semantics().decode(&it.semantics, other.found).is_some());
+        let has_settings =
+            replica.origin().is_some_and(|it| replica.settings().decode(&it.semantics, other.found).is_some());
         if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
     })?;
     if is_commit && retained.is_none() && replica.is_settled() {
@@ -210,7 +219,7 @@ fn follow(
     Ok(())
 }
 
-impl Worker {
+impl<M: StateMachine> Worker<M> {
     fn run(mut self) {
         loop {
             let wait = if self.replicas.is_empty() { IDLE } else { Duration::ZERO };
@@ -231,7 +240,7 @@ impl Worker {
         }
     }
 
-    fn handle(&mut self, command: Command) {
+    fn handle(&mut self, command: Command<M>) {
         match command {
             Command::Follow(mut owned) => {
                 let (partition, is_detached) = (owned.0.partition(), owned.0.is_detached());
@@ -401,7 +410,7 @@ impl Worker {
     }
 
     fn hand_over(&mut self) {
-        let ready = |(partition, (until, _)): (&PartitionId, &(Arc<OnceLock<Offset>>, SyncSender<OwnedReplica>))| {
+        let ready = |(partition, (until, _)): (&PartitionId, &ReplicaRequest<M>)| {
             let (replica, _) = self.replicas.get(partition)?;
             replica.has_applied(*until.get()?).then_some(*partition)
         };

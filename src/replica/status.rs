@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_kafka::Log;
 use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{
     Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Offset, OpenTransaction, PartitionId, Problem, ProblemReport,
     RecentMax, ReplicaReport, Role,
 };
-use hotspare_windows::changelog::{Origin, Progress};
 
-use crate::devices::Devices;
 use crate::machine::{DigestChecks, Replica};
-use crate::queries::Queries;
+use crate::queries::{DatedResponse, Queries, QueryError};
 use crate::rate::Rate;
 
 /// A recent maximum is reported for between one and two of these periods.
@@ -29,7 +30,7 @@ const QUEUED_INCIDENTS_MAX: usize = 1_024;
 
 /// The status that a replica's thread last reported.
 #[derive(Debug, Clone)]
-pub struct ReplicaStatus {
+pub struct ReplicaStatus<C> {
     pub role: Role,
     /// The epoch of the replica's tenure, or the highest epoch that it has seen.
     pub epoch: Epoch,
@@ -44,8 +45,8 @@ pub struct ReplicaStatus {
     /// When the last commit was applied or written.
     pub commit_at: Option<Instant>,
     /// The last progress record.
-    pub progress: Option<Progress>,
-    /// Outcomes counted one by one since the first record: the left side of the conservation law.
+    pub progress: Option<Progress<C>>,
+    /// The items consumed since the first record. Counted separately, to check that the outcome counters add up.
     pub consumed: u64,
     /// Readings per second in this partition, across tenures.
     pub rate: Rate,
@@ -104,7 +105,7 @@ pub struct PromotionBar {
 }
 
 impl PromotionBar {
-    fn still_applies(&self, replica: &Replica) -> bool {
+    fn still_applies<M: StateMachine>(&self, replica: &Replica<M>) -> bool {
         if self.origin.is_none() && self.next_input.is_none() {
             // The changelog was empty. Any progress record ends the bar, also one without an origin.
             return replica.progress().is_none();
@@ -118,7 +119,7 @@ impl PromotionBar {
     }
 }
 
-impl ReplicaStatus {
+impl<C: ProgressCounters> ReplicaStatus<C> {
     fn new() -> Self {
         Self {
             role: Role::Restoring,
@@ -156,12 +157,14 @@ impl ReplicaStatus {
     }
 
     /// Updates the status from the replica.
-    pub fn observe(&mut self, replica: &Replica) {
-        let commit = |progress: Option<&Progress>| progress.map(|progress| (progress.epoch, progress.commit));
+    pub fn observe<M: StateMachine<Counters = C>>(&mut self, replica: &Replica<M>) {
+        let summary = replica.state().summary();
+        let commit =
+            |progress: Option<&Progress<M::Counters>>| progress.map(|progress| (progress.epoch, progress.commit));
         if commit(self.progress.as_ref()) != commit(replica.progress()) {
             self.progress = replica.progress().cloned();
             self.commit_at = Some(Instant::now());
-            self.consumed = replica.store().consumed();
+            self.consumed = summary.consumed;
             self.failure = None;
         }
         self.barred.take_if(|bar| !bar.still_applies(replica));
@@ -169,12 +172,12 @@ impl ReplicaStatus {
         if self.progress.is_some() {
             self.rate.record(Instant::now(), self.consumed);
         }
-        self.settings_hash = Some(replica.semantics().settings_hash());
+        self.settings_hash = Some(summary.settings_hash);
         self.epoch = self.epoch.max(replica.epoch_seen());
         self.applied = replica.next();
         self.lso = self.lso.max(self.applied);
-        self.series = replica.store().series();
-        self.state_bytes = replica.store().bytes();
+        self.series = summary.keys;
+        self.state_bytes = summary.bytes;
         self.digest_equal = replica.digest_equal();
         self.checks = replica.checks();
         self.unreadable_records = replica.unreadable_records();
@@ -248,29 +251,34 @@ impl ReplicaStatus {
 }
 
 /// The status of all replicas of a node; a cheap handle.
-#[derive(Debug, Clone, Default)]
-pub struct Statuses(Arc<Shared>);
+pub struct Statuses<M: StateMachine>(Arc<Shared<M>>);
 
-#[derive(Debug, Default)]
-struct Shared {
-    replicas: Mutex<BTreeMap<PartitionId, ReplicaStatus>>,
+impl<M: StateMachine> Clone for Statuses<M> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<M: StateMachine> Default for Statuses<M> {
+    fn default() -> Self {
+        let (replicas, checks_before, meters, queries, format_level, incidents) = Default::default();
+        Self(Arc::new(Shared { replicas, checks_before, meters, queries, format_level, incidents }))
+    }
+}
+
+struct Shared<M: StateMachine> {
+    replicas: Mutex<BTreeMap<PartitionId, ReplicaStatus<M::Counters>>>,
     /// Digest checks of dropped replicas, kept so that the metric never decreases.
     checks_before: Mutex<BTreeMap<PartitionId, DigestChecks>>,
-    devices: Devices,
     meters: Meters,
-    queries: Queries,
+    queries: Queries<M>,
     format_level: Mutex<Option<u32>>,
     incidents: Mutex<Vec<IncidentReport>>,
 }
 
-impl Statuses {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, ReplicaStatus>> {
+impl<M: StateMachine> Statuses<M> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, ReplicaStatus<M::Counters>>> {
         self.0.replicas.lock()
-    }
-
-    #[must_use]
-    pub fn devices(&self) -> &Devices {
-        &self.0.devices
     }
 
     #[must_use]
@@ -279,8 +287,38 @@ impl Statuses {
     }
 
     #[must_use]
-    pub fn queries(&self) -> &Queries {
+    pub(crate) fn queries(&self) -> &Queries<M> {
         &self.0.queries
+    }
+
+    /// Queries this node's replica of a partition. If the replica was not caught up within `max_age`, first checks the end
+    /// of the changelog in Kafka.
+    pub async fn query<T: Send + 'static>(
+        &self,
+        log: Arc<dyn Log>,
+
+        partition: PartitionId,
+        read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
+        max_age: Duration,
+    ) -> Result<DatedResponse<T>, QueryError> {
+        let status = self.get(partition).ok_or(QueryError::NotHere)?;
+        let role =
+            Some(status.role).filter(|role| matches!(role, Role::Active | Role::Standby)).ok_or(QueryError::NotHere)?;
+        let mut level_at = status.caught_up_at;
+        if level_at.is_none_or(|at| at.elapsed() > max_age) {
+            let (now, statuses) = (Instant::now(), self.clone());
+            let check =
+                tokio::task::spawn_blocking(move || statuses.queries().is_caught_up(&*log, partition, status.applied));
+            if let Ok(Ok(true)) = check.await {
+                level_at = level_at.max(Some(now));
+                self.update(partition, |status| status.caught_up_at = status.caught_up_at.max(Some(now)));
+            }
+        }
+        let stale = || QueryError::Stale(level_at.map(|at| at.elapsed()));
+        let level_at = level_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
+        let answer = self.queries().submit(partition, read).await?;
+        let lag_records = self.get(partition).map_or(0, |status| status.lag_records());
+        Ok(DatedResponse { answer, role, lag_records, age: level_at.elapsed() })
     }
 
     /// The format level of the cluster. Outside a node, the newest level that this program knows.
@@ -320,7 +358,7 @@ impl Statuses {
     }
 
     /// Updates the status of a replica, creating the entry if necessary.
-    pub fn update(&self, partition: PartitionId, change: impl FnOnce(&mut ReplicaStatus)) {
+    pub fn update(&self, partition: PartitionId, change: impl FnOnce(&mut ReplicaStatus<M::Counters>)) {
         let mut replicas = self.lock();
         let status = replicas.entry(partition).or_insert_with(ReplicaStatus::new);
         let was_reseeding = status.reseeding;
@@ -344,19 +382,19 @@ impl Statuses {
     pub fn is_caught_up(&self, partition: PartitionId, within: Duration) -> bool {
         let replicas = self.lock();
         // The reader reports each end offset only once, so an idle changelog never refreshes the timestamp.
-        let level = |status: &ReplicaStatus| {
+        let level = |status: &ReplicaStatus<M::Counters>| {
             status.caught_up_at.is_some_and(|at| at.elapsed() <= within) || status.end_seen == Some(status.applied)
         };
         replicas.get(&partition).is_some_and(|status| status.role == Role::Standby && level(status))
     }
 
     #[must_use]
-    pub fn get(&self, partition: PartitionId) -> Option<ReplicaStatus> {
+    pub fn get(&self, partition: PartitionId) -> Option<ReplicaStatus<M::Counters>> {
         self.lock().get(&partition).cloned()
     }
 
     #[must_use]
-    pub fn all(&self) -> BTreeMap<PartitionId, ReplicaStatus> {
+    pub fn all(&self) -> BTreeMap<PartitionId, ReplicaStatus<M::Counters>> {
         let mut all = self.lock().clone();
         for (partition, checks) in &*self.checks_before() {
             if let Some(status) = all.get_mut(partition) {
@@ -388,10 +426,11 @@ impl Statuses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::counter::Counter;
 
     #[test]
     fn digest_checks_survive_a_rebuild() {
-        let (statuses, partition) = (Statuses::default(), PartitionId(3));
+        let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(3));
         let note = |equal, different| {
             statuses.update(partition, |status| status.checks = DigestChecks { equal, different });
             statuses.all()[&partition].checks
@@ -404,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_replica_of_an_idle_changelog_stays_caught_up() {
-        let (statuses, partition) = (Statuses::default(), PartitionId(0));
+        let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(0));
         let is_level = || statuses.is_caught_up(partition, Duration::from_millis(250));
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60));
         statuses.update(partition, |status| {

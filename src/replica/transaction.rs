@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use hotspare_kafka::{Message, OwnedRecord, Topic, Writer};
 use hotspare_types::Offset;
-use hotspare_windows::changelog::{Headers, Origin, Progress};
-use hotspare_windows::store::{Batch, DeadLetter};
+use hotspare_types::batch::{Batch, BatchBuffers};
+use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters};
+use hotspare_types::invariants::Commit;
+use hotspare_types::record::DeadLetter;
 
-use crate::audit::hash;
-use crate::publisher::receipt_of;
+use crate::audit::{hash, receipt_of};
 
 /// What one transaction writes.
 #[derive(Debug)]
@@ -19,7 +20,9 @@ pub struct Transaction {
     repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Outputs and dead letters of earlier commits that Kafka did not keep.
     pub(super) rewritten: Vec<(Topic, OwnedRecord)>,
-    pub(super) batch: Batch,
+    buffers: BatchBuffers,
+    dead_letters: Vec<Arc<DeadLetter>>,
+    pub(super) commit: Commit,
     /// The indexes of the batch's outputs that are already published.
     suppressed: BTreeSet<usize>,
     /// Dead letters that were too large for the broker, by index.
@@ -31,9 +34,15 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    pub(super) fn new(batch: Batch, repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>, origin: Origin) -> Self {
+    pub(super) fn new<C: ProgressCounters>(
+        batch: Batch<C>,
+        repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+        origin: Origin,
+    ) -> Self {
         let (rewritten, suppressed, shortened, headers) = Default::default();
-        Self { progress: batch.progress.encode(), repaired, rewritten, batch, suppressed, shortened, origin, headers }
+        let Batch { buffers, dead_letters, progress } = batch;
+        let (commit, progress) = (progress.as_commit(), progress.encode());
+        Self { progress, commit, repaired, rewritten, buffers, dead_letters, suppressed, shortened, origin, headers }
     }
 
     /// Fills in the receipts for the next attempt with this writer.
@@ -50,13 +59,13 @@ impl Transaction {
     /// All messages in write order: changelog entries, outputs, dead letters, and finally the progress record.
     #[must_use]
     pub fn messages(&self) -> Vec<Message<'_>> {
-        let Self { repaired, batch, progress, .. } = self;
+        let Self { repaired, buffers, dead_letters, progress, .. } = self;
         let headers = self.headers.get_or_init(|| self.origin.headers());
-        let mut messages = Vec::with_capacity(self.letters_at() + batch.dead_letters.len() + 1);
+        let mut messages = Vec::with_capacity(self.letters_at() + dead_letters.len() + 1);
         messages.extend(repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref())));
-        messages.extend(batch.entries().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
+        messages.extend(buffers.entries.changelog().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
         messages.extend(self.published(Topic::Output).chain(self.published(Topic::DeadLetters)));
-        messages.push(Message { headers, ..message(Topic::Changelog, Progress::key(), Some(progress)) });
+        messages.push(Message { headers, ..message(Topic::Changelog, PROGRESS_KEY, Some(progress)) });
         messages
     }
 
@@ -64,11 +73,11 @@ impl Transaction {
     pub(super) fn published(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
         let rewritten =
             self.rewritten.iter().filter(move |(to, _)| *to == topic).map(|(to, record)| record.message(*to));
-        let outputs = (self.batch.outputs().enumerate())
+        let outputs = (self.buffers.outputs.outputs().enumerate())
             .take_while(move |_| topic == Topic::Output)
             .filter(|(index, _)| !self.suppressed.contains(index))
             .map(|(_, output)| message(Topic::Output, output.key, Some(output.value)));
-        let letters = (self.batch.dead_letters.iter().enumerate())
+        let letters = (self.dead_letters.iter().enumerate())
             .take_while(move |_| topic == Topic::DeadLetters)
             .map(|(index, letter)| letter_message(self.shortened.get(&index).unwrap_or(letter)));
         rewritten.chain(outputs).chain(letters)
@@ -77,11 +86,11 @@ impl Transaction {
     /// Leaves out the batch's records that a topic already holds.
     pub(super) fn suppress(&mut self, topic: Topic, is_published: impl Fn(&Message<'_>) -> bool) {
         if topic == Topic::Output {
-            let outputs = self.batch.outputs().map(|output| message(topic, output.key, Some(output.value)));
+            let outputs = self.buffers.outputs.outputs().map(|output| message(topic, output.key, Some(output.value)));
             self.suppressed =
                 outputs.enumerate().filter_map(|(index, it)| is_published(&it).then_some(index)).collect();
         } else {
-            self.batch.dead_letters.retain(|letter: &Arc<DeadLetter>| {
+            self.dead_letters.retain(|letter: &Arc<DeadLetter>| {
                 !shorter_forms(letter).iter().chain([&**letter]).any(|form| is_published(&letter_message(form)))
             });
         }
@@ -90,20 +99,20 @@ impl Transaction {
     /// The first input offset that the transaction does not include.
     #[must_use]
     pub fn next_input(&self) -> Offset {
-        self.batch.progress.next_input_offset
+        self.commit.next_input
     }
 
     /// The index of the batch's first dead letter among the messages.
     fn letters_at(&self) -> usize {
-        let outputs = self.batch.outputs().len() - self.suppressed.len();
-        self.repaired.len() + self.batch.entries().len() + self.rewritten.len() + outputs
+        let outputs = self.buffers.outputs.outputs().len() - self.suppressed.len();
+        self.repaired.len() + self.buffers.entries.changelog().len() + self.rewritten.len() + outputs
     }
 
     /// Drops the value of a dead letter that is too large for the broker, and the second time the whole input record. Returns false for
     /// any other message.
     pub fn shorten(&mut self, index: usize) -> bool {
         let Some(index) = index.checked_sub(self.letters_at()) else { return false };
-        let Some(letter) = self.batch.dead_letters.get(index) else { return false };
+        let Some(letter) = self.dead_letters.get(index) else { return false };
         let bytes = self.shortened.get(&index).unwrap_or(letter).bytes();
         let shorter = shorter_forms(letter).into_iter().find(|shorter| shorter.bytes() < bytes);
         shorter.map(|shorter| self.shortened.insert(index, shorter)).is_some()

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::record::DeadLetter;
 use crate::changelog::Progress;
+use crate::record::DeadLetter;
 
 /// Buffers that grow beyond this size are freed instead of being reused.
 const KEPT_BYTES_MAX: usize = 4 << 20;
@@ -51,7 +51,6 @@ impl<C> Batch<C> {
     }
 }
 
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChangelogRecord<'a> {
     pub key: &'a [u8],
@@ -84,7 +83,7 @@ pub struct Records {
 impl Records {
     /// Appends a record whose value is written in place. Returns the key and value as one slice.
     #[inline]
-pub fn put(&mut self, key: &[u8], write_value: impl FnOnce(&mut Vec<u8>)) -> &[u8] {
+    pub fn put(&mut self, key: &[u8], write_value: impl FnOnce(&mut Vec<u8>)) -> &[u8] {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         write_value(&mut self.bytes);
@@ -93,7 +92,7 @@ pub fn put(&mut self, key: &[u8], write_value: impl FnOnce(&mut Vec<u8>)) -> &[u
     }
 
     #[inline]
-pub fn clear(&mut self) {
+    pub fn clear(&mut self) {
         if self.bytes.capacity() > KEPT_BYTES_MAX {
             *self = Self::default();
         }
@@ -103,7 +102,7 @@ pub fn clear(&mut self) {
 
     /// Replaces the contents with a copy of `others`, reusing the allocation.
     #[inline]
-pub fn copy_from(&mut self, others: &Records) {
+    pub fn copy_from(&mut self, others: &Records) {
         self.clear();
         self.bytes.extend_from_slice(&others.bytes);
         self.ends.extend_from_slice(&others.ends);
@@ -111,19 +110,19 @@ pub fn copy_from(&mut self, others: &Records) {
 
     /// Iterates over the records, treating an empty value as a tombstone.
     #[inline]
-pub fn changelog<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
+    pub fn changelog<'a>(&'a self) -> impl DoubleEndedIterator<Item = ChangelogRecord<'a>> + ExactSizeIterator {
         let record =
             |(key, value): (_, &'a [u8])| ChangelogRecord { key, value: Some(value).filter(|it| !it.is_empty()) };
         self.iter().map(record)
     }
 
-#[inline]
-pub fn outputs(&self) -> impl DoubleEndedIterator<Item = Output<'_>> + ExactSizeIterator {
-self.iter().map(|(key, value)| Output { key, value })
-}
+    #[inline]
+    pub fn outputs(&self) -> impl DoubleEndedIterator<Item = Output<'_>> + ExactSizeIterator {
+        self.iter().map(|(key, value)| Output { key, value })
+    }
 
-#[inline]
-fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
+    #[inline]
+    fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
         self.ends.iter().map(|(start, middle, end)| (&self.bytes[*start..*middle], &self.bytes[*middle..*end]))
     }
 }

@@ -3,8 +3,6 @@
 pub mod batch;
 pub mod bytes;
 pub mod changelog;
-pub mod record;
-pub mod state_machine;
 mod ids;
 pub mod invariants;
 mod longest;
@@ -13,7 +11,9 @@ mod operation;
 mod piece;
 pub mod prefetch;
 mod problem;
+pub mod record;
 mod report;
+pub mod state_machine;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

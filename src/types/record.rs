@@ -20,7 +20,7 @@ pub struct InputRecord<'a> {
 impl<'a> InputRecord<'a> {
     /// The value of the last header with this name.
     #[inline]
-pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+    pub fn header(&self, name: &str) -> Option<&'a [u8]> {
         self.headers.iter().rev().find(|(header, _)| header == name).and_then(|(_, value)| *value)
     }
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::{
-    Epoch, Offset, PartitionId,
-    batch::{Batch, Pending},
-    changelog::{Applied, ChangelogError, Progress, ProgressCounters},
-    record::InputRecord,
-};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::batch::{Batch, Pending};
+use crate::changelog::{Applied, ChangelogError, Progress, ProgressCounters};
+use crate::record::InputRecord;
+use crate::{Epoch, Offset, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -63,7 +63,12 @@ pub trait StateMachine: Send + Sized + 'static {
     fn switch_settings(&mut self, settings: Arc<Self::Settings>, is_committed: bool);
 
     /// Plans the change that an operator requested, starting at an input offset. An error explains the refusal.
-    fn plan_change(&self, request: &SettingsRequest, offset: Offset, allows_upgrade: bool) -> SettingsPlan<Self::Settings>;
+    fn plan_change(
+        &self,
+        request: &SettingsRequest,
+        offset: Offset,
+        allows_upgrade: bool,
+    ) -> SettingsPlan<Self::Settings>;
 
     /// Plans a switch to this program's newest rules, if the settings were recorded with older rules.
     fn plan_upgrade(&self, _offset: Offset) -> Option<SettingsPlan<Self::Settings>> {
@@ -168,4 +173,16 @@ pub struct SettingsChange<S> {
     pub settings: Option<Arc<S>>,
     /// The result to show to the operator.
     pub description: String,
+}
+
+/// Computes the digest from scratch, including the open batch.
+pub fn recompute_digest(state: &impl StateMachine) -> u128 {
+    let (mut digest, mut entry) = (0u128, Vec::new());
+    state.for_each_entry(|key, value| {
+        entry.clear();
+        entry.extend_from_slice(key);
+        entry.extend_from_slice(value);
+        digest = digest.wrapping_add(xxh3_128(&entry));
+    });
+    digest
 }

@@ -8,6 +8,7 @@ use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Snapshot};
 use hotspare_types::PartitionId;
+use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::Store;
 
 use crate::{WITHIN, local};
@@ -18,7 +19,7 @@ fn folder(cluster: &TestCluster<'_>, node: usize) -> PathBuf {
 
 /// The checkpoints of partition 0, the newest first.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let Ok(directory) = Directory::open(folder.to_owned(), DirectoryOptions::default()) else {
+    let Ok(directory) = Directory::open::<Counters>(folder.to_owned(), DirectoryOptions::default()) else {
         return Vec::new();
     };
     directory.list().map_or_else(|_| Vec::new(), |all| all.into_iter().map(|listed| listed.path).collect())
@@ -120,7 +121,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
     for file in files(folder) {
         std::fs::remove_file(file).expect("removed");
     }
-    let directory = Directory::open(folder.to_owned(), DirectoryOptions::default()).expect("a folder");
+    let directory = Directory::open::<Counters>(folder.to_owned(), DirectoryOptions::default()).expect("a folder");
     directory.write_snapshot(&header, snapshot).expect("written");
 }
 

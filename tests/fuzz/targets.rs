@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Header};
 use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::Counters;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Applied, Store};
@@ -176,7 +177,7 @@ fn written(folder: &Path, header: &Header, entries: &Entries) -> (Header, std::p
     let header = Header { digest: entries.iter().fold(0, sum), ..header.clone() };
     let settings = DirectoryOptions { bytes_per_s_max: 0, read_back: false, ..DirectoryOptions::default() };
     let name = format!("{}", header.partition);
-    let directory = Directory::open(folder.join(name), settings).expect("a folder");
+    let directory = Directory::open::<Counters>(folder.join(name), settings).expect("a folder");
     let written = directory.write(&header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)));
     (header, written.expect("written").path)
 }

@@ -8,8 +8,9 @@ use hotspare_config::Config;
 use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World};
 use hotspare_kafka::{Log, Message, Topic, TopicNames};
 use hotspare_replica::machine::Replica;
-use hotspare_replica::reseed::{Limits, MARKER_KEY, reseed_offline};
+use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_validation::verify;
 use hotspare_validation::verify::{Options, PartitionReport, VerifyError};
@@ -237,7 +238,7 @@ fn a_reseeded_changelog_is_checked_from_the_first_input_record() {
     partition.reseed(false);
     partition.assert_verified(0..30);
     partition.recreate("changelog");
-    let marker = Message { topic: Topic::Changelog, key: Some(MARKER_KEY), value: Some(&[1]), headers: &[] };
+    let marker = Message { topic: Topic::Changelog, key: Some(RESEED_KEY), value: Some(&[1]), headers: &[] };
     partition.log.fence(P0).unwrap().writer.transact(&[marker]).unwrap();
     assert!(matches!(partition.verify(), Err(VerifyError::Reseeding { .. })));
     partition.reseed(false);
@@ -323,7 +324,7 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
     partition.assert_verified(75..130);
     // A standby begins with the first settings, a restored replica with the newest.
     for settings in [partition.config.semantics(), partition.store.semantics()] {
-        let mut replica = Replica::from_store(Store::new(Arc::clone(settings), P0), Offset(0));
+        let mut replica = Replica::new(Store::new(Arc::clone(settings), P0), Offset(0));
         for entry in partition.kafka().entries("changelog", 0).unwrap() {
             let Some(record) = entry.data() else { continue };
             let headers: Vec<_> = record.headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
@@ -332,7 +333,7 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
             }
             replica.follow(Offset(entry.offset), record.key.as_deref(), record.value.as_deref()).unwrap();
         }
-        assert_eq!(replica.semantics().hash(), partition.store.semantics().hash());
-        assert_eq!(replica.store().digest(), partition.store.digest());
+        assert_eq!(replica.settings().hash(), partition.store.semantics().hash());
+        assert_eq!(replica.state().digest(), partition.store.digest());
     }
 }

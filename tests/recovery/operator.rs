@@ -8,8 +8,9 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_kafka::KafkaLog;
-use hotspare_replica::newest::last_commit;
+use hotspare_replica::last_commit::last_commit;
 use hotspare_types::PartitionId;
+use hotspare_windows::changelog::Counters;
 use serde_json::{Value, json};
 
 use crate::WITHIN;
@@ -113,7 +114,9 @@ impl Readings {
         self.send(cluster, count);
         let log = KafkaLog::new(cluster.loaded_config().kafka_options()).expect("a client");
         cluster.wait_until("all readings are counted", WITHIN, |_| {
-            let counted = |partition| Some(last_commit(&log, PartitionId(partition)).ok()??.progress.counters.counted);
+            let counted = |partition| {
+                Some(last_commit::<Counters>(&log, PartitionId(partition)).ok()??.progress.counters.counted)
+            };
             (counted(0)? + counted(1)? >= self.sent.unsigned_abs()).then_some(())
         });
     }

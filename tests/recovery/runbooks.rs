@@ -4,6 +4,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory};
+use hotspare_windows::changelog::Counters;
 
 use crate::WITHIN;
 use crate::operator::{Operator, RUNBOOKS, Readings, commands};
@@ -35,7 +36,8 @@ fn wait_for_checkpoints(cluster: &mut TestCluster<'_>, readings: &mut Readings, 
         cluster.wait_until("there is a checkpoint", WITHIN, |cluster| {
             readings.feed(cluster, 10);
             let newest = CheckpointFile::open(&directory.list().ok()?.first()?.path).ok()?;
-            (newest.header.format() == format && newest.progress().ok()?.next_input_offset.0 >= 150).then_some(())
+            (newest.header.format() == format && newest.progress::<Counters>().ok()?.next_input_offset.0 >= 150)
+                .then_some(())
         });
     }
 }

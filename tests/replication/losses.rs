@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::Kafka;
 use hotspare_replica::active::TenureEnd;
-use hotspare_replica::reseed::MARKER_KEY;
 use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{IncidentKind, Offset};
 
-use super::{Node, P0, Running, WITHIN, broker, calm_run, committed, feed, finish, stopped_after, wait_known};
+use super::{
+    Node, P0, Running, WITHIN, broker, calm_run, committed, feed, finish, start_node, stopped_after, wait_known,
+};
 
 const TOPICS: [&str; 3] = ["changelog", "windows", "dead-letters"];
 /// So many records give one commit that writes to all three topics.
@@ -53,7 +55,7 @@ impl Pair {
     fn start(fate: Fate) -> Self {
         let kafka = broker();
         // A reseed takes several transactions.
-        let [active, standby] = [0, 1].map(|seed| Node { commit_entries_max: 2, ..Node::start(&kafka, seed, 0) });
+        let [active, standby] = [0, 1].map(|seed| Node { commit_entries_max: 2, ..start_node(&kafka, seed, 0) });
         let mut pair = Self { running: active.promote(1), kafka, active, standby, fate, fed: 0 };
         for _ in 0..if fate == Fate::Idles { 3 } else { 2 } {
             pair.replicate_batch();
@@ -101,7 +103,7 @@ impl Pair {
         let Self { kafka, active, mut standby, mut running, fate, fed } = self;
         if fate == Fate::AllDie {
             standby.standbys.stop();
-            standby = Node::start(&kafka, 2, 0);
+            standby = start_node(&kafka, 2, 0);
         }
         if matches!(fate, Fate::Dies | Fate::AllDie) {
             active.world.is_cut_off.store(true, Ordering::Relaxed);
@@ -116,7 +118,7 @@ impl Pair {
         assert!(!running.1.is_finished(), "{:?}", running.1.join());
         assert_eq!(published(), *EXPECTED);
         // A node without state shows that the changelog alone is complete.
-        let digests = [&standby, &Node::start(&kafka, 3, 0)].map(|node| wait_for_state(node, TOTAL));
+        let digests = [&standby, &start_node(&kafka, 3, 0)].map(|node| wait_for_state(node, TOTAL));
         assert_eq!(digests[0], digests[1]);
         assert!(matches!(finish(running), TenureEnd::Stopped));
         assert_eq!(published(), *EXPECTED, "after the repair");
@@ -275,7 +277,7 @@ fn a_changelog_that_is_trimmed_to_its_last_progress_record_is_reseeded() {
 fn a_node_without_state_does_not_start_empty_on_a_deleted_changelog() {
     let (kafka, _) = stopped_after(BATCH);
     kafka.lock().recreate_topic("changelog").expect("the topic exists");
-    let node = Node::start(&kafka, 1, 0);
+    let node = start_node(&kafka, 1, 0);
     let end = node.promote(2).1.join().expect("no panic");
     assert!(matches!(&end, TenureEnd::Barred(bar) if bar.why.contains("hotspare state reseed")), "{end:?}");
 }
@@ -296,7 +298,7 @@ fn reseed_until(end: Option<i64>) -> Option<Range<i64>> {
     pair.assert_recovers();
     let kafka = kafka.lock();
     let entries = kafka.entries("changelog", 0).ok()?.into_iter();
-    let mut markers = entries.filter(|entry| entry.data().is_some_and(|data| data.key.as_deref() == Some(MARKER_KEY)));
+    let mut markers = entries.filter(|entry| entry.data().is_some_and(|data| data.key.as_deref() == Some(RESEED_KEY)));
     Some(markers.next()?.offset..markers.next_back()?.offset)
 }
 

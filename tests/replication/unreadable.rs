@@ -1,20 +1,19 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
+use hotspare_replica::machine::{Replica, SyncState};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
-use crate::machine::{Replica, SyncState};
-
 const BASE_MS: i64 = 1_704_067_200_000;
 
-fn replica() -> Replica {
+fn replica() -> Replica<Store> {
     let rules = "[input]\ntopic = \"iot\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n";
     let rules = Arc::new(Semantics::from_toml(rules).expect("a configuration"));
-    Replica::from_store(Store::new(Arc::clone(&rules), PartitionId(0)), Offset(0))
+    Replica::new(Store::new(Arc::clone(&rules), PartitionId(0)), Offset(0))
 }
 
 /// Key and value.
@@ -22,8 +21,8 @@ type Record = (Vec<u8>, Option<Vec<u8>>);
 
 /// An active, its changelog, and a standby that follows it.
 struct Pair {
-    active: Replica,
-    standby: Replica,
+    active: Replica<Store>,
+    standby: Replica<Store>,
     log: Vec<Record>,
     inputs: i64,
 }
@@ -67,7 +66,7 @@ impl Pair {
     }
 
     /// Restores a new replica from the fully compacted changelog.
-    fn restored(&self) -> (Replica, SyncState) {
+    fn restored(&self) -> (Replica<Store>, SyncState) {
         let newest = |place: usize| self.log[place + 1..].iter().all(|(key, _)| *key != self.log[place].0);
         let compacted: Vec<_> = (0..self.log.len()).filter(|place| newest(*place)).collect();
         let mut replica = replica();
@@ -80,7 +79,7 @@ impl Pair {
     }
 }
 
-fn follow(replica: &mut Replica, log: &[Record]) -> SyncState {
+fn follow(replica: &mut Replica<Store>, log: &[Record]) -> SyncState {
     let from = usize::try_from(replica.next().0).unwrap();
     for (place, (key, value)) in log.iter().enumerate().skip(from) {
         replica.follow(Offset(i64::try_from(place).unwrap()), Some(key), value.as_deref()).expect("same rules");

@@ -9,7 +9,7 @@ use hotspare_cluster::{Cluster, OperationKind};
 use hotspare_config::Config;
 use hotspare_kafka::model::Kafka;
 use hotspare_kafka::{Log, TopicNames};
-use hotspare_replica::status::Statuses;
+use hotspare_node::replication::Statuses;
 use hotspare_system::simulation::faults::{Dice, Fault, FaultSchedule};
 use hotspare_system::simulation::seeds::SeedResult;
 use hotspare_system::simulation::{Crash, HostId, Simulation};

@@ -5,10 +5,11 @@ use std::io::{self, Write};
 
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Log, LogError, Topic, Topics as _};
-use hotspare_replica::amendment::{AmendError, InputRestart, MIRROR_WARNING, amend};
-use hotspare_replica::newest::{LastCommit, last_commit};
+use hotspare_replica::amendment::{InputRestart, MIRROR_WARNING, amend};
+use hotspare_replica::last_commit::{LastCommit, last_commit};
+use hotspare_replica::reseed::RewriteError;
 use hotspare_types::{InputPosition, PartitionId};
-use hotspare_windows::changelog::Origin;
+use hotspare_windows::changelog::{Counters, Origin};
 
 use super::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
 
@@ -56,7 +57,7 @@ pub(super) fn take_over(
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
 ) -> io::Result<u8> {
     let found = |log: &KafkaLog, partition| -> Result<Result<Option<Change>, String>, LogError> {
-        let Some(LastCommit { origin: Some(origin), at_ms, .. }) = last_commit(log, partition)? else {
+        let Some(LastCommit { origin: Some(origin), at_ms, .. }) = last_commit::<Counters>(log, partition)? else {
             return Ok(Ok(None));
         };
         if origin.cluster_id.is_empty() || origin.cluster_id == cluster_id {
@@ -76,7 +77,7 @@ pub(super) fn take_over(
     };
     let question = format!("Give these to the cluster with id {cluster_id}, and let the other never write again?");
     run(config, args, &question, found, (out, err, ask), |log, change| {
-        amend(log, change.partition, |_, origin| cluster_id.clone_into(&mut origin.cluster_id))
+        amend::<Counters>(log, change.partition, |_, origin| cluster_id.clone_into(&mut origin.cluster_id))
     })
 }
 
@@ -88,7 +89,7 @@ pub(super) fn restart_input(
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
 ) -> io::Result<u8> {
     let found = |log: &KafkaLog, partition| -> Result<Result<Option<Change>, String>, LogError> {
-        let Some(LastCommit { progress, origin, is_last, .. }) = last_commit(log, partition)? else {
+        let Some(LastCommit { progress, origin, is_last, .. }) = last_commit::<Counters>(log, partition)? else {
             return Ok(Ok(None));
         };
         let topic_id = log.input_reader(partition)?.topic_id();
@@ -126,7 +127,7 @@ pub(super) fn restart_input(
     };
     let question = "Resume there, and keep the open windows?";
     run(config, args, question, found, (out, err, ask), |log, change| {
-        amend(log, change.partition, |progress, origin| {
+        amend::<Counters>(log, change.partition, |progress, origin| {
             if let Some((restart, topic_id)) = &change.input {
                 progress.next_input_offset = restart.to;
                 let lost = restart.record(origin, progress.commit);
@@ -151,7 +152,7 @@ fn run(
     question: &str,
     found: impl Fn(&KafkaLog, PartitionId) -> Result<Result<Option<Change>, String>, LogError>,
     (out, err, ask): (&mut dyn Write, &mut dyn Write, Ask<'_>),
-    change: impl Fn(&KafkaLog, &Change) -> Result<Option<LastCommit>, AmendError>,
+    change: impl Fn(&KafkaLog, &Change) -> Result<Option<LastCommit<Counters>>, RewriteError>,
 ) -> io::Result<u8> {
     let looked = KafkaLog::new(config.kafka_options()).and_then(|log| {
         let count = log.partitions(Topic::Changelog)?.unwrap_or(0);

@@ -2,14 +2,15 @@
 
 use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
-use hotspare_replica::newest::{LastCommit, last_commit};
-use hotspare_replica::reseed::MARKER_KEY;
+use hotspare_replica::last_commit::last_commit;
+use hotspare_replica::scan::scan;
+use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::changelog::{ChangelogError, Origin, Progress};
+use hotspare_windows::changelog::{ChangelogError, Counters, Origin, Progress};
 use hotspare_windows::store::{Applied, Store};
 
-use super::scan::scan;
 use super::{BackupError, settings_of};
+use crate::replication::LastCommit;
 
 /// Compaction can remove an entry in favour of a record that was written while we read. So after a digest mismatch, reading continues to
 /// the new end, at most this many times.
@@ -26,7 +27,11 @@ pub(super) struct ProvenState {
 
 /// The newest commit, or `None` if there is none or the changelog partition does not exist.
 pub(super) fn newest_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<LastCommit>, LogError> {
-    if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) { last_commit(log, partition) } else { Ok(None) }
+    if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) {
+        last_commit::<Counters>(log, partition)
+    } else {
+        Ok(None)
+    }
 }
 
 /// The state at the end of the changelog, or `None` if the changelog is empty or incomplete.
@@ -46,7 +51,7 @@ pub(super) fn read_state(
     for _ in 0..ROUNDS_MAX {
         let (_, end) = log.bounds(Topic::Changelog, partition)?;
         scan(log, Topic::Changelog, partition, next..end, |record| {
-            if record.key == Some(MARKER_KEY) {
+            if record.key == Some(RESEED_KEY) {
                 is_reseeding = record.value.is_some();
                 return;
             }

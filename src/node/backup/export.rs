@@ -7,6 +7,7 @@ use hotspare_kafka::{Log, Topic};
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::PartitionId;
+use hotspare_windows::changelog::Counters;
 
 use super::BackupError;
 use super::changelog::{ProvenState, read_state};
@@ -55,7 +56,7 @@ fn export_partition(
         ..Header::new(&config.cluster.name, &log.identity()?, partition, end, &progress)
     };
     let settings = DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() };
-    let directory = Directory::open(folder.join(partition.to_string()), settings)?;
+    let directory = Directory::open::<Counters>(folder.join(partition.to_string()), settings)?;
     let path = directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))?.path;
     let file = path.strip_prefix(folder).unwrap_or(&path).to_owned();
     Ok(PartitionFile { file, commit_hash: commit_hash(&header), fingerprint })

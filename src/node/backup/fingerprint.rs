@@ -3,11 +3,10 @@
 use std::collections::VecDeque;
 
 use hotspare_kafka::{LogError, Record, Topic, Topics};
+use hotspare_replica::scan::scan;
 use hotspare_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
-
-use super::scan::scan;
 
 /// Max records in a fingerprint.
 const RECORDS: usize = 32;

@@ -7,7 +7,7 @@ use hotspare_config::Config;
 use hotspare_kafka::{ClusterDescription, Log};
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_types::{Epoch, PartitionId};
-use hotspare_windows::changelog::{Origin, Progress, Receipt, Receipts};
+use hotspare_windows::changelog::{Counters, Origin, Progress, Receipt, Receipts};
 use hotspare_windows::settings::Semantics;
 
 use super::changelog::newest_commit;
@@ -29,7 +29,7 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     let writer = format!("hotspare state import of backup {}", manifest.checksum());
     let mut plan = Plan::default();
     for (checkpoint, entry) in files.into_iter().zip(&manifest.partitions) {
-        let (partition, progress) = (checkpoint.header.partition, checkpoint.progress()?);
+        let (partition, progress) = (checkpoint.header.partition, checkpoint.progress::<Counters>()?);
         let settings = rebased_settings(config, &checkpoint)?;
         let found = check_unused(log, config, partition, &writer)?;
         let exported = checkpoint.header.origin.clone().unwrap_or_default();

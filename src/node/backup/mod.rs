@@ -11,7 +11,6 @@ mod manifest;
 mod plan;
 mod recover;
 mod resume;
-mod scan;
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +20,7 @@ pub use export::export;
 use hotspare_config::Config;
 use hotspare_kafka::LogError;
 use hotspare_replica::checkpoint::{CheckpointError, RefusedCheckpoint};
-use hotspare_replica::reseed::ReseedError;
+use hotspare_replica::reseed::RewriteError;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::settings::Semantics;
@@ -52,7 +51,7 @@ pub enum BackupError {
     Io(PathBuf, io::Error),
     /// The changelog was written only in part.
     #[error("partition {0} is unfinished: {1}. Repair: run the command again")]
-    Unfinished(PartitionId, ReseedError),
+    Unfinished(PartitionId, RewriteError),
 }
 
 /// The settings with this hash: from the origin of the commit, or from the configuration if the commit names none.

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Message, Topic};
 use hotspare_replica::checkpoint::CheckpointFile;
-use hotspare_replica::reseed::{Limits, MARKER_KEY, reseed_offline};
+use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_replica::restore::load_checkpoint;
 use hotspare_types::PartitionId;
+use hotspare_types::changelog::RESEED_KEY;
 use hotspare_windows::changelog::{EntryKey, Origin, Progress, VERSION};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
@@ -118,7 +119,7 @@ impl Step {
 
     /// Writes the reseed marker, so that nodes do not start the partition empty if the command is interrupted.
     fn mark_unfinished(&self, log: &dyn Log) -> Result<(), BackupError> {
-        let marker = Message { topic: Topic::Changelog, key: Some(MARKER_KEY), value: Some(&[VERSION]), headers: &[] };
+        let marker = Message { topic: Topic::Changelog, key: Some(RESEED_KEY), value: Some(&[VERSION]), headers: &[] };
         let written = log.fence(self.partition)?.writer.transact(&[marker]);
         written.map(drop).map_err(|error| BackupError::Unfinished(self.partition, error.into()))
     }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason};
-use hotspare_replica::newest::effective_settings;
+use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::reseed::receipts_since;
 use hotspare_types::{Epoch, InputPosition, Offset, PartitionId, WallTime};
-use hotspare_windows::changelog::{Origin, Progress, Receipts};
+use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::store::Store;
 
 use super::changelog::{newest_commit, read_state};
@@ -89,7 +89,8 @@ pub fn plan_discard(
         });
         let mut settings = Arc::clone(config.semantics());
         if log.partitions(Topic::Changelog)?.is_some() {
-            settings = effective_settings(log, &settings, partition)?.1.without_lineage().map_or(settings, Arc::new);
+            settings =
+                effective_settings::<Store>(log, &settings, partition)?.1.without_lineage().map_or(settings, Arc::new);
         }
         let mut progress = Store::new(Arc::clone(&settings), partition).batch(Epoch(0), offset).progress;
         if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
@@ -166,7 +167,7 @@ fn best_checkpoint(
 /// The step that would reseed from this file. Only the header is checked.
 fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: PartitionId) -> Result<Step, BackupError> {
     let checkpoint = CheckpointFile::open_header(path)?;
-    let (header, progress) = (&checkpoint.header, checkpoint.progress()?);
+    let (header, progress) = (&checkpoint.header, checkpoint.progress::<Counters>()?);
     let refused = |reason| Err(checkpoint.refused(reason).into());
     if header.cluster != config.cluster.name {
         return refused(RefusalReason::Cluster { found: header.cluster.clone(), wanted: config.cluster.name.clone() });

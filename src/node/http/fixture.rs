@@ -9,11 +9,10 @@ use hotspare_cluster::{
     Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationKind, OperationRequest,
     OperationResponse, PartitionSelector, Preflight, TokenHash, View,
 };
-use hotspare_replica::devices::SplitDevice;
 use hotspare_replica::machine::DigestChecks;
-use hotspare_replica::queries::{DatedResponse, QueryError, QueryResponse};
+use hotspare_replica::queries::{QueryError, QueryResponse};
 use hotspare_replica::rate::Rate;
-use hotspare_replica::status::{RECENT_PERIOD, ReplicaStatus};
+use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_system::sync::Mutex;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId, RecentMax, Role, Slot};
@@ -26,6 +25,8 @@ use serde_json::value::RawValue;
 
 use super::rules::ReportedSettings;
 use super::{Acting, Health, Injecting, Joining, Querying, Reading, ReadyLimits, ServerOptions, Source};
+use crate::devices::SplitDevice;
+use crate::replication::{DatedResponse, ReplicaStatus};
 
 fn counters() -> Counters {
     use formats::{Outcome, Reason};

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeFacts;
 use hotspare_cluster::{Liveness, View};
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::PartitionId;
 
 use super::readiness::{Readiness, ReadyLimits, lags};
+use crate::replication::ReplicaStatus;
 
 /// The process state behind the probes, updated by the node's components.
 #[derive(Debug)]

@@ -46,14 +46,10 @@ use hotspare_cluster::{
 use hotspare_config::Config;
 use hotspare_config::sections::HttpSection;
 use hotspare_kafka::Log;
-use hotspare_replica::closed::closed_windows;
-use hotspare_replica::devices::SplitDevice;
-use hotspare_replica::queries;
-use hotspare_replica::queries::{DatedResponse, QueryError};
-use hotspare_replica::status::{ReplicaStatus, Statuses};
+use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
-use hotspare_windows::store::Query;
+use hotspare_windows::store::{Query, Store};
 pub use readiness::ReadyLimits;
 pub use rules::ServerOptions;
 pub(crate) use rules::advertised_url;
@@ -61,6 +57,10 @@ use serde_json::value::RawValue;
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+
+use crate::closed_windows::closed_windows;
+use crate::devices::{Devices, SplitDevice};
+use crate::replication::{DatedResponse, ReplicaStatus, Statuses};
 
 /// How often the health state is refreshed when no request arrives.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
@@ -110,6 +110,7 @@ pub trait Source: Send + Sync + 'static {
 pub struct App {
     pub cluster: Cluster,
     pub statuses: Statuses,
+    pub devices: Devices,
     pub config: Arc<Config>,
     pub health: Arc<Health>,
     pub log: Arc<dyn Log>,
@@ -141,7 +142,7 @@ impl Source for App {
     }
 
     fn devices_split(&self) -> (usize, Vec<SplitDevice>) {
-        self.statuses.devices().split()
+        self.devices.split()
     }
 
     fn operations(&self) -> Vec<Operation> {
@@ -157,7 +158,8 @@ impl Source for App {
     }
 
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> Querying<'_> {
-        Box::pin(queries::query(Arc::clone(&self.log), &self.statuses, partition, query, max_age))
+        let read = move |store: &Store| store.find_open(&query).map_err(|_| QueryError::OtherState);
+        Box::pin(self.statuses.query(Arc::clone(&self.log), partition, read, max_age))
     }
 
     fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> Reading<'_> {

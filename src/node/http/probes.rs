@@ -10,13 +10,13 @@ use axum::response::{IntoResponse, Response};
 use hotspare_api::document::Check;
 use hotspare_api::health::{Probe, checks};
 use hotspare_cluster::View;
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::units::Timespan;
 use hotspare_types::{PartitionId, Role};
 
 use super::Shared;
 use super::problem::HttpError;
 use super::query::Parameters;
+use crate::replication::ReplicaStatus;
 
 pub(super) async fn livez(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
     respond(&shared, &uri, Probe::Live)

@@ -5,8 +5,9 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::View;
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::{PartitionId, Role};
+
+use crate::replication::ReplicaStatus;
 
 /// A ready node becomes unready only when its lag exceeds this multiple of the limits.
 const UNREADY_FACTOR: u32 = 4;

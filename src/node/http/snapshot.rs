@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use hotspare_api::document::{CountersDoc, LocalReplica, ProgressDoc};
 use hotspare_api::status::Snapshot;
 use hotspare_cluster::View;
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::{PartitionId, Problem, WallTime};
 use hotspare_windows::changelog::{Counters, Progress};
 
 use super::Shared;
 use crate::http::readiness::lag_of;
+use crate::replication::ReplicaStatus;
 
 pub(super) fn snapshot(
     shared: &Shared,

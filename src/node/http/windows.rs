@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use futures_util::{StreamExt as _, stream};
 use hotspare_cluster::{Liveness, PartitionView, View};
-use hotspare_replica::queries::{DatedResponse, QueryError};
+use hotspare_replica::queries::QueryError;
 use hotspare_types::units::Timespan;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot};
 use hotspare_windows::store::{Cursor, Query};
@@ -19,6 +19,7 @@ use serde_json::value::RawValue;
 use super::Shared;
 use super::problem::HttpError;
 use super::query::Parameters;
+use crate::replication::DatedResponse;
 
 const MAX_AGE_DEFAULT: Duration = Duration::from_secs(1);
 /// The maximum number of closed windows returned per series.

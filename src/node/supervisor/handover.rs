@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use hotspare_cluster::{Assignment, EventKind, HandoverMessage, HandoverStep, Liveness};
+use hotspare_replica::active::Predecessor;
 use hotspare_replica::control::HandoverResult;
-use hotspare_replica::handover::Predecessor;
 use hotspare_types::{Epoch, NodeId, PartitionId};
 
 use super::{State, Supervisor};

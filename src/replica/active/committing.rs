@@ -9,6 +9,7 @@ use hotspare_kafka::{CommitError, CommitResult, Log, Topic, Writer};
 use hotspare_system::mpsc::{Receiver, channel};
 use hotspare_system::{thread, wall_clock_ms};
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{PartitionId, Problem};
 
 use super::recovery::check;
@@ -29,7 +30,7 @@ pub(super) struct CommitOutcome {
 }
 
 /// A self-contained commit that can run on any thread.
-struct CommitJob {
+struct CommitJob<M: StateMachine> {
     partition: PartitionId,
     writer: Box<dyn Writer>,
     transaction: Transaction,
@@ -42,10 +43,10 @@ struct CommitJob {
     begin: Instant,
     transaction_timeout: Duration,
     control: Arc<TenureControl>,
-    statuses: Statuses,
+    statuses: Statuses<M>,
 }
 
-impl CommitJob {
+impl<M: StateMachine> CommitJob<M> {
     fn run(mut self) -> CommitOutcome {
         self.statuses.update(self.partition, |status| status.in_kafka_call = true);
         let result = self.commit_with_retries();
@@ -107,7 +108,7 @@ impl CommitJob {
     }
 }
 
-impl ActiveLoop {
+impl<M: StateMachine> ActiveLoop<M> {
     /// Waits for the previous commit, then commits the open batch. Unless `at_once` is set, the commit may still be in
     /// flight on return.
     pub(super) fn commit(&mut self, at_once: bool) -> Result<(), TenureEnd> {
@@ -123,7 +124,7 @@ impl ActiveLoop {
             partition,
             writer,
             log: Arc::clone(&self.tenure.log),
-            expected: Expectation::of(self.replica()),
+            expected: self.replica().expectation(),
             entries: self.replica().pending().entries,
             transaction: self.replica().transaction(epoch, next_input),
             oldest_ms: self.oldest_ms.take(),
@@ -195,7 +196,7 @@ impl ActiveLoop {
     /// Takes a checkpoint if one is due, no standby takes checkpoints, and all changes are committed.
     pub(super) fn take_checkpoint(&self) {
         let (replica, checkpoints) = &self.owned;
-        let is_committed = self.in_flight.is_none() && !replica.store().has_changes();
+        let is_committed = self.in_flight.is_none() && !replica.state().summary().has_changes;
         if is_committed && self.tenure.control.takes_checkpoints() {
             checkpoints.take_if_due(replica);
         }

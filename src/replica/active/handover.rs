@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use fail::fail_point;
 use hotspare_kafka::Reader;
 use hotspare_system::thread;
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::active::{Tenure, TenureEnd};
@@ -47,7 +48,7 @@ impl Handover {
     }
 }
 
-impl Tenure {
+impl<M: StateMachine> Tenure<M> {
     /// Connects, catches up, asks the old active to stop, and waits until it has.
     pub(super) fn take_over(
         &self,

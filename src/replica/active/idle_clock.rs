@@ -43,6 +43,7 @@ impl IdleClock {
     }
 
     /// Records that unread input may exist.
+    #[inline]
     pub(super) fn mark_unread(&mut self) {
         (self.is_at_end, self.undecided) = (false, None);
     }

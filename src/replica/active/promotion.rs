@@ -8,18 +8,18 @@ use fail::fail_point;
 use hotspare_kafka::{FenceResult, LogError, Reader, Topic};
 use hotspare_system::mpsc::Receiver;
 use hotspare_system::thread;
+use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, RecentMax, Role, invariants};
-use hotspare_windows::changelog::Origin;
-use hotspare_windows::settings::InputStart;
 
+use super::handover::Handover;
+use super::idle_clock::IdleClock;
 use super::recovery::EndWatch;
-use super::{ActiveLoop, POLL, RETRY_AFTER, Tenure, TenureEnd};
+use super::{ActiveLoop, POLL, RETRY_AFTER, StartPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
 use crate::drilled;
-use crate::handover::Handover;
 use crate::machine::{Eligibility, Replica};
-use crate::quiet::IdleClock;
 use crate::standby::OwnedReplica;
 use crate::status::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
 
@@ -37,9 +37,9 @@ pub(super) struct PromotionResult {
     pub(super) restarted: Option<(OperationId, InputRestart)>,
 }
 
-impl Tenure {
+impl<M: StateMachine> Tenure<M> {
     /// Fences every earlier writer and takes the replica at the end of the changelog.
-    pub(super) fn promote(self) -> Result<(ActiveLoop, PromotionResult), TenureEnd> {
+    pub(super) fn promote(self) -> Result<(ActiveLoop<M>, PromotionResult), TenureEnd> {
         let until = Arc::new(OnceLock::new());
         let answer = self.standbys.request(self.partition, &until);
         let ordered_at = Instant::now();
@@ -111,7 +111,7 @@ impl Tenure {
             method,
             restarted,
         };
-        let log_time_ms = owned.0.store().log_time_ms();
+        let log_time_ms = owned.0.state().summary().log_time_ms;
         let mut origin = self.origin(owned.0.origin(), input.topic_id());
         if owned.0.progress().is_none() && next_input > Offset(0) {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
@@ -119,7 +119,7 @@ impl Tenure {
         }
         if let Some((_, restart)) = &promoted.restarted {
             let commit = owned.0.progress().map_or(0, |progress| progress.commit) + 1;
-            owned.0.note_lost(restart.record(&mut origin, commit));
+            owned.0.state_mut().count_lost(restart.record(&mut origin, commit));
         }
         owned.0.set_tenure_origin(origin);
         let running = ActiveLoop {
@@ -142,7 +142,7 @@ impl Tenure {
     }
 
     /// Starts fetching the input at the last offset that the replica knows. Records that turn out to be consumed are skipped later.
-    pub(crate) fn read_ahead(&self, input: &mut dyn Reader) -> Result<(), TenureEnd> {
+    pub(super) fn read_ahead(&self, input: &mut dyn Reader) -> Result<(), TenureEnd> {
         let Some(ReplicaStatus { progress: Some(progress), origin, .. }) = self.statuses.get(self.partition) else {
             return Ok(());
         };
@@ -153,7 +153,7 @@ impl Tenure {
     }
 
     /// Waits until the replica has reached the end of the changelog at least once, and returns its status.
-    fn wait_for_end(&self, begin: Instant) -> Result<ReplicaStatus, TenureEnd> {
+    fn wait_for_end(&self, begin: Instant) -> Result<ReplicaStatus<M::Counters>, TenureEnd> {
         loop {
             match self.statuses.get(self.partition) {
                 Some(status) if status.role == Role::Divergent => return Err(TenureEnd::Failed(self.problem())),
@@ -186,7 +186,7 @@ impl Tenure {
     /// restart.
     fn begin_input(
         &self,
-        replica: &mut Replica,
+        replica: &mut Replica<M>,
         input: &mut dyn Reader,
         begin: Instant,
     ) -> Result<(Offset, Option<(OperationId, InputRestart)>), TenureEnd> {
@@ -195,11 +195,10 @@ impl Tenure {
         replica.publisher.replay_end = end;
         let Some(next) = replica.next_input() else {
             let start = match self.rules.input_start {
-                InputStart::Earliest => first,
-                InputStart::Latest => end,
-                InputStart::At(time) => self.retry_until_deadline(begin, || {
-                    self.log.offset_for_time(Topic::Input, self.partition, time.as_millisecond())
-                })?,
+                StartPosition::Earliest => first,
+                StartPosition::Latest => end,
+                StartPosition::AtMs(time_ms) => self
+                    .retry_until_deadline(begin, || self.log.offset_for_time(Topic::Input, self.partition, time_ms))?,
             };
             input.assign(self.partition, start).map_err(failed)?;
             return Ok((start, None));
@@ -298,10 +297,10 @@ impl Tenure {
 
     fn wait_for_replica(
         &self,
-        answer: &Receiver<OwnedReplica>,
+        answer: &Receiver<OwnedReplica<M>>,
         begin: Instant,
         lso: Offset,
-    ) -> Result<OwnedReplica, TenureEnd> {
+    ) -> Result<OwnedReplica<M>, TenureEnd> {
         loop {
             match answer.recv_timeout(POLL) {
                 Ok(owned) => return Ok(owned),

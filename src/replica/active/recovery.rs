@@ -9,14 +9,16 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Chunk, Event, Log, LogError, Topic, Writer};
 use hotspare_system::thread;
+use hotspare_types::changelog::Origin;
+use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{IncidentKind, Offset, Problem, Role};
-use hotspare_windows::changelog::Origin;
 
 use super::{ActiveLoop, Tenure, TenureEnd};
 use crate::audit::{Auditor, Expectation};
+use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
-use crate::newest::highest_epoch;
-use crate::reseed::{Limits, ReseedError, reseed};
+use crate::publisher::IdentifyOutput;
+use crate::reseed::{Limits, RewriteError, reseed};
 use crate::standby::OwnedReplica;
 use crate::status::PromotionBar;
 
@@ -44,9 +46,9 @@ pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), 
     damage.map_or(Ok(()), |damage| Err(TenureEnd::Interrupted(damage)))
 }
 
-impl Tenure {
+impl<M: StateMachine> Tenure<M> {
     /// Reads back after the fence. Reseeds the changelog if it lacks the state, and plans the repair of the other topics.
-    pub(super) fn recover(&self, owned: &mut OwnedReplica, writer: &mut dyn Writer) -> Result<(), TenureEnd> {
+    pub(super) fn recover(&self, owned: &mut OwnedReplica<M>, writer: &mut dyn Writer) -> Result<(), TenureEnd> {
         let (replica, checkpoints) = &mut *owned;
         if replica.progress().is_none() && (self.had_state || checkpoints.had_state()) {
             let why = "the changelog is empty, but this partition had state: its open windows would be lost. Repair: hotspare state \
@@ -62,7 +64,7 @@ impl Tenure {
         let interrupted = |error: LogError| TenureEnd::Interrupted(error.to_string());
         let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
         replica.publisher.start(receipts, writer);
-        let expected = Expectation::of(replica);
+        let expected = replica.expectation();
         let auditor = Auditor { log: &*self.log, partition: self.partition, writer };
         let (changelog, chunks) = auditor.first_chunks(&expected).map_err(interrupted)?;
         let (is_trimmed, topic_id) = (expected.is_trimmed(&changelog), changelog.topic_id.clone());
@@ -71,8 +73,9 @@ impl Tenure {
             replica.detach();
             return Err(TenureEnd::Interrupted("the changelog does not end with this replica's commit".to_owned()));
         }
-        let (is_detached, format) = (replica.is_detached(), replica.semantics().output().format);
-        let findings = replica.publisher.recover(auditor, chunks, is_detached, format).map_err(interrupted)?;
+        let (is_detached, settings) = (replica.is_detached(), Arc::clone(replica.settings()));
+        let identify: IdentifyOutput = Arc::new(move |value| settings.identify_output(value));
+        let findings = replica.publisher.recover(auditor, chunks, is_detached, &identify).map_err(interrupted)?;
         if let Some(older) = replica.take_fallback()
             && findings.iter().any(|(kind, _)| *kind == IncidentKind::OutputsLost)
             && self.can_replay(&older, replica).map_err(interrupted)?
@@ -101,7 +104,7 @@ impl Tenure {
     }
 
     /// Whether the input still holds all records between two states, and the replay can see which outputs are published.
-    fn can_replay(&self, older: &Replica, newer: &Replica) -> Result<bool, LogError> {
+    fn can_replay(&self, older: &Replica<M>, newer: &Replica<M>) -> Result<bool, LogError> {
         let (from, to) = (older.next_input().unwrap_or_default(), newer.next_input().unwrap_or_default());
         let (start, end) = self.log.bounds(Topic::Input, self.partition)?;
         if from < start || to > end || newer.publisher.readable_topics().count() < newer.publisher.receipts().count() {
@@ -119,15 +122,15 @@ impl Tenure {
 
     fn reseed(
         &self,
-        (replica, checkpoints): &mut OwnedReplica,
+        (replica, checkpoints): &mut OwnedReplica<M>,
         writer: &mut dyn Writer,
         topic_id: &str,
-    ) -> Result<(), ReseedError> {
+    ) -> Result<(), RewriteError> {
         checkpoints.save_aside(replica);
         let origin =
             Origin { node: self.writer.node.clone(), ..replica.origin().map(Arc::as_ref).cloned().unwrap_or_default() };
         let limits = Limits { entries: self.rules.commit_entries_max, bytes: self.rules.commit_bytes_max };
-        let done = reseed(&*self.log, writer, replica.store(), self.epoch, origin, limits)?;
+        let done = reseed(&*self.log, writer, replica.state(), self.epoch, origin, limits)?;
         let commit = replica.progress().map_or(0, |progress| progress.commit);
         if done.records > 0 || done.found_commit != commit {
             let damage = match done.found_commit {
@@ -161,7 +164,7 @@ impl Tenure {
             let available = [Topic::Output, Topic::DeadLetters]
                 .into_iter()
                 .try_for_each(|it| self.log.bounds(it, partition).map(drop));
-            match available.and_then(|()| highest_epoch(&*self.log, partition)) {
+            match available.and_then(|()| highest_epoch::<M::Counters>(&*self.log, partition)) {
                 Ok(epoch) if epoch > self.epoch => break TenureEnd::Fenced { reason, timed_out: false },
                 Ok(_) => break TenureEnd::Interrupted(reason),
                 Err(error) => self
@@ -175,11 +178,11 @@ impl Tenure {
     }
 }
 
-impl ActiveLoop {
+impl<M: StateMachine> ActiveLoop<M> {
     /// A job for another thread: compare the bounds of the topics with what the writer has written.
-    pub(super) fn watch_ends(&mut self) -> impl FnOnce(&dyn Log) + Send + use<> {
+    pub(super) fn watch_ends(&mut self) -> impl FnOnce(&dyn Log) + Send + use<M> {
         let (partition, is_suspicious) = (self.tenure.partition, Arc::clone(&self.watch.is_suspicious));
-        let (ends, expected) = (self.watch.ends.clone(), Expectation::of(&self.owned.0));
+        let (ends, expected) = (self.watch.ends.clone(), self.owned.0.expectation());
         let earlier = std::mem::replace(&mut self.watch.earlier, ends.clone());
         move |log| {
             let Ok(chunks) = log.read_back(partition, &ends) else { return };
@@ -200,7 +203,7 @@ impl ActiveLoop {
             return Ok(());
         };
         let (auditor, expected) =
-            (Auditor { log: &**log, partition: *partition, writer: &**writer }, Expectation::of(&self.owned.0));
+            (Auditor { log: &**log, partition: *partition, writer: &**writer }, self.owned.0.expectation());
         statuses.update(*partition, |status| status.in_kafka_call = true);
         let result = check(auditor, &expected);
         statuses.update(*partition, |status| (status.in_kafka_call, status.looped_at) = (false, Instant::now()));

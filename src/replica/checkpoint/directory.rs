@@ -1,5 +1,7 @@
 //! The folder with one partition's checkpoints.
 
+mod set_aside;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek};
@@ -9,14 +11,13 @@ use hotspare_system::atomic_file;
 use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::Offset;
-use hotspare_windows::changelog::Progress;
+use hotspare_types::changelog::{Progress, ProgressCounters};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::error::CheckpointError;
 use super::format::Header;
 use super::read::{read_header, scan};
 use super::refusal::{RefusalReason, RefusedCheckpoint, Requirements};
-use super::set_aside;
 use super::write::{EntryError, EntrySink, FileWriter, Snapshot, collect};
 
 const SUFFIX: &str = ".ckpt";
@@ -130,7 +131,7 @@ impl CheckpointFile {
     }
 
     /// Decodes the progress record in the header.
-    pub fn progress(&self) -> Result<Progress, RefusedCheckpoint> {
+    pub fn progress<C: ProgressCounters>(&self) -> Result<Progress<C>, RefusedCheckpoint> {
         Progress::decode(&self.header.progress).map_err(|error| self.refused(error.into()))
     }
 
@@ -154,6 +155,8 @@ pub struct Directory {
     path: PathBuf,
     settings: DirectoryOptions,
     state: Mutex<State>,
+    /// Decodes the commit number and the input record count of a progress record, to rank set-aside files.
+    rank: fn(&[u8]) -> Option<(u64, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -164,8 +167,16 @@ struct State {
 
 impl Directory {
     /// Opens the folder for writing. Creates the folder if necessary and removes temporary files left by a crash.
-    pub fn open(path: impl Into<PathBuf>, settings: DirectoryOptions) -> Result<Directory, CheckpointError> {
-        let path = path.into();
+    pub fn open<C: ProgressCounters>(
+        path: impl Into<PathBuf>,
+        settings: DirectoryOptions,
+    ) -> Result<Directory, CheckpointError> {
+        let rank = |bytes: &[u8]| Progress::<C>::decode(bytes).ok().map(|it| (it.commit, it.counters.input_records()));
+        Directory { settings, rank, ..Self::open_to_read(path) }.prepare()
+    }
+
+    fn prepare(self) -> Result<Directory, CheckpointError> {
+        let path = self.path.clone();
         let prepare = || {
             fs::create_dir_all(&path)?;
             atomic_file::remove_leftovers(&path)
@@ -179,13 +190,13 @@ impl Directory {
                 return Err(CheckpointError::Io { action: "open", path, source });
             }
         }
-        Ok(Directory { path, settings, state: Mutex::default() })
+        Ok(self)
     }
 
     /// Opens the folder read-only, which is safe while a node is using it.
     #[must_use]
     pub fn open_to_read(path: impl Into<PathBuf>) -> Directory {
-        Directory { path: path.into(), settings: DirectoryOptions::default(), state: Mutex::default() }
+        Directory { path: path.into(), settings: DirectoryOptions::default(), state: Mutex::default(), rank: |_| None }
     }
 
     #[must_use]
@@ -210,7 +221,7 @@ impl Directory {
     /// All checkpoint files, including those that were set aside. A folder that cannot be read counts as empty.
     #[must_use]
     pub fn list_with_set_aside(&self) -> Vec<ListedFile> {
-        let aside = Directory::open_to_read(set_aside::folder(&self.path));
+        let aside = self.aside();
         [self.list(), aside.list()].into_iter().flatten().flatten().collect()
     }
 
@@ -304,10 +315,9 @@ impl Directory {
         fill: impl FnOnce(&mut EntrySink<'_>),
     ) -> Result<PathBuf, CheckpointError> {
         let _one_at_a_time = self.state();
-        let aside =
-            Directory::open(set_aside::folder(&self.path), DirectoryOptions { bytes_per_s_max: 0, ..self.settings })?;
+        let aside = self.aside().prepare()?;
         let (path, _) = aside.write_file(header, |write_block| collect(fill, write_block))?;
-        set_aside::prune(aside.path());
+        aside.prune_set_aside();
         Ok(path)
     }
 
@@ -325,7 +335,7 @@ impl Directory {
     }
 
     fn set_aside_locked(&self, state: &mut State, path: &Path) {
-        match set_aside::move_file(&self.path, path, state.damaged.contains(path)) {
+        match self.move_aside(path, state.damaged.contains(path)) {
             Ok(target) => {
                 state.damaged.remove(path);
                 tracing::info!(path = %target.display(), "checkpoint set aside");
@@ -354,7 +364,7 @@ impl Directory {
         removed
     }
 
-    pub(super) fn list_or_log(&self) -> Vec<ListedFile> {
+    fn list_or_log(&self) -> Vec<ListedFile> {
         self.list().unwrap_or_else(|error| {
             tracing::warn!(path = %self.path.display(), %error, "checkpoints cannot be listed");
             Vec::new()

@@ -1,8 +1,8 @@
 //! The bytes of a checkpoint file: header, blocks, trailer.
 
 use hotspare_kafka::LogIdentity;
+use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::changelog::{Origin, Progress};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -75,12 +75,12 @@ struct HeaderJson {
 impl Header {
     /// The header for the state of a commit, dated now and without an origin.
     #[must_use]
-    pub fn new(
+    pub fn new<C: ProgressCounters>(
         cluster: &str,
         identity: &LogIdentity,
         partition: PartitionId,
         changelog_offset: Offset,
-        progress: &Progress,
+        progress: &Progress<C>,
     ) -> Header {
         Header {
             cluster: cluster.to_owned(),

@@ -20,10 +20,9 @@
 mod directory;
 mod error;
 mod format;
-mod lend;
 mod read;
 mod refusal;
-mod set_aside;
+mod serve;
 mod write;
 
 #[cfg(test)]
@@ -32,7 +31,7 @@ mod tests;
 pub use directory::{CheckpointFile, Directory, DirectoryOptions, ListedFile, WrittenFile};
 pub use error::CheckpointError;
 pub use format::{FORMAT, Header};
-pub use lend::CheckpointServer;
-pub(crate) use lend::is_file_name;
 pub use refusal::{FUTURE_TOLERANCE_MS, RefusalReason, RefusedCheckpoint, Requirements};
+pub use serve::CheckpointServer;
+pub(crate) use serve::is_file_name;
 pub use write::{EntrySink, Snapshot};

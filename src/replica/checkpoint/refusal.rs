@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use hotspare_types::changelog::ChangelogError;
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::changelog::ChangelogError;
 
 use super::format::{FORMAT_OLDEST, Header};
 

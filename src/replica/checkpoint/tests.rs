@@ -70,7 +70,11 @@ fn read(loaded: &mut CheckpointFile) -> Entries {
 }
 
 fn open(folder: &Path) -> Directory {
-    Directory::open(folder.join("3"), DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() }).unwrap()
+    Directory::open::<crate::counter::RecordCount>(
+        folder.join("3"),
+        DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() },
+    )
+    .unwrap()
 }
 
 fn offsets(directory: &Directory) -> Vec<i64> {
@@ -188,7 +192,7 @@ fn golden_bytes_of_format_1_are_written_and_read() {
 fn a_checkpoint_with_an_origin_has_format_2() {
     let folder = tempfile::tempdir().unwrap();
     let entries = some_entries(3, 5);
-    let origin = hotspare_windows::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
+    let origin = hotspare_types::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
     let header = Header { origin: Some(origin), ..header_of(&entries, 10) };
     let path = write(&open(folder.path()), &header, &entries).unwrap().path;
     assert_eq!(fs::read(&path).unwrap()[8..12], [2, 0, 0, 0]);

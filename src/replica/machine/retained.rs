@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
-use hotspare_windows::changelog::Progress;
-use hotspare_windows::store::{Backing, Store};
+use hotspare_types::changelog::{PROGRESS_KEY, Progress};
+use hotspare_types::state_machine::StateMachine;
 
 use super::{DigestChecks, Replica};
 use crate::reseed::ReseedCommit;
 
-impl Replica {
+impl<M: StateMachine> Replica<M> {
     /// Sets where a rebuilt state is stored, and the commit that completed the changelog's last reseed.
     #[must_use]
-    pub fn restored(mut self, backing: &Backing, reseeded_at: u64) -> Self {
-        (self.backing, self.reseeded_at) = (backing.clone(), reseeded_at);
+    pub fn restored(mut self, storage: &M::Storage, reseeded_at: u64) -> Self {
+        (self.storage, self.reseeded_at) = (storage.clone(), reseeded_at);
         self
     }
 
@@ -75,8 +75,8 @@ impl Replica {
     /// An empty replica of the same partition that follows the changelog from its start offset.
     #[must_use]
     pub fn empty_copy(&self, start: Offset) -> Self {
-        let store = Store::with_backing(Arc::clone(self.semantics()), self.partition(), &self.backing);
-        Self::from_store(store, start).restored(&self.backing, self.reseeded_at)
+        let state = M::empty(Arc::clone(self.settings()), self.partition(), &self.storage);
+        Self::new(state, start).restored(&self.storage, self.reseeded_at)
     }
 
     /// Whether this state makes the other one obsolete: it is at least as new, or the changelog now belongs to another cluster.
@@ -93,16 +93,16 @@ impl Replica {
         self.epoch_seen = self.epoch_seen.max(other.epoch_seen);
         // A difference during a rebuild shows what the changelog lacked. It is no divergence.
         self.checks = DigestChecks { equal: self.checks.equal + other.checks.equal, ..other.checks };
-        let devices = other.devices.clone();
-        // Dropping a replica unregisters the partition's devices.
+        let observer = other.observer.clone();
+        // Dropping a replica detaches its partition from the observer, so attach afterwards.
         drop(other);
-        devices.into_iter().for_each(|devices| self.tell_devices(devices));
+        self.set_observer(observer);
     }
 
     /// Continues from the commit that completed a reseed of this state.
-    pub(crate) fn reseeded(&mut self, commit: ReseedCommit) {
-        let applied = self.store.apply_changelog(Progress::key(), Some(&commit.progress.encode()));
-        debug_assert!(applied.is_ok(), "a progress record of this store: {applied:?}");
+    pub(crate) fn reseeded(&mut self, commit: ReseedCommit<M::Counters>) {
+        let applied = self.state.restore(PROGRESS_KEY, Some(&commit.progress.encode()));
+        debug_assert!(applied.is_ok(), "a progress record of this state: {applied:?}");
         (self.is_detached, self.reseeded_at) = (false, commit.progress.commit);
         self.advance_to_own_commit(commit.progress.epoch, commit.origin, commit.committed);
     }

@@ -5,21 +5,22 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, PartitionId, Role};
 
 use super::{Command, FollowError, OwnedReplica, Worker};
 use crate::machine::{Replica, SyncState};
 
 /// Whether a replica is proven, and newer than the retained one.
-pub(super) fn is_best_copy(replica: &Replica, retained: Option<&Replica>) -> bool {
+pub(super) fn is_best_copy<M: StateMachine>(replica: &Replica<M>, retained: Option<&Replica<M>>) -> bool {
     replica.is_proven() && retained.is_none_or(|retained| !retained.supersedes(replica))
 }
 
 /// The role and the problem of a standby at the end of the changelog. Drops the retained replica if it is obsolete.
-pub(super) fn judge(
+pub(super) fn judge<M: StateMachine>(
     worth: SyncState,
-    (replica, checkpoints): &mut OwnedReplica,
-    retained: &mut BTreeMap<PartitionId, Box<Replica>>,
+    (replica, checkpoints): &mut OwnedReplica<M>,
+    retained: &mut BTreeMap<PartitionId, Box<Replica<M>>>,
     changelog_topic_id: &str,
 ) -> Result<(Role, Option<String>), FollowError> {
     let partition = replica.partition();
@@ -38,7 +39,7 @@ pub(super) fn judge(
     }
     match worth {
         // The changelog has lost the commit that changed the settings.
-        SyncState::InSync if replica.progress().is_some_and(|it| it.semantics_hash != replica.semantics().hash()) => {
+        SyncState::InSync if replica.progress().is_some_and(|it| it.semantics_hash != replica.settings().hash()) => {
             Err(FollowError::OutdatedSettings)
         }
         SyncState::InSync => Ok((Role::Standby, replica.warning())),
@@ -48,7 +49,7 @@ pub(super) fn judge(
     }
 }
 
-impl Worker {
+impl<M: StateMachine> Worker<M> {
     /// Retains the best copy of a partition, and follows the changelog from its start with an empty replica. Returns false if there is
     /// nothing to retain.
     pub(super) fn retain_and_rebuild(&mut self, partition: PartitionId) -> bool {

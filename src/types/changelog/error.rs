@@ -39,7 +39,6 @@ impl ChangelogError {
     }
 }
 
-
 /// Checks the version byte of a value and returns the bytes after it.
 #[inline]
 pub fn strip_version<'a>(key: &[u8], value: &'a [u8], newest: u8) -> Result<&'a [u8], ChangelogError> {

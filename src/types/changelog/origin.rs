@@ -6,10 +6,10 @@
 
 use std::borrow::Cow;
 
-use crate::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::receipts::{Receipts, is_default};
+use crate::Offset;
 
 const HEADER: &str = "hotspare.origin";
 
@@ -50,7 +50,6 @@ pub struct Origin {
     #[serde(default, skip_serializing_if = "is_default")]
     pub format_level: u32,
 }
-
 
 fn differ(one: &str, other: &str) -> bool {
     !one.is_empty() && !other.is_empty() && one != other

@@ -1,10 +1,9 @@
 //! The progress record, which ends each commit with the input position and a summary of the state.
 
+use super::error::{ChangelogError, VERSION, strip_version};
 use crate::bytes::Reader;
 use crate::invariants::Commit;
 use crate::{Epoch, Offset};
-
-use super::error::{ChangelogError, VERSION, strip_version};
 
 /// The key that all progress records share.
 pub const PROGRESS_KEY: &[u8] = &[0];
@@ -15,13 +14,13 @@ pub const COUNTER_MAX: u64 = 1 << 56;
 
 /// The tail of a progress record. Its layout belongs to the state machine and is opaque to replication.
 pub trait ProgressCounters: Clone + std::fmt::Debug + Eq + Send + Sync + 'static {
-fn encode(&self, out: &mut Vec<u8>);
+    fn encode(&self, out: &mut Vec<u8>);
 
-/// Returns `None` unless the bytes are exactly what [`Self::encode`] writes.
-fn decode(reader: &mut Reader<'_>) -> Option<Self>;
+    /// Returns `None` unless the bytes are exactly what [`Self::encode`] writes.
+    fn decode(reader: &mut Reader<'_>) -> Option<Self>;
 
-/// The number of input records that the state includes.
-fn input_records(&self) -> u64;
+    /// The number of input records that the state includes.
+    fn input_records(&self) -> u64;
 }
 
 /// The summary of a commit. The latest progress record in the changelog is authoritative.
@@ -73,8 +72,8 @@ impl<C: ProgressCounters> Progress<C> {
         out.extend_from_slice(&self.digest.to_be_bytes());
         out.extend_from_slice(&self.entries.to_be_bytes());
         out.extend_from_slice(&self.semantics_hash.to_be_bytes());
-self.counters.encode(&mut out);
-out
+        self.counters.encode(&mut out);
+        out
     }
 
     /// Decodes a value written by [`Progress::encode`].
@@ -96,8 +95,8 @@ fn decode_payload<C: ProgressCounters>(reader: &mut Reader<'_>) -> Option<Progre
         log_time_ms: reader.i64()?,
         digest: reader.u128()?,
         entries: reader.u64()?,
-        semantics_hash: reader.u64()?, counters: C::decode(reader)?,
+        semantics_hash: reader.u64()?,
+        counters: C::decode(reader)?,
     };
     if reader.is_at_end() { Some(progress) } else { None }
 }
-

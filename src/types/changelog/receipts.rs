@@ -1,8 +1,8 @@
 //! Receipts let a replica check that the output and dead-letter topics still hold the committed records.
 
-use crate::Offset;
 use serde::{Deserialize, Serialize};
 
+use crate::Offset;
 
 /// One receipt for each published topic. A topic without a receipt is not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::Offset;
-
 use super::error::ChangelogError;
 use super::progress::PROGRESS_KEY;
+use crate::Offset;
 
 /// The maximum number of tracked keys. Beyond it, the whole changelog counts as unreadable.
 const KEYS_MAX: usize = 1000;
@@ -18,18 +17,20 @@ const SHOWN_BYTES: usize = 64;
 #[derive(Debug)]
 pub struct UnreadableRecords {
     by_key: BTreeMap<Box<[u8]>, (Offset, ChangelogError)>,
-too_many: bool,
-describe_key: fn(&[u8]) -> Option<String>,
+    too_many: bool,
+    describe_key: fn(&[u8]) -> Option<String>,
 }
 
 impl UnreadableRecords {
-/// `describe_key` explains the key of an entry in messages.
-#[must_use]
-pub fn new(describe_key: fn(&[u8]) -> Option<String>) -> Self { Self { by_key: BTreeMap::new(), too_many: false, describe_key } }
+    /// `describe_key` explains the key of an entry in messages.
+    #[must_use]
+    pub fn new(describe_key: fn(&[u8]) -> Option<String>) -> Self {
+        Self { by_key: BTreeMap::new(), too_many: false, describe_key }
+    }
 
     /// Records the result of applying a changelog record. Returns `true` if the record is unreadable.
     #[inline]
-pub fn track(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>, error: Option<ChangelogError>) -> bool {
+    pub fn track(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>, error: Option<ChangelogError>) -> bool {
         // A tombstone supersedes an unreadable record even if the key is malformed.
         let error = error.filter(|_| value.is_some() || key == PROGRESS_KEY);
         let Some(error) = error else {
@@ -90,7 +91,11 @@ impl std::fmt::Display for UnreadableRecords {
         let Some((key, (offset, error))) = first else { return out.write_str("no unreadable changelog record") };
         write!(out, "changelog offset {offset}, key ")?;
         write_key(out, key)?;
-if **key == *PROGRESS_KEY { out.write_str(" (progress record)")?; } else if let Some(description) = (self.describe_key)(key) { write!(out, " ({description})")?; }
+        if **key == *PROGRESS_KEY {
+            out.write_str(" (progress record)")?;
+        } else if let Some(description) = (self.describe_key)(key) {
+            write!(out, " ({description})")?;
+        }
         write!(out, ": {error}")?;
         match self.by_key.len() - 1 {
             0 => Ok(()),
@@ -106,8 +111,8 @@ fn write_key(out: &mut std::fmt::Formatter<'_>, key: &[u8]) -> std::fmt::Result 
     }
     if key.len() > SHOWN_BYTES {
         write!(out, "… ({} bytes)", key.len())?;
-}
-Ok(())
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! Reads a changelog partition: its state, the commits at which a check can start, and the repairs that it records.
 
-use hotspare_types::state_machine::StateMachine;
-use hotspare_types::changelog::UnreadableRecords;
 use std::sync::Arc;
 
-use hotspare_replica::reseed::MARKER_KEY;
+use hotspare_types::changelog::{RESEED_KEY, UnreadableRecords};
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
@@ -52,7 +51,7 @@ impl Changelog {
         let (mut unreadable, mut is_reseeding) = (UnreadableRecords::new(Store::describe_key), false);
         tail.read(begin, end, |record| {
             let key = record.key.unwrap_or_default();
-            if key == MARKER_KEY {
+            if key == RESEED_KEY {
                 is_reseeding = record.value.is_some();
                 return Ok(());
             }

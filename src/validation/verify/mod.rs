@@ -26,10 +26,11 @@ use std::time::Duration;
 pub use findings::{Example, Examples, Findings};
 use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
-use hotspare_replica::newest::effective_settings;
+use hotspare_replica::last_commit::effective_settings;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::ChangelogError;
+use hotspare_windows::store::Store;
 pub use partition::PartitionReport;
 pub use print::show;
 use serde::Serialize;
@@ -256,7 +257,7 @@ fn for_each_partition<T: Send>(
 /// Replaces the settings from the file with those that the changelog names, as nodes do.
 fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: PartitionId) -> Result<Config, VerifyError> {
     let error = |source| VerifyError::Log { what: format!("the changelog of partition {partition}"), source };
-    let (_, settings) = effective_settings(log, config.semantics(), partition).map_err(error)?;
+    let (_, settings) = effective_settings::<Store>(log, config.semantics(), partition).map_err(error)?;
     Ok(config.with_semantics(settings))
 }
 

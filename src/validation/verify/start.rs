@@ -10,7 +10,7 @@ use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirem
 use hotspare_replica::restore;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
-use hotspare_windows::changelog::Progress;
+use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
@@ -162,9 +162,10 @@ pub(super) fn save(
         origin: None,
     };
     let settings = DirectoryOptions { keep: 1, bytes_per_s_max: 0, read_back: true };
-    let written = Directory::open(folder.join(store.partition().to_string()), settings).and_then(|directory| {
-        directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))
-    });
+    let written =
+        Directory::open::<Counters>(folder.join(store.partition().to_string()), settings).and_then(|directory| {
+            directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))
+        });
     written.map(|_| ()).map_err(|error| VerifyError::State { source: io::Error::other(error) })
 }
 

@@ -47,9 +47,8 @@ pub mod kind {
 /// The version of window and series values that version 1 cannot represent.
 const EXTENDED_VERSION: u8 = 2;
 
-
 /// Checks the version byte of an entry's value and returns the bytes after it.
 fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], ChangelogError> {
-let newest = if matches!(key, [kind::WINDOW | kind::SERIES, ..]) { EXTENDED_VERSION } else { VERSION };
-hotspare_types::changelog::strip_version(key, value, newest)
+    let newest = if matches!(key, [kind::WINDOW | kind::SERIES, ..]) { EXTENDED_VERSION } else { VERSION };
+    hotspare_types::changelog::strip_version(key, value, newest)
 }

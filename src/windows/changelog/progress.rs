@@ -9,8 +9,8 @@ use crate::formats::Reason;
 pub type Progress = hotspare_types::changelog::Progress<Counters>;
 
 impl ProgressCounters for Counters {
-/// Writes varints: the plain counters, the non-zero rejections as (code, count), and the lost records unless 0.
-fn encode(&self, out: &mut Vec<u8>) {
+    /// Writes varints: the plain counters, the non-zero rejections as (code, count), and the lost records unless 0.
+    fn encode(&self, out: &mut Vec<u8>) {
         for counter in [
             self.records,
             self.counted,
@@ -32,36 +32,38 @@ fn encode(&self, out: &mut Vec<u8>) {
         if self.lost > 0 {
             write_varint(out, self.lost);
         }
-}
+    }
 
-fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-    let mut counters = Self::default();
-    for counter in [
-        &mut counters.records,
-        &mut counters.counted,
-        &mut counters.late,
-        &mut counters.missing,
-        &mut counters.duplicate,
-        &mut counters.null_record,
-        &mut counters.windows_final,
-        &mut counters.dead_letters,
-    ] {
-        *counter = reader.varint().filter(|count| *count <= COUNTER_MAX)?;
+    fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        let mut counters = Self::default();
+        for counter in [
+            &mut counters.records,
+            &mut counters.counted,
+            &mut counters.late,
+            &mut counters.missing,
+            &mut counters.duplicate,
+            &mut counters.null_record,
+            &mut counters.windows_final,
+            &mut counters.dead_letters,
+        ] {
+            *counter = reader.varint().filter(|count| *count <= COUNTER_MAX)?;
+        }
+        let mut before = None;
+        for _ in 0..reader.varint()? {
+            let reason = Reason::from_code(reader.byte()?).filter(|reason| before < Some(*reason))?;
+            let count = reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count))?;
+            counters.rejected.set(reason, count);
+            before = Some(reason);
+        }
+        if !reader.is_at_end() {
+            counters.lost = reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count))?;
+        }
+        Some(counters)
     }
-    let mut before = None;
-    for _ in 0..reader.varint()? {
-        let reason = Reason::from_code(reader.byte()?).filter(|reason| before < Some(*reason))?;
-        let count = reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count))?;
-        counters.rejected.set(reason, count);
-        before = Some(reason);
-    }
-    if !reader.is_at_end() {
-        counters.lost = reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count))?;
-    }
-Some(counters)
-}
 
-fn input_records(&self) -> u64 { self.records }
+    fn input_records(&self) -> u64 {
+        self.records
+    }
 }
 
 #[cfg(test)]

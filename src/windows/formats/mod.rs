@@ -30,8 +30,6 @@ mod tables;
 pub(crate) mod timestamp;
 mod value;
 
-use std::borrow::Cow;
-
 pub(crate) use document::from_base64;
 pub(crate) use evidence::{Candidate, Fault, Reading};
 use format::InputFormat;
@@ -51,8 +49,6 @@ pub use tables::{
 
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
-
-
 
 /// An enum instead of a trait object, so that the callback for each reading can be inlined.
 #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotspare_types::batch::Pending;
 use hotspare_types::{Offset, PartitionId, invariants};
 
-use hotspare_types::batch::Pending;
 use super::changes::OpenBatch;
 use super::dead_letter::DeadLetterBuilder;
 use super::identities::Identities;

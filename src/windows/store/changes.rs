@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use hotspare_types::batch::{BatchBuffers, Records};
 use hotspare_types::{Epoch, Offset};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::DeadLetter;
 use super::active::Engine;
-use super::Batch;
-use hotspare_types::batch::{BatchBuffers, Records};
 use super::series::{SeriesId, prefetching, render_window};
+use super::{Batch, DeadLetter};
 use crate::changelog::{EntryKey, Progress, VERSION, log_time_value};
 use crate::formats::Identity;
 use crate::settings::{Emit, Semantics};

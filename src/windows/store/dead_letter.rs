@@ -11,8 +11,6 @@ use crate::window::text::{write_integer, write_string};
 /// The maximum number of readings listed for one record.
 const LISTED_MAX: u64 = 100;
 
-
-
 /// Collects the uncounted readings of one record for its dead letter.
 #[derive(Debug, Default)]
 pub(super) struct DeadLetterBuilder {

@@ -23,17 +23,17 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use active::Engine;
-pub use hotspare_types::batch::{ChangelogRecord, Output, Pending};
-pub use hotspare_types::record::DeadLetter;
 use dead_letter::DeadLetterBuilder;
 use explain::AppliedCandidate;
+pub use hotspare_types::batch::{ChangelogRecord, Output, Pending};
+pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use query::with_view;
 pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
 pub use room::Backing;
 pub use series::SeriesId;
 pub use state::SeriesEvent;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changelog::{
     ChangelogError, Counters, EntryKey, Progress, SeriesKey, WindowKey, WindowValue, decode_log_time, decode_series,
@@ -43,7 +43,6 @@ use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
 use crate::settings::{Change, ReconfigureError, Semantics};
 use crate::window::text::as_string;
 use crate::window::write_output;
-
 
 pub type Applied = hotspare_types::changelog::Applied<Counters>;
 pub type Batch = hotspare_types::batch::Batch<Counters>;
@@ -362,14 +361,7 @@ impl Store {
     /// Computes the digest from scratch, including the open batch.
     #[must_use]
     pub fn recompute_digest(&self) -> u128 {
-        let (mut digest, mut entry) = (0u128, Vec::new());
-        self.for_each_entry(|key, value| {
-            entry.clear();
-            entry.extend_from_slice(key);
-            entry.extend_from_slice(value);
-            digest = digest.wrapping_add(xxh3_128(&entry));
-        });
-        digest
+        hotspare_types::state_machine::recompute_digest(self)
     }
 
     /// The number of entries as of the last commit.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use hotspare_types::state_machine::{MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary};
+use hotspare_types::state_machine::{
+    MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary,
+};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -13,125 +15,189 @@ use crate::settings::Semantics;
 use crate::window::OutputKey;
 
 impl StateMachine for Store {
-type Settings = Semantics;
-type Counters = Counters;
-type Storage = Backing;
+    type Settings = Semantics;
+    type Counters = Counters;
+    type Storage = Backing;
 
-fn empty(settings: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self { Self::with_backing(settings, partition, backing) }
+    fn empty(settings: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
+        Self::with_backing(settings, partition, backing)
+    }
 
-fn settings(&self) -> &Arc<Semantics> { self.semantics() }
+    fn settings(&self) -> &Arc<Semantics> {
+        self.semantics()
+    }
 
-#[inline]
-fn progress(&self) -> Option<&Progress> { self.progress() }
+    #[inline]
+    fn progress(&self) -> Option<&Progress> {
+        self.progress()
+    }
 
-fn summary(&self) -> Summary {
-Summary { partition: self.partition(), digest: self.digest(), entries: self.entries(), log_time_ms: self.log_time_ms(), has_changes: self.has_changes(), consumed: self.consumed(), keys: self.series(), bytes: self.bytes(), settings_hash: self.semantics().settings_hash() }
-}
+    fn summary(&self) -> Summary {
+        Summary {
+            partition: self.partition(),
+            digest: self.digest(),
+            entries: self.entries(),
+            log_time_ms: self.log_time_ms(),
+            has_changes: self.has_changes(),
+            consumed: self.consumed(),
+            keys: self.series(),
+            bytes: self.bytes(),
+            settings_hash: self.semantics().settings_hash(),
+        }
+    }
 
-fn for_each_entry(&self, visit: impl FnMut(&[u8], &[u8])) { self.for_each_entry(visit); }
+    fn for_each_entry(&self, visit: impl FnMut(&[u8], &[u8])) {
+        self.for_each_entry(visit);
+    }
 
-#[inline]
-fn apply(&mut self, record: &InputRecord<'_>) { self.apply(record); }
+    #[inline]
+    fn apply(&mut self, record: &InputRecord<'_>) {
+        self.apply(record);
+    }
 
-fn reject(&mut self, record: &InputRecord<'_>) { self.reject_internal(record); }
+    fn reject(&mut self, record: &InputRecord<'_>) {
+        self.reject_internal(record);
+    }
 
-fn count_lost(&mut self, records: u64) { self.count_lost(records); }
+    fn count_lost(&mut self, records: u64) {
+        self.count_lost(records);
+    }
 
-fn pending(&self) -> Pending { self.pending() }
+    fn pending(&self) -> Pending {
+        self.pending()
+    }
 
-fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch { let batch = self.batch(epoch, next_input); self.committed(); batch }
+    fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
+        let batch = self.batch(epoch, next_input);
+        self.committed();
+        batch
+    }
 
-fn roll_back(&mut self) { self.undo(); }
+    fn roll_back(&mut self) {
+        self.undo();
+    }
 
-fn unseal(&mut self) { self.revert_commit(); }
+    fn unseal(&mut self) {
+        self.revert_commit();
+    }
 
-#[inline]
-fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied, ChangelogError> { self.apply_changelog(key, value) }
+    #[inline]
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied, ChangelogError> {
+        self.apply_changelog(key, value)
+    }
 
-fn switch_settings(&mut self, settings: Arc<Semantics>, is_committed: bool) {
-if is_committed { self.reconfigure(settings); } else { self.reconfigure_in_batch(settings); }
-}
+    fn switch_settings(&mut self, settings: Arc<Semantics>, is_committed: bool) {
+        if is_committed {
+            self.reconfigure(settings);
+        } else {
+            self.reconfigure_in_batch(settings);
+        }
+    }
 
-fn plan_change(&self, request: &SettingsRequest, offset: Offset, allows_upgrade: bool) -> SettingsPlan<Semantics> {
-let wanted = serde_json::from_str(&request.settings).ok().and_then(|tables| Semantics::from_json(tables).ok());
-let wanted = wanted.ok_or("the active cannot read these settings: its version differs from the client's")?;
-let current = self.semantics();
-let describe = |settings: &Semantics| match settings.predecessor() {
-Some(before) => format!("from input offset {} on", before.change.offset),
-None => "from the beginning".to_owned(),
-};
-// The previous active may have committed the change and died before reporting it.
-if current.settings_hash() == wanted.settings_hash() {
-return Ok(SettingsChange { settings: None, description: describe(current) });
-}
-if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
-return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
-}
-let next = self.plan_reconfiguration(&wanted, offset).map_err(|error| error.to_string())?;
-if next.needs_newer_program(current) && !allows_upgrade {
+    fn plan_change(&self, request: &SettingsRequest, offset: Offset, allows_upgrade: bool) -> SettingsPlan<Semantics> {
+        let wanted = serde_json::from_str(&request.settings).ok().and_then(|tables| Semantics::from_json(tables).ok());
+        let wanted = wanted.ok_or("the active cannot read these settings: its version differs from the client's")?;
+        let current = self.semantics();
+        let describe = |settings: &Semantics| match settings.predecessor() {
+            Some(before) => format!("from input offset {} on", before.change.offset),
+            None => "from the beginning".to_owned(),
+        };
+        // The previous active may have committed the change and died before reporting it.
+        if current.settings_hash() == wanted.settings_hash() {
+            return Ok(SettingsChange { settings: None, description: describe(current) });
+        }
+        if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
+            return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
+        }
+        let next = self.plan_reconfiguration(&wanted, offset).map_err(|error| error.to_string())?;
+        if next.needs_newer_program(current) && !allows_upgrade {
             return Err("older programs cannot read this change, because it is the 101st or uses a new time zone. \
                 Repair: start all nodes with the same program, and run hotspare upgrade finalize"
                 .to_owned());
-}
-Ok(SettingsChange { description: describe(&next), settings: Some(next) })
-}
+        }
+        Ok(SettingsChange { description: describe(&next), settings: Some(next) })
+    }
 
-fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Semantics>> {
-self.semantics().has_rules_upgrade().then(|| {
-let next = self.semantics().upgraded(self.change_at(offset));
-let next = next.ok_or("the settings do not compile with the new rules")?;
-Ok(SettingsChange { description: next.describe_rules(), settings: Some(Arc::new(next)) })
-})
-}
+    fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Semantics>> {
+        self.semantics().has_rules_upgrade().then(|| {
+            let next = self.semantics().upgraded(self.change_at(offset));
+            let next = next.ok_or("the settings do not compile with the new rules")?;
+            Ok(SettingsChange { description: next.describe_rules(), settings: Some(Arc::new(next)) })
+        })
+    }
 
-#[inline]
-fn advance_time(&mut self, log_time_ms: i64, timers_max: usize) -> bool { self.raise_log_time(log_time_ms, timers_max) }
+    #[inline]
+    fn advance_time(&mut self, log_time_ms: i64, timers_max: usize) -> bool {
+        self.raise_log_time(log_time_ms, timers_max)
+    }
 
-fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) {
-if self.is_expiry_due(log_time_ms) { self.record_log_time(next_input, log_time_ms, timers_max); }
-}
+    fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) {
+        if self.is_expiry_due(log_time_ms) {
+            self.record_log_time(next_input, log_time_ms, timers_max);
+        }
+    }
 
-fn flush(&mut self) { self.flush(); }
+    fn flush(&mut self) {
+        self.flush();
+    }
 
-fn prefetch(&mut self, key: &[u8]) { self.prefetch(key); }
+    fn prefetch(&mut self, key: &[u8]) {
+        self.prefetch(key);
+    }
 
-fn reserve(&mut self, entries: u64) { self.reserve(entries); }
+    fn reserve(&mut self, entries: u64) {
+        self.reserve(entries);
+    }
 
-fn describe_key(key: &[u8]) -> Option<String> {
-let (kind, device, metric) = match EntryKey::decode(key)? {
-EntryKey::Window(window) => (format!("window from {} ms", window.start_ms), window.device, window.metric),
-EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
-EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
-EntryKey::LogTime(before) => return Some(format!("log-time fact before input offset {before}")),
-EntryKey::Progress | EntryKey::Unknown => return None,
-};
-Some(format!("{kind} of device {device:?}, metric {metric:?}"))
-}
+    fn describe_key(key: &[u8]) -> Option<String> {
+        let (kind, device, metric) = match EntryKey::decode(key)? {
+            EntryKey::Window(window) => (format!("window from {} ms", window.start_ms), window.device, window.metric),
+            EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
+            EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
+            EntryKey::LogTime(before) => return Some(format!("log-time fact before input offset {before}")),
+            EntryKey::Progress | EntryKey::Unknown => return None,
+        };
+        Some(format!("{kind} of device {device:?}, metric {metric:?}"))
+    }
 }
 
 impl MachineSettings for Semantics {
-fn hash(&self) -> u64 { self.hash() }
+    fn hash(&self) -> u64 {
+        self.hash()
+    }
 
-fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64> { self.lineage().map(|settings| settings.hash()) }
+    fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64> {
+        self.lineage().map(|settings| settings.hash())
+    }
 
-fn encode(&self) -> &str { self.serialized() }
+    fn encode(&self) -> &str {
+        self.serialized()
+    }
 
-fn decode(&self, encoded: &str, hash: u64) -> Option<Self> {
-// A node never switches to another input topic.
-Self::from_serialized(encoded).filter(|found| found.hash() == hash && found.topic() == self.topic())
-}
+    fn decode(&self, encoded: &str, hash: u64) -> Option<Self> {
+        // A node never switches to another input topic.
+        Self::from_serialized(encoded).filter(|found| found.hash() == hash && found.topic() == self.topic())
+    }
 
-fn version(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> { self.with_hash(hash) }
+    fn version(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
+        self.with_hash(hash)
+    }
 
-fn for_new_state(&self) -> Option<Self> { self.without_lineage() }
+    fn for_new_state(&self) -> Option<Self> {
+        self.without_lineage()
+    }
 
-fn differing_keys(&self, other: &Self) -> Vec<String> { self.differences(other).into_iter().map(|difference| difference.key).collect() }
+    fn differing_keys(&self, other: &Self) -> Vec<String> {
+        self.differences(other).into_iter().map(|difference| difference.key).collect()
+    }
 
-fn has_forgotten(&self, encoded: &str) -> bool { self.supersedes(encoded) }
+    fn has_forgotten(&self, encoded: &str) -> bool {
+        self.supersedes(encoded)
+    }
 
-/// The identity is the window. The version is the window's count, and a final output has the highest version.
-fn identify_output(&self, value: &[u8]) -> Option<(u128, u64)> {
-let key = OutputKey::of(self.output().format, value)?;
-Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
-}
+    /// The identity is the window. The version is the window's count, and a final output has the highest version.
+    fn identify_output(&self, value: &[u8]) -> Option<(u128, u64)> {
+        let key = OutputKey::of(self.output().format, value)?;
+        Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
+    }
 }

@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::document::StatusDoc;
 use hotspare_cluster::View;
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::PartitionId;
 use hotspare_types::metrics::MetricValues;
 use prometheus::TextEncoder;
+
+use crate::replication::ReplicaStatus;
 
 /// The input of one scrape.
 pub(super) struct ScrapeInput<'a> {

@@ -1,6 +1,5 @@
 //! Metrics of this node's replicas.
 
-use hotspare_replica::status::ReplicaStatus;
 use hotspare_types::Role;
 use hotspare_types::metrics::{Metric, catalogue as all};
 use hotspare_windows::changelog::Progress;
@@ -8,6 +7,7 @@ use hotspare_windows::changelog::Progress;
 use super::family::Page;
 use super::{ScrapeInput, count, flag, number, seconds, signed};
 use crate::http::readiness::lag_of;
+use crate::replication::ReplicaStatus;
 
 const ROLES: [(&str, Role); 6] = [
     ("active", Role::Active),

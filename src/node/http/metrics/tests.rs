@@ -3,7 +3,6 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::status::status;
 use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Totals, View};
-use hotspare_replica::status::{ReplicaStatus, Statuses};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, FENCED,
@@ -17,6 +16,7 @@ use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot,
 use super::{ScrapeInput, text};
 use crate::http::fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view};
 use crate::http::rules::ReportedSettings;
+use crate::replication::{ReplicaStatus, Statuses};
 
 /// The node state behind a test scrape.
 struct Scene {

@@ -60,9 +60,6 @@ fn a_write_that_the_system_refuses_leaves_the_old_one() {
 
 #[test]
 fn a_write_that_a_failpoint_refuses_leaves_the_old_one() {
-    if !fail::has_failpoints() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let (directory, path, bytes) = one_small_checkpoint(folder.path());
     let failpoints = "checkpoint_write_error=3*off->return";
@@ -78,9 +75,6 @@ fn a_write_that_a_failpoint_refuses_leaves_the_old_one() {
 
 #[test]
 fn killed_before_the_rename_the_old_one_is_used_and_after_it_the_new_one() {
-    if !fail::has_failpoints() {
-        return;
-    }
     for (failpoints, newest) in [("checkpoint_before_rename=panic", 10), ("checkpoint_after_rename=panic", 20)] {
         let folder = tempfile::tempdir().unwrap();
         let (directory, ..) = one_small_checkpoint(folder.path());

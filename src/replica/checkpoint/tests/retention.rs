@@ -1,17 +1,11 @@
 //! Which set-aside files are kept.
 
-use std::sync::Arc;
-
-use hotspare_types::Epoch;
-use hotspare_windows::settings::Semantics;
-use hotspare_windows::store::Store;
-
 use super::*;
+use crate::counter::empty_progress;
 
 fn header_at(offset: i64, commit: u64, records: u64) -> Header {
-    let semantics = Arc::new(Semantics::from_toml("[input]\ntopic = \"readings\"\n").unwrap());
-    let mut progress = Store::new(semantics, PartitionId(3)).batch(Epoch(1), Offset(0)).progress;
-    (progress.commit, progress.counters.records, progress.counters.counted) = (commit, records, records);
+    let mut progress = empty_progress(commit);
+    progress.counters.0 = records;
     Header { progress: progress.encode(), ..header_of(&Entries::new(), offset) }
 }
 

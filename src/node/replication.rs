@@ -1,0 +1,12 @@
+//! The types of replication, applied to the window store.
+
+use hotspare_replica::{last_commit, queries, restore, standby, status};
+use hotspare_windows::changelog::Counters;
+use hotspare_windows::store::{QueryPage, Store};
+
+pub type DatedResponse = queries::DatedResponse<QueryPage>;
+pub type LastCommit = last_commit::LastCommit<Counters>;
+pub type ReplicaStatus = status::ReplicaStatus<Counters>;
+pub type Statuses = status::Statuses<Store>;
+pub(crate) type Restorer = restore::Restorer<Store>;
+pub(crate) type Standbys = standby::Standbys<Store>;

@@ -1,0 +1,199 @@
+//! A minimal state machine for tests. It sums the values of each key, and publishes and deletes a sum that reaches 100.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hotspare_types::batch::{Batch, BatchBuffers, Pending, Records};
+use hotspare_types::bytes::{Reader, write_varint};
+use hotspare_types::changelog::{Applied, ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, VERSION};
+use hotspare_types::record::InputRecord;
+use hotspare_types::state_machine::{MachineSettings, SettingsPlan, SettingsRequest, StateMachine, Summary};
+use hotspare_types::{Epoch, Offset, PartitionId};
+use xxhash_rust::xxh3::xxh3_128;
+
+#[derive(Default)]
+pub(crate) struct Counter {
+    settings: Arc<NoSettings>,
+    /// Includes the open batch.
+    open: State,
+    sealed: State,
+    before_seal: State,
+    outputs: Records,
+}
+
+#[derive(Clone, Default)]
+struct State {
+    sums: BTreeMap<Vec<u8>, u8>,
+    records: u64,
+    progress: Option<Progress<RecordCount>>,
+}
+
+pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {
+    Progress {
+        format: VERSION,
+        epoch: Epoch(1),
+        commit,
+        next_input_offset: Offset(0),
+        log_time_ms: 0,
+        counters: RecordCount(0),
+        digest: 0,
+        entries: 0,
+        semantics_hash: 0,
+    }
+}
+
+impl StateMachine for Counter {
+    type Settings = NoSettings;
+    type Counters = RecordCount;
+    type Storage = ();
+
+    fn empty(_: Arc<NoSettings>, _: PartitionId, (): &()) -> Self {
+        Self::default()
+    }
+
+    fn settings(&self) -> &Arc<NoSettings> {
+        &self.settings
+    }
+
+    fn progress(&self) -> Option<&Progress<RecordCount>> {
+        self.sealed.progress.as_ref()
+    }
+
+    fn summary(&self) -> Summary {
+        let State { sums, records, .. } = &self.sealed;
+        let hashes = sums.iter().map(|(key, sum)| xxh3_128(&[&key[..], &[*sum]].concat()));
+        Summary {
+            partition: PartitionId(0),
+            digest: hashes.fold(0, u128::wrapping_add),
+            entries: sums.len() as u64,
+            log_time_ms: 0,
+            has_changes: !self.pending().is_empty(),
+            consumed: *records,
+            keys: sums.len(),
+            bytes: 0,
+            settings_hash: 0,
+        }
+    }
+
+    fn for_each_entry(&self, mut visit: impl FnMut(&[u8], &[u8])) {
+        self.open.sums.iter().for_each(|(key, sum)| visit(key, &[*sum]));
+    }
+
+    /// Panics halfway through a record without a value.
+    fn apply(&mut self, record: &InputRecord<'_>) {
+        let key = record.key.unwrap();
+        self.open.records += 1;
+        let sum = self.open.sums.entry(key.to_vec()).or_default();
+        *sum += record.value.expect("a poison record")[0];
+        if *sum >= 100 {
+            self.outputs.put(key, |out| out.extend(format!("{sum} at {}", record.offset).bytes()));
+            self.open.sums.remove(key);
+        }
+    }
+
+    fn reject(&mut self, _: &InputRecord<'_>) {
+        self.open.records += 1;
+    }
+
+    fn count_lost(&mut self, _: u64) {}
+
+    fn pending(&self) -> Pending {
+        Pending { records: self.open.records - self.sealed.records, ..Pending::default() }
+    }
+
+    fn seal(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch<RecordCount> {
+        self.before_seal = std::mem::replace(&mut self.sealed, self.open.clone());
+        let (old, new, mut changes) = (&self.before_seal.sums, &self.sealed.sums, Records::default());
+        let added = new.keys().filter(|key| !old.contains_key(*key));
+        for key in old.keys().filter(|key| old.get(*key) != new.get(*key)).chain(added) {
+            changes.put(key, |out| out.extend(new.get(key)));
+        }
+        let Summary { digest, entries, consumed, .. } = self.summary();
+        let next = empty_progress(self.before_seal.progress.as_ref().map_or(1, |last| last.commit + 1));
+        let progress = Progress { epoch, next_input_offset, digest, entries, counters: RecordCount(consumed), ..next };
+        self.sealed.progress = Some(progress.clone());
+        let buffers = BatchBuffers { entries: changes.into(), outputs: std::mem::take(&mut self.outputs).into() };
+        Batch { buffers, dead_letters: Vec::new(), progress }
+    }
+
+    fn roll_back(&mut self) {
+        (self.open, self.outputs) = (self.sealed.clone(), Records::default());
+    }
+
+    fn unseal(&mut self) {
+        self.sealed = std::mem::take(&mut self.before_seal);
+        self.roll_back();
+    }
+
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied<RecordCount>, ChangelogError> {
+        let applied = if key == PROGRESS_KEY {
+            let progress = Progress::<RecordCount>::decode(value.unwrap_or_default())?;
+            (self.sealed.records, self.sealed.progress) = (progress.counters.0, Some(progress.clone()));
+            Applied::Progress(progress.into())
+        } else if let Some(value) = value {
+            self.sealed.sums.insert(key.to_vec(), value[0]);
+            Applied::Entry
+        } else {
+            self.sealed.sums.remove(key);
+            Applied::Tombstone
+        };
+        self.open = self.sealed.clone();
+        Ok(applied)
+    }
+
+    fn switch_settings(&mut self, _: Arc<NoSettings>, _: bool) {}
+
+    fn plan_change(&self, _: &SettingsRequest, _: Offset, _: bool) -> SettingsPlan<NoSettings> {
+        Err("the counter has no settings".to_owned())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RecordCount(pub(crate) u64);
+
+impl ProgressCounters for RecordCount {
+    fn encode(&self, out: &mut Vec<u8>) {
+        write_varint(out, self.0);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        reader.varint().map(Self)
+    }
+
+    fn input_records(&self) -> u64 {
+        self.0
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct NoSettings;
+
+impl MachineSettings for NoSettings {
+    fn hash(&self) -> u64 {
+        0
+    }
+
+    fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64> {
+        std::iter::once(0)
+    }
+
+    fn encode(&self) -> &str {
+        ""
+    }
+
+    fn decode(&self, _: &str, hash: u64) -> Option<Self> {
+        (hash == 0).then_some(Self)
+    }
+
+    fn version(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
+        (hash == 0).then(Arc::default)
+    }
+
+    fn for_new_state(&self) -> Option<Self> {
+        Some(Self)
+    }
+
+    fn differing_keys(&self, _: &Self) -> Vec<String> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,110 @@
+//! Crashes replicas of the counter machine and compares the result with a clean run.
+//!
+//! A seed fixes the sequence of Kafka faults and the crash point, but not the scheduling of threads.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use hotspare_kafka::model::{Kafka, NewRecord};
+use hotspare_system::sync::Mutex;
+
+use crate::active::TenureEnd;
+use crate::counter::{Counter, NoSettings};
+use crate::standby::Standbys;
+use crate::testing::{BEGIN_MS, Node, P0, Running, broker, committed, finish, wait_known};
+
+/// More records than one poll returns, so that an active reads while a commit is in flight.
+const ROUND: i64 = 1_100;
+const TOTAL: i64 = 3 * ROUND;
+const FAULTS_PERMILLE: u32 = 100;
+
+/// The outputs, the digest and the record count.
+type Outcome = (Vec<String>, u128, u64);
+
+static CLEAN_RUN: LazyLock<Outcome> = LazyLock::new(|| {
+    let kafka = broker();
+    (0..2).for_each(|round| feed(&kafka, round));
+    let outcome = run_last_round(&kafka, &Node::start(&kafka, NoSettings, 0, 0), 1);
+    assert!(outcome.0.len() > 100 && outcome.2 == TOTAL as u64, "{outcome:?}");
+    outcome
+});
+
+/// Appends one round of input. The last round has a record on which the counter panics.
+fn feed(kafka: &Mutex<Kafka>, round: i64) {
+    let record = |number: i64| NewRecord {
+        timestamp_ms: BEGIN_MS,
+        key: Some(format!("key-{}", number % 7).into()),
+        value: (number != TOTAL - 10).then(|| vec![(number % 13) as u8].into()),
+        ..NewRecord::default()
+    };
+    let records: Vec<_> = (round * ROUND..(round + 1) * ROUND).map(record).collect();
+    kafka.lock().append("readings", 0, &records).unwrap();
+}
+
+fn run_first_round(kafka: &Arc<Mutex<Kafka>>, seed: u64) -> ([Node<Counter>; 2], Running) {
+    let nodes = [seed, !seed].map(|seed| Node::start(kafka, NoSettings, seed, FAULTS_PERMILLE));
+    feed(kafka, 0);
+    let running = nodes[0].promote(1);
+    nodes[0].wait_consumed(1, ROUND, &running);
+    (nodes, running)
+}
+
+fn run_last_round(kafka: &Mutex<Kafka>, node: &Node<Counter>, epoch: u64) -> Outcome {
+    feed(kafka, 2);
+    let running = node.promote(epoch);
+    node.wait_consumed(epoch, TOTAL, &running);
+    assert!(matches!(finish(running), TenureEnd::Stopped));
+    assert_eq!(*node.troubles.lock(), [""; 0]);
+    let progress = node.statuses.get(P0).unwrap().progress.unwrap();
+    (committed(kafka, "windows"), progress.digest, progress.counters.0)
+}
+
+/// Feeds the second round, and cuts the active off after this many further requests and responses.
+fn crash_in_second_round(kafka: &Mutex<Kafka>, active: &Node<Counter>, steps: u64) {
+    let count = AtomicU64::new(0);
+    feed(kafka, 1);
+    assert!(active.world.dies_when.set(Box::new(move || count.fetch_add(1, Ordering::Relaxed) == steps)).is_ok());
+    wait_known(active, "the crash", |_| active.world.is_cut_off.load(Ordering::Relaxed));
+}
+
+fn reconnect_and_stop(node: &Node<Counter>, running: Running) {
+    node.world.is_cut_off.store(false, Ordering::Relaxed);
+    let end = finish(running);
+    assert!(matches!(end, TenureEnd::Stopped | TenureEnd::Fenced { .. }), "{end:?}");
+}
+
+#[test]
+fn failover_and_failback_around_a_commit_change_no_result() {
+    for seed in 0..24 {
+        let kafka = broker();
+        let ([first, second], deposed) = run_first_round(&kafka, seed);
+        crash_in_second_round(&kafka, &first, seed);
+        let successor = second.promote(2);
+        second.wait_consumed(2, 2 * ROUND, &successor);
+        reconnect_and_stop(&first, deposed);
+        // The second node is not told of the failback, and competes for the last round until it is fenced.
+        assert_eq!(run_last_round(&kafka, &first, 3), *CLEAN_RUN, "seed {seed}");
+        reconnect_and_stop(&second, successor);
+        assert_eq!(committed(&kafka, "windows"), CLEAN_RUN.0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_restore_from_an_old_checkpoint_changes_no_result() {
+    for seed in [3, 9, 15, 40] {
+        let kafka = broker();
+        let ([first, mut second], deposed) = run_first_round(&kafka, seed);
+        wait_known(&second, "a checkpoint", |status| status.checkpoint_at.is_some());
+        second.standbys.stop();
+        second.statuses.remove(P0);
+        crash_in_second_round(&kafka, &first, seed);
+
+        let restored = second.restore.run(P0, || true).unwrap();
+        assert!(restored.0.progress().is_some(), "seed {seed}: the checkpoint was not used");
+        second.standbys =
+            Standbys::start(Arc::clone(&second.log), second.statuses.clone(), |event| panic!("{event:?}")).unwrap();
+        second.standbys.link().follow(restored);
+        assert_eq!(run_last_round(&kafka, &second, 2), *CLEAN_RUN, "seed {seed}");
+        reconnect_and_stop(&first, deposed);
+    }
+}

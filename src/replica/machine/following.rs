@@ -1,0 +1,196 @@
+//! The transitions of a standby: applies changelog records and verifies the digest.
+
+use std::sync::Arc;
+
+use hotspare_types::Offset;
+use hotspare_types::changelog::{Applied, Progress, RESEED_KEY};
+use hotspare_types::invariants::{self, Between};
+use hotspare_types::state_machine::{MachineSettings, StateMachine, recompute_digest};
+
+use super::{DigestMismatch, Replica, check_succession};
+use crate::publisher::Publisher;
+
+/// Evidence that a replica's state differs from the active's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Divergence {
+    pub commit: u64,
+    /// Digest that the active wrote.
+    pub active: u128,
+    /// Digest of this replica.
+    pub here: u128,
+    /// Whether the replica's running digest matches its own entries. If not, the fault is in this replica.
+    pub sound: bool,
+}
+
+/// The changelog was written with settings that this replica cannot adopt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the changelog was written with other [input], [window] or [output] settings (semantics hash {found:016x}, here \
+     {here:016x}), and does not say which: use those settings on this node, or a new cluster name for new ones"
+)]
+pub struct SettingsMismatch {
+    /// Hash in the changelog.
+    pub found: u64,
+    /// Hash of this node's settings.
+    pub here: u64,
+}
+
+/// The condition of a replica that has applied the whole changelog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SyncState {
+    /// The replica has the same state as the active.
+    InSync,
+    /// The replica lacks entries and must not be promoted. It keeps following, because later records can repair it.
+    Incomplete(String),
+    /// Too many records are unreadable, so the replica must be rebuilt.
+    Unreadable(String),
+    /// The state differs for no known reason, so the replica must be rebuilt.
+    Diverged(Divergence),
+}
+
+impl<M: StateMachine> Replica<M> {
+    /// Applies one committed changelog record and returns whether it was a progress record. After an error, the replica
+    /// must be discarded.
+    #[inline]
+    pub fn follow(
+        &mut self,
+        offset: Offset,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) -> Result<bool, SettingsMismatch> {
+        let partition = Some(self.partition());
+        invariants::uphold(invariants::changelog_in_order(self.next, offset), partition);
+        let before = self.progress().map(Progress::as_commit);
+        let key = key.unwrap_or_default();
+        self.next = Offset(offset.0 + 1);
+        if key == RESEED_KEY {
+            (self.is_reseeding, self.at_commit) = (value.is_some(), false);
+            return Ok(false);
+        }
+        let applied = self.state.restore(key, value);
+        let first = self.unreadable.is_empty();
+        if self.unreadable.track(offset, key, value, applied.as_ref().err().cloned()) && first {
+            tracing::error!(partition = %self.partition(), record = %self.unreadable, "changelog record cannot be read");
+        }
+        self.at_commit = matches!(applied, Ok(Applied::Progress(_)));
+        self.is_mid_commit = !self.at_commit;
+        self.has_skipped |= matches!(applied, Ok(Applied::Unknown));
+        let Ok(Applied::Progress(progress)) = applied else { return Ok(false) };
+        // Ignore the settings of commits that a later reseed has superseded.
+        let is_superseded = progress.commit < self.reseeded_at;
+        if !is_superseded {
+            self.follow_settings(progress.semantics_hash).inspect_err(|_| self.at_commit = false)?;
+        }
+        if progress.epoch > self.epoch_seen {
+            // Another tenure has begun, so the journal is obsolete.
+            self.publisher = Publisher::default();
+        }
+        // A checkpoint may hold a commit that the changelog has lost. Only the digest can judge what follows it.
+        let is_from_checkpoint = self.progress_offset.replace(offset).is_none();
+        if let Some(before) = before.filter(|_| !is_superseded && !is_from_checkpoint) {
+            let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), Between::Compacted);
+            invariants::uphold(checked, partition);
+        }
+        self.epoch_seen = self.epoch_seen.max(progress.epoch);
+        self.mismatch = self.compare();
+        self.checks.equal += u64::from(self.mismatch.is_none());
+        self.is_trimmed &= self.mismatch.is_some();
+        self.notify_observer();
+        Ok(true)
+    }
+
+    /// Adopts the active's settings if they are compatible successors of the current ones. Commits with earlier
+    /// settings need no change.
+    fn follow_settings(&mut self, found: u64) -> Result<(), SettingsMismatch> {
+        let is_whole = !std::mem::take(&mut self.has_skipped) && self.unreadable.is_empty();
+        let own = self.settings();
+        if own.compatible_hashes().any(|hash| hash == found)
+            || own.has_forgotten(self.origin.as_ref().map_or("", |origin| &origin.semantics))
+        {
+            return Ok(());
+        }
+        let (here, recorded) =
+            (own.hash(), self.origin.as_ref().and_then(|origin| own.decode(&origin.semantics, found)));
+        // If compaction removed the commit that changed the settings, records may have been decoded with the wrong
+        // settings. The replica must then be rebuilt.
+        let next =
+            recorded.map(Arc::new).filter(|recorded| is_whole && recorded.compatible_hashes().any(|hash| hash == here));
+        let next = next.ok_or(SettingsMismatch { found, here })?;
+        self.state.switch_settings(next, true);
+        Ok(())
+    }
+
+    /// Compares the digest and the entry count with the last progress record.
+    fn compare(&self) -> Option<DigestMismatch> {
+        let of = |progress: &Progress<M::Counters>| (progress.commit, progress.digest, progress.entries);
+        let (commit, digest, entries) = self.progress().map_or((0, 0, 0), of);
+        let summary = self.state.summary();
+        let equal = (digest, entries) == (summary.digest, summary.entries);
+        (!equal).then_some(DigestMismatch { commit, active: digest })
+    }
+
+    /// Records that the changelog is applied up to its end, and evaluates the state.
+    #[must_use]
+    pub fn reached_end(&mut self, end: Offset) -> SyncState {
+        self.next = self.next.max(end);
+        let worth = self.sync_state();
+        self.following |= worth == SyncState::InSync;
+        worth
+    }
+
+    /// Evaluates the state once everything up to the last stable offset is applied. A digest mismatch is conclusive
+    /// here: every commit ends with a progress record, so no active wrote the records after the last one.
+    #[must_use]
+    pub fn sync_state(&mut self) -> SyncState {
+        if self.unreadable.has_overflowed() {
+            return SyncState::Unreadable(format!(
+                "the changelog cannot be read: {}. Repair: upgrade this node if it is older than the active; else create \
+                 the changelog anew under a new cluster name",
+                self.unreadable
+            ));
+        }
+        self.state.flush();
+        self.mismatch = self.compare();
+        if let Some(problem) = self.incompleteness() {
+            return SyncState::Incomplete(problem);
+        }
+        if self.unreadable.has_progress() || (self.mismatch.is_some() && !self.unreadable.is_empty()) {
+            return SyncState::Incomplete(format!(
+                "a changelog record cannot be read, so this replica is not promoted: {}. Repair: none while there is an \
+                 active, which replaces it with its next record of this key; if the version is too new, upgrade this node; \
+                 else hotspare topics restart-input --from last",
+                self.unreadable
+            ));
+        }
+        let Some(DigestMismatch { commit, active }) = self.mismatch else { return SyncState::InSync };
+        self.checks.different += 1;
+        let here = self.state.summary().digest;
+        let sound = recompute_digest(&self.state) == here;
+        SyncState::Diverged(Divergence { commit, active, here, sound })
+    }
+
+    /// A warning about unreadable changelog records that do not affect this replica.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        (!self.unreadable.is_empty()).then(|| {
+            format!(
+                "a changelog record cannot be read: {}. This replica lacks nothing, for its digest is the active's, but one \
+                 that is built from the changelog may. Repair: stop the active in order (SIGTERM): the next one writes the \
+                 key anew",
+                self.unreadable
+            )
+        })
+    }
+
+    /// Changelog records that cannot be read and were not replaced yet.
+    #[must_use]
+    pub fn unreadable_records(&self) -> usize {
+        self.unreadable.len()
+    }
+
+    /// Whether the replica has applied everything before `until` and is not in the middle of a later commit.
+    #[must_use]
+    pub fn has_applied(&self, until: Offset) -> bool {
+        self.next == until || (self.next > until && (!self.is_mid_commit || self.is_reseeding))
+    }
+}

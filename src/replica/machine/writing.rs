@@ -1,0 +1,170 @@
+//! The transitions of an active: applies input records, seals transactions and rolls them back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use hotspare_kafka::CommitResult;
+use hotspare_system::failpoints;
+use hotspare_types::batch::{Batch, Pending};
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress};
+use hotspare_types::invariants::{self, Between};
+use hotspare_types::record::InputRecord;
+use hotspare_types::state_machine::{MachineSettings, StateMachine};
+use hotspare_types::{Epoch, Offset};
+
+use super::{Replica, check_succession};
+use crate::audit::Expectation;
+use crate::transaction::Transaction;
+
+/// How far before its position a replica looks for its progress record, if it does not know the offset.
+const PROGRESS_LOOK_BACK: i64 = 64;
+
+/// The state machine panicked on an input record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ApplyPanic {
+    pub offset: Offset,
+    /// The input offset from which the batch must be replayed.
+    pub replay_from: Offset,
+}
+
+impl<M: StateMachine> Replica<M> {
+    /// Sets the origin for the commits of this tenure.
+    pub fn set_tenure_origin(&mut self, origin: Origin) {
+        let semantics = self.settings().encode().to_owned();
+        self.tenure_origin = Some(Arc::new(Origin { semantics, ..origin }));
+    }
+
+    /// Switches to compatible new settings, starting with the next commit.
+    pub fn change_settings(&mut self, semantics: Arc<M::Settings>) {
+        self.state.switch_settings(semantics, false);
+        if let Some(origin) = self.tenure_origin.take() {
+            self.set_tenure_origin(Origin::clone(&origin));
+        }
+    }
+
+    /// Marks the next commit as an input restart, which may lower the input offset.
+    pub fn restart_input(&mut self) {
+        let commit = self.progress().map_or(0, |progress| progress.commit) + 1;
+        self.tenure_origin.iter_mut().for_each(|origin| Arc::make_mut(origin).begun_anew_at = commit);
+    }
+
+    /// Applies an input record.
+    ///
+    /// If the state machine panics, the batch is rolled back and must be replayed. The replay rejects the record, so
+    /// that it cannot crash one node after another.
+    #[inline]
+    pub fn apply(&mut self, record: &InputRecord<'_>, batch_begin: Offset) -> Result<(), ApplyPanic> {
+        if self.poisoned.contains(&record.offset) {
+            self.state.reject(record);
+            return Ok(());
+        }
+        let state = &mut self.state;
+        let applied = catch_unwind(AssertUnwindSafe(|| {
+            if failpoints::are_armed() {
+                fail::fail_point!("apply_panic", |_| panic!("failpoint apply_panic"));
+            }
+            state.apply(record);
+        }));
+        if applied.is_ok() {
+            return Ok(());
+        }
+        self.state.roll_back();
+        self.poisoned.insert(record.offset);
+        Err(ApplyPanic { offset: record.offset, replay_from: batch_begin })
+    }
+
+    #[inline]
+    pub(crate) fn state_mut(&mut self) -> &mut M {
+        &mut self.state
+    }
+
+    /// Seals the open batch into a transaction. The next batch may be filled, but not sealed, while this transaction is
+    /// in flight.
+    pub fn transaction(&mut self, epoch: Epoch, next_input: Offset) -> Transaction {
+        debug_assert!(!self.is_in_flight, "a transaction before the last one is committed");
+        let before = self.progress().map(Progress::as_commit);
+        let batch = self.state.seal(epoch, next_input);
+        let after = batch.progress.as_commit();
+        let origin = self.tenure_origin.as_deref();
+        let checked = before.map_or(Ok(()), |before| check_succession(before, &after, origin, Between::Nothing));
+        invariants::uphold(checked, Some(self.partition()));
+        let (repaired, origin) = (self.repair(&batch), origin.cloned().unwrap_or_default());
+        self.is_in_flight = true;
+        let mut transaction = Transaction::new(batch, repaired, origin);
+        self.publisher.prepare(&mut transaction);
+        transaction
+    }
+
+    /// The correct values for the keys of unreadable records, except for keys that the batch already writes.
+    fn repair(&self, batch: &Batch<M::Counters>) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
+        if self.unreadable.is_empty() {
+            return BTreeMap::new();
+        }
+        let written: BTreeSet<&[u8]> = batch.entries().map(|entry| entry.key).chain([PROGRESS_KEY]).collect();
+        let keys = self.unreadable.keys().filter(|key| !written.contains(key));
+        let mut repaired: BTreeMap<_, _> = keys.map(|key| (key.to_vec(), None)).collect();
+        if !repaired.is_empty() {
+            self.state.for_each_entry(|key, value| {
+                if let Some(repair) = repaired.get_mut(key) {
+                    *repair = Some(value.to_vec());
+                }
+            });
+        }
+        repaired
+    }
+
+    /// Records that Kafka has committed the transaction.
+    pub fn committed(&mut self, transaction: &Transaction, committed: CommitResult) {
+        self.is_in_flight = false;
+        self.advance_to_own_commit(transaction.commit.epoch, transaction.origin.clone(), committed);
+        self.publisher.committed(transaction);
+        self.poisoned = self.poisoned.split_off(&transaction.next_input());
+        self.notify_observer();
+    }
+
+    /// Moves to the end of a commit that this replica has written.
+    pub(super) fn advance_to_own_commit(
+        &mut self,
+        epoch: Epoch,
+        origin: Origin,
+        CommitResult { changelog_next }: CommitResult,
+    ) {
+        self.set_origin(Some(origin));
+        self.unreadable.clear();
+        (self.next, self.progress_offset) = (changelog_next, Some(Offset(changelog_next.0 - 1)));
+        (self.following, self.at_commit, self.is_mid_commit) = (true, true, false);
+        self.epoch_seen = self.epoch_seen.max(epoch);
+    }
+
+    /// Ends the tenure and rolls back to the last acknowledged commit. The changelog then shows whether an in-flight
+    /// commit succeeded.
+    pub fn stand_by(&mut self) {
+        self.mismatch = None;
+        self.following = false;
+        // A deliberate bug that the simulation must detect.
+        fail::fail_point!("stand_by_without_undo", |_| ());
+        if std::mem::take(&mut self.is_in_flight) {
+            fail::fail_point!("stand_by_without_taking_back", |_| self.state.roll_back());
+            self.state.unseal();
+        } else {
+            self.state.roll_back();
+        }
+    }
+
+    /// What the topics must contain if Kafka has kept the last commit.
+    pub(crate) fn expectation(&self) -> Expectation {
+        Expectation {
+            progress: self.progress().map(Progress::encode),
+            progress_from: self.progress_offset().unwrap_or(Offset((self.next().0 - PROGRESS_LOOK_BACK).max(0))),
+            changelog_start: self.origin().map_or(Offset(0), |origin| origin.changelog_start),
+            receipts: self.publisher.receipts().map(|(topic, receipt)| (topic, receipt.clone())).collect(),
+        }
+    }
+
+    /// The size of the open batch.
+    #[must_use]
+    pub fn pending(&self) -> Pending {
+        self.state.pending()
+    }
+}

@@ -1,0 +1,110 @@
+//! Replicas of the window store follow changes of settings.
+
+use std::sync::Arc;
+
+use hotspare_kafka::{CommitResult, Message, Topic};
+use hotspare_replica::machine::{Replica, SettingsMismatch};
+use hotspare_replica::transaction::Transaction;
+use hotspare_types::changelog::Origin;
+use hotspare_types::record::InputRecord;
+use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
+
+const PLAIN: &str = "[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\n";
+
+fn semantics(more: &str) -> Arc<Semantics> {
+    Arc::new(Semantics::from_toml(&format!("{PLAIN}{more}")).unwrap())
+}
+
+fn replica() -> Replica<Store> {
+    Replica::new(Store::new(semantics(""), PartitionId(0)), Offset(0))
+}
+
+fn read(active: &mut Replica<Store>, offset: i64, second: i64) {
+    let value = format!("{{\"device_id\":\"a\",\"ts\":{},\"value\":1}}", 1_700_000_000 + second);
+    let record = InputRecord {
+        offset: Offset(offset),
+        timestamp_ms: (1_700_000_000 + second) * 1000,
+        key: None,
+        value: Some(value.as_bytes()),
+        headers: Vec::new(),
+    };
+    active.apply(&record, Offset(offset)).unwrap();
+}
+
+/// Applies the changelog records of a transaction to a standby, skipping the first `from` records.
+fn follow(standby: &mut Replica<Store>, transaction: &Transaction, from: usize) -> Result<bool, SettingsMismatch> {
+    let mut is_commit = Ok(false);
+    for Message { key, value, headers, .. } in
+        transaction.messages().into_iter().filter(|message| message.topic == Topic::Changelog).skip(from)
+    {
+        if !headers.is_empty() {
+            let headers: Vec<_> = headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
+            standby.set_origin(Origin::from_headers(&headers));
+        }
+        is_commit = standby.follow(standby.next(), key, value);
+    }
+    is_commit
+}
+
+/// Commits the open batch and returns the transaction.
+fn commit(active: &mut Replica<Store>, next_input: i64) -> Transaction {
+    let transaction = active.transaction(Epoch(1), Offset(next_input));
+    active.committed(&transaction, CommitResult { changelog_next: Offset(active.next().0 + 10) });
+    transaction
+}
+
+fn change(active: &mut Replica<Store>, more: &str, offset: i64) {
+    let next = active.state().plan_reconfiguration(&semantics(more), Offset(offset)).unwrap();
+    active.change_settings(next);
+}
+
+#[test]
+fn standbys_adopt_new_settings_and_an_uncommitted_change_is_rolled_back() {
+    let (mut active, mut standby) = (replica(), replica());
+    active.set_tenure_origin(Origin::default());
+    read(&mut active, 0, 1);
+    assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
+    change(&mut active, "idle_close = \"5s\"\n", 1);
+    assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
+    assert_eq!(standby.settings().hash(), active.settings().hash());
+    read(&mut active, 1, 30);
+    assert_eq!(follow(&mut standby, &commit(&mut active, 2), 0), Ok(true));
+    assert_eq!((standby.digest_equal(), standby.checks().equal), (Some(true), 3));
+    let before = (active.settings().hash(), active.state().recompute_digest());
+    change(&mut active, "", 2);
+    let _refused = active.transaction(Epoch(1), Offset(2));
+    active.stand_by();
+    assert_eq!((active.settings().hash(), active.state().recompute_digest()), before);
+}
+
+#[test]
+fn records_that_precede_their_settings_force_a_rebuild() {
+    let (mut active, mut standby) = (replica(), replica());
+    active.set_tenure_origin(Origin::default());
+    read(&mut active, 0, 1);
+    assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
+    change(&mut active, "idle_close = \"5s\"\n", 1);
+    // Compaction has removed the commit that changed the settings.
+    let _gone = commit(&mut active, 1);
+    read(&mut active, 1, 2);
+    let next = commit(&mut active, 2);
+    assert!(follow(&mut standby, &next, 0).is_err());
+}
+
+#[test]
+fn a_replica_that_has_read_half_of_a_later_commit_is_not_handed_over() {
+    let (mut active, mut standby) = (replica(), replica());
+    read(&mut active, 0, 1);
+    assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
+    let until = standby.next();
+    assert!(standby.has_applied(until));
+    read(&mut active, 1, 2);
+    let next = commit(&mut active, 2);
+    let entry = next.messages().into_iter().find(|message| message.topic == Topic::Changelog).unwrap();
+    assert_eq!(standby.follow(until, entry.key, entry.value), Ok(false));
+    assert!(!standby.has_applied(until), "its digest is that of no commit");
+    assert_eq!(follow(&mut standby, &next, 1), Ok(true));
+    assert!(standby.has_applied(until));
+}
