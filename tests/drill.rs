@@ -113,7 +113,7 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
         Drill::start(&cluster, &["kill", "kill-successor", "freeze", "--out", &out_text, "--reason", "monthly"]);
     drill.wait_for(&mut cluster, "begins");
     let (code, printed) = Drill::start(&cluster, &["switchover"]).end(&mut cluster);
-    assert!(code == 3 && printed.contains("by alice goes on since"), "{code} {printed}");
+    assert!(code == 3 && printed.contains("by alice has been running since"), "{code} {printed}");
     let (code, printed) = drill.end(&mut cluster);
     assert_eq!(code, 0, "{printed}");
     let found = report(&out);

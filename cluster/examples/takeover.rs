@@ -58,9 +58,9 @@ fn phases(role: &str, events: &[HistoryEvent]) {
 
 async fn measure(rounds: usize, partitions: u32) {
     let folder = tempfile::tempdir().unwrap();
-    let mut place = ClusterSpec::new(folder.path(), &["a", "b", "c"], partitions);
-    place.antiflap_base_ms = 0; // the same partitions are hit again and again
-    let mut nodes: Vec<_> = place.addresses.keys().map(|slot| Process::start(&place, slot, &[])).collect();
+    let mut spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], partitions);
+    spec.antiflap_base_ms = 0; // the same partitions are hit again and again
+    let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| Process::start(&spec, slot, &[])).collect();
     let mut took: [Vec<f64>; 2] = Default::default();
     let mut events: [Vec<HistoryEvent>; 2] = Default::default();
     for round in 0..rounds {
@@ -70,12 +70,12 @@ async fn measure(rounds: usize, partitions: u32) {
         let busy = |n: &Process| n.last().is_some_and(|t| t.is_leader == leader && !t.actives.is_empty());
         let Some(at) = nodes.iter().position(busy) else {
             // Rebalancing is too slow for this run, so kill the busiest node to give the idle node some actives.
-            let most = nodes.iter().enumerate().max_by_key(|(_, n)| n.last().map_or(0, |t| t.actives.len()));
-            let at = most.map_or(0, |(at, _)| at);
+            let highest = nodes.iter().enumerate().max_by_key(|(_, n)| n.last().map_or(0, |t| t.actives.len()));
+            let at = highest.map_or(0, |(at, _)| at);
             nodes[at].kill();
             let slot = nodes[at].slot.clone();
             settled(&nodes[..at], 2).await;
-            nodes[at] = Process::start(&place, &slot, &[]);
+            nodes[at] = Process::start(&spec, &slot, &[]);
             continue;
         };
         let mut victim = nodes.remove(at);
@@ -93,7 +93,7 @@ async fn measure(rounds: usize, partitions: u32) {
         })
         .await;
         events[usize::from(leader)].extend(newest);
-        nodes.push(Process::start(&place, &victim.slot, &[]));
+        nodes.push(Process::start(&spec, &victim.slot, &[]));
     }
     let fsync = nodes.iter().filter_map(Process::last).map(|t| t.fsync_us_max).max().unwrap_or(0);
     for (leader, role) in [(0, "a follower"), (1, "the raft leader")] {

@@ -90,15 +90,15 @@ impl AssignmentPublisher {
     }
 
     /// Publishes the assignments that are newer than the current ones.
-    pub(crate) fn merge(&self, news: impl IntoIterator<Item = (PartitionId, Assignment)>) {
-        let news: Vec<_> = news.into_iter().map(|(p, a)| (p, self.demote_if_restarted(a))).collect();
+    pub(crate) fn merge(&self, updates: impl IntoIterator<Item = (PartitionId, Assignment)>) {
+        let updates: Vec<_> = updates.into_iter().map(|(p, a)| (p, self.demote_if_restarted(a))).collect();
         self.sender.send_if_modified(|current| {
             // Checked under the channel's lock to avoid a race with `retire`.
             if self.retired.load(Ordering::Acquire) {
                 return false;
             }
             let mut changed = false;
-            for (partition, assignment) in news {
+            for (partition, assignment) in updates {
                 let known = current.by_partition.get(&partition);
                 // `had_state` changes without a new revision, and the orders of an older leader lack it.
                 let had_state = assignment.had_state || known.is_some_and(|known| known.had_state);
@@ -141,48 +141,48 @@ mod tests {
         }
     }
 
-    fn known(board: &AssignmentPublisher) -> Assignment {
-        board.subscribe().borrow().by_partition.get(&PartitionId(0)).cloned().unwrap_or_default()
+    fn known(publisher: &AssignmentPublisher) -> Assignment {
+        publisher.subscribe().borrow().by_partition.get(&PartitionId(0)).cloned().unwrap_or_default()
     }
 
     #[test]
     fn had_state_needs_no_new_revision_and_is_never_reset() {
-        let board = AssignmentPublisher::new(NodeId(1), 7);
-        board.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
-        assert!(!known(&board).had_state);
-        board.merge([(PartitionId(0), Assignment { had_state: true, ..assignment(4, 40, 3, 1) })]);
-        assert_eq!((known(&board).epoch, known(&board).had_state), (Epoch(5), true));
-        board.merge([(PartitionId(0), assignment(6, 60, 2, 1))]);
-        assert_eq!((known(&board).epoch, known(&board).had_state), (Epoch(6), true));
+        let publisher = AssignmentPublisher::new(NodeId(1), 7);
+        publisher.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
+        assert!(!known(&publisher).had_state);
+        publisher.merge([(PartitionId(0), Assignment { had_state: true, ..assignment(4, 40, 3, 1) })]);
+        assert_eq!((known(&publisher).epoch, known(&publisher).had_state), (Epoch(5), true));
+        publisher.merge([(PartitionId(0), assignment(6, 60, 2, 1))]);
+        assert_eq!((known(&publisher).epoch, known(&publisher).had_state), (Epoch(6), true));
     }
 
     #[test]
     fn a_late_copy_of_an_older_order_changes_nothing() {
-        let board = AssignmentPublisher::new(NodeId(1), 7);
-        board.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
-        board.merge([(PartitionId(0), assignment(4, 40, 3, 1))]);
-        assert_eq!(known(&board).epoch, Epoch(5));
+        let publisher = AssignmentPublisher::new(NodeId(1), 7);
+        publisher.merge([(PartitionId(0), assignment(5, 50, 2, 1))]);
+        publisher.merge([(PartitionId(0), assignment(4, 40, 3, 1))]);
+        assert_eq!(known(&publisher).epoch, Epoch(5));
     }
 
     #[test]
     fn a_removed_node_gets_no_assignments_until_it_rejoins() {
-        let board = AssignmentPublisher::new(NodeId(1), 7);
-        board.merge([(PartitionId(0), assignment(5, 50, 1, 7))]);
-        board.retire();
-        board.merge([(PartitionId(0), assignment(6, 60, 1, 7))]);
-        assert!(board.subscribe().borrow().by_partition.is_empty());
-        board.reset();
-        board.merge([(PartitionId(0), assignment(2, 3, 2, 1))]);
-        assert_eq!(known(&board).epoch, Epoch(2), "another cluster counts its own revisions");
+        let publisher = AssignmentPublisher::new(NodeId(1), 7);
+        publisher.merge([(PartitionId(0), assignment(5, 50, 1, 7))]);
+        publisher.retire();
+        publisher.merge([(PartitionId(0), assignment(6, 60, 1, 7))]);
+        assert!(publisher.subscribe().borrow().by_partition.is_empty());
+        publisher.reset();
+        publisher.merge([(PartitionId(0), assignment(2, 3, 2, 1))]);
+        assert_eq!(known(&publisher).epoch, Epoch(2), "another cluster counts its own revisions");
     }
 
     #[test]
     fn a_new_process_never_resumes_as_active() {
-        let board = AssignmentPublisher::new(NodeId(1), 7);
-        board.merge([(PartitionId(0), assignment(5, 50, 1, 6))]);
-        assert_eq!(known(&board).active, None);
-        assert_eq!(known(&board).standbys, vec![NodeId(1)]);
-        board.merge([(PartitionId(0), assignment(6, 51, 1, 7))]);
-        assert_eq!(known(&board).active, Some(NodeId(1)));
+        let publisher = AssignmentPublisher::new(NodeId(1), 7);
+        publisher.merge([(PartitionId(0), assignment(5, 50, 1, 6))]);
+        assert_eq!(known(&publisher).active, None);
+        assert_eq!(known(&publisher).standbys, vec![NodeId(1)]);
+        publisher.merge([(PartitionId(0), assignment(6, 51, 1, 7))]);
+        assert_eq!(known(&publisher).active, Some(NodeId(1)));
     }
 }

@@ -11,7 +11,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     for slot in slots {
         let node = view.nodes.iter().find(|node| node.slot == *slot);
         let known = || view.nodes.iter().map(|node| node.slot.0.as_str()).collect::<Vec<_>>().join(", ");
-        leaving.push(node.ok_or_else(|| format!("there is no node {slot}; there are {}", known()))?.node_id);
+        leaving.push(node.ok_or_else(|| format!("there is no node {slot}; the nodes are {}", known()))?.node_id);
     }
     let stays = |node: &&NodeView| node.state == Liveness::Live && !node.stopping && !leaving.contains(&node.node_id);
     let mut objections = Vec::new();

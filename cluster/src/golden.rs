@@ -283,7 +283,7 @@ fn commands() -> Vec<Command> {
 }
 
 fn notices() -> Vec<Notice> {
-    let word = |step| Notice::Handover(HandoverMessage { partition: P, epoch: Epoch(43), step });
+    let message = |step| Notice::Handover(HandoverMessage { partition: P, epoch: Epoch(43), step });
     let left = HandoverStep::Left { next_input: Some(Offset(912)), stopped_ms: 1.5, last_commit_ms: 3.5 };
     let assignment = crate::assignment::Assignment {
         epoch: Epoch(43),
@@ -295,11 +295,11 @@ fn notices() -> Vec<Notice> {
         adopted: true,
         had_state: true,
     };
-    vec![Notice::Goodbye, Notice::Assigned(vec![(P, assignment)]), word(HandoverStep::Ready), word(left)]
+    vec![Notice::Goodbye, Notice::Assigned(vec![(P, assignment)]), message(HandoverStep::Ready), message(left)]
 }
 
 fn requests() -> Vec<Request> {
-    let asked = |token| {
+    let forwarded = |token| {
         Request::Operation(Box::new(ForwardedRequest {
             request: request(OperationKind::Resume { partition: None }),
             token,
@@ -307,7 +307,7 @@ fn requests() -> Vec<Request> {
     };
     let inject = |token| Request::Inject { drill: OperationId(812), fault: Fault::Freeze { for_ms: 5_000 }, token };
     let token = Some(TokenHash([7; 32]));
-    let ask =
+    let message =
         ChunkRequest { partition: P, file: Some("00000000000000000007-9.ckpt".into()), at: 262_144, bytes_max: 9 };
     vec![
         Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12 }] }),
@@ -316,16 +316,16 @@ fn requests() -> Vec<Request> {
         Request::Proof { slot: slot(), incarnation: 77 },
         Request::Form { cluster_id: "7f3c".into(), members: vec![(NodeId(1), slot())] },
         Request::Join(new_node()),
-        asked(None),
-        asked(token),
-        Request::Chunk(ask),
+        forwarded(None),
+        forwarded(token),
+        Request::Chunk(message),
         inject(None),
         inject(token),
     ]
 }
 
 fn responses() -> Vec<Response> {
-    let piece = CheckpointChunk {
+    let chunk = CheckpointChunk {
         file: "00000000000000000007-9.ckpt".into(),
         changelog_offset: Offset(7),
         total: 3,
@@ -345,7 +345,7 @@ fn responses() -> Vec<Response> {
         Response::Operation(Ok(OperationResponse::WouldDo(refused.clone()))),
         Response::Operation(Err(OperationError::NoLeader)),
         Response::Operation(Err(OperationError::Refused(Box::new(refused)))),
-        Response::Chunk(Some(piece)),
+        Response::Chunk(Some(chunk)),
         Response::Injected(Ok(100)),
         Response::Injected(Err("why".into())),
     ]

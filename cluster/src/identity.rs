@@ -67,7 +67,7 @@ pub enum IdentityError {
     )]
     Damaged { path: PathBuf, why: String },
     #[error(
-        "cannot {action} {}: {source}. Repair: free space, check disk and rights, or set another node.data_dir",
+        "cannot {action} {}: {source}. Repair: free space, check the disk and its permissions, or set another node.data_dir",
         path.display()
     )]
     Io { action: &'static str, path: PathBuf, source: io::Error },

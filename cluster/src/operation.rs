@@ -230,7 +230,7 @@ pub enum OperationError {
     #[error("{}", .0.detail)]
     Refused(Box<Preflight>),
     /// The request may or may not have been committed. Retry with the same request id.
-    #[error("it is not known whether this was taken: {0}. Ask again with the same request id")]
+    #[error("the request may or may not have been accepted: {0}. Retry with the same request id")]
     Unknown(String),
 }
 

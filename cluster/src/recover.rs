@@ -57,7 +57,7 @@ impl Survivor {
     pub fn open(folder: PathBuf, cluster_name: &str, slot: &Slot, events_max: usize) -> Result<Self, RecoverError> {
         let refused = |why: String| Err(RecoverError::Refused(why));
         if !folder.join("identity").exists() {
-            return refused(format!("{} holds no node: there is no identity in it", folder.display()));
+            return refused(format!("{} is not a node's data folder: it has no identity file", folder.display()));
         }
         let lock = identity::lock(&folder)?;
         let identity = identity::load(&folder, cluster_name, slot)?;
@@ -108,7 +108,7 @@ impl Survivor {
             if !known.contains(node) {
                 let known = Self::confirmation(&known);
                 return refused(format!(
-                    "{}={} is no node of this cluster; there are {known}",
+                    "{}={} is not a member of this cluster; the members are {known}",
                     node.slot, node.node_id
                 ));
             }
@@ -118,7 +118,7 @@ impl Survivor {
         let quorum = voters / 2 + 1;
         if left >= quorum {
             return refused(format!(
-                "{left} of {voters} voters are not lost, and {quorum} are a quorum: start them, nothing is to be recovered"
+                "{left} of {voters} voters are not lost, and {quorum} are a quorum: start them instead of running a recovery"
             ));
         }
         Ok(())
@@ -168,7 +168,7 @@ impl Survivor {
             move |source| RecoverError::Io { what, source }
         };
         if fresh.exists() {
-            std::fs::remove_dir_all(&fresh).map_err(io("remove what an earlier try left"))?;
+            std::fs::remove_dir_all(&fresh).map_err(io("remove the files of an earlier attempt"))?;
         }
         offline::write_single_voter(&fresh, me, member, state, &self.offline)
             .map_err(io("write the new raft files"))?;

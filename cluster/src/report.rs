@@ -28,22 +28,22 @@ pub trait Replicas: Send + Sync + 'static {
 
     /// Reads a chunk of a local checkpoint for a peer, or returns `None` if there is no such file. May block on disk IO
     /// and rate limiting.
-    fn checkpoint_chunk(&self, ask: &ChunkRequest) -> Option<CheckpointChunk> {
-        let _ = ask;
+    fn checkpoint_chunk(&self, request: &ChunkRequest) -> Option<CheckpointChunk> {
+        let _ = request;
         None
     }
 
     /// Schedules a fault on this node. Returns the delay in milliseconds, or the reason for refusing.
     fn inject(&self, fault: &Fault) -> Result<u64, String> {
         let _ = fault;
-        Err("this node takes part in no drills".to_owned())
+        Err("this node does not support drills".to_owned())
     }
 
     /// Returns the operator's name if the token permits the named operation (`inject` for a drill fault). The error
     /// explains the refusal.
-    fn authorize(&self, token: TokenHash, act: &str) -> Result<String, String> {
+    fn authorize(&self, token: TokenHash, operation: &str) -> Result<String, String> {
         let _ = token;
-        Err(format!("this node knows no tokens, so nobody may {act}"))
+        Err(format!("this node knows no tokens, so nobody may {operation}"))
     }
 }
 
@@ -140,7 +140,7 @@ pub enum PromotionResult {
     /// The first transaction of the epoch is committed.
     Ok,
     Failed {
-        /// What went wrong, for the operator.
+        /// The error message for the operator.
         error: String,
     },
     /// The changelog already contains the ordered epoch or a higher one.

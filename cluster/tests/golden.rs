@@ -10,15 +10,15 @@ use hotspare_types::{NodeId, PartitionId};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_resumes_from_the_files_of_the_first_release() {
     let folder = tempfile::tempdir().unwrap();
-    let mut place = ClusterSpec::new(folder.path(), &["hotspare-0"], 2);
-    place.standbys = 0;
-    let data = place.data_dir("hotspare-0");
+    let mut spec = ClusterSpec::new(folder.path(), &["hotspare-0"], 2);
+    spec.standbys = 0;
+    let data = spec.data_dir("hotspare-0");
     std::fs::create_dir_all(data.join("raft")).unwrap();
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/level-1");
     for (from, to) in [("identity", "identity"), ("raft-log", "raft/log"), ("raft-snapshot", "raft/snapshot")] {
         std::fs::copy(golden.join(from), data.join(to)).unwrap();
     }
-    let mut options = place.options("hotspare-0");
+    let mut options = spec.options("hotspare-0");
     options.settings.voters = 1;
     let node = Node::start(options, 2).await.unwrap();
     let actives = wait("both are active again", || Some(node.actives()).filter(|a| a.len() == 2)).await;

@@ -11,11 +11,11 @@ fn pause(dry_run: bool) -> OperationRequest {
 }
 
 /// Starts three nodes at this format level. The first node returned is a follower.
-async fn nodes(place: &ClusterSpec, format_level: u32) -> Vec<Node> {
+async fn nodes(spec: &ClusterSpec, format_level: u32) -> Vec<Node> {
     let mut nodes = Vec::new();
     for slot in ["a", "b", "c"] {
-        let options = Options { format_level, ..place.options(slot) };
-        nodes.push(Node::start(options, place.partitions).await.unwrap());
+        let options = Options { format_level, ..spec.options(slot) };
+        nodes.push(Node::start(options, spec.partitions).await.unwrap());
     }
     let follower = wait("there is a leader that all know", || {
         let all = nodes.iter().all(|node| node.view().leader.is_some() && !node.view().partitions.is_empty());
@@ -26,8 +26,8 @@ async fn nodes(place: &ClusterSpec, format_level: u32) -> Vec<Node> {
     nodes
 }
 
-fn refusal(answer: Result<OperationResponse, OperationError>) -> String {
-    match answer {
+fn refusal(response: Result<OperationResponse, OperationError>) -> String {
+    match response {
         Err(OperationError::Refused(preflight)) => preflight.detail,
         other => panic!("{other:?}"),
     }

@@ -23,8 +23,8 @@ async fn settled(nodes: &[Process], live: usize) {
 
 async fn killed(leader: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 6);
-    let mut nodes: Vec<_> = place.addresses.keys().map(|slot| Process::start(&place, slot, &AS_CHILD)).collect();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 6);
+    let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| Process::start(&spec, slot, &AS_CHILD)).collect();
     settled(&nodes, 3).await;
     let at = nodes.iter().position(|n| n.last().unwrap().is_leader == leader).unwrap();
     let mut victim = nodes.remove(at);
@@ -51,7 +51,7 @@ async fn killed(leader: bool) {
         assert!(event.total_ms.is_some_and(|t| t > 0.0 && t < 10_000.0), "{event:?}");
     }
 
-    nodes.push(Process::start(&place, &victim.slot, &AS_CHILD));
+    nodes.push(Process::start(&spec, &victim.slot, &AS_CHILD));
     settled(&nodes, 3).await;
     let back = nodes[2].last().unwrap();
     assert_eq!(back.node_id, before.node_id);
@@ -71,14 +71,14 @@ async fn a_killed_raft_leader_is_replaced_together_with_its_partitions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_restarts_faster_than_the_failover_does_not_resume() {
     let folder = tempfile::tempdir().unwrap();
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
-    let mut nodes: Vec<_> = place.addresses.keys().map(|slot| Process::start(&place, slot, &AS_CHILD)).collect();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
+    let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| Process::start(&spec, slot, &AS_CHILD)).collect();
     settled(&nodes, 3).await;
     let at = nodes.iter().position(|n| !n.last().unwrap().is_leader).unwrap();
     let mut victim = nodes.remove(at);
     let before = victim.last().unwrap();
     victim.kill();
-    nodes.push(Process::start(&place, &victim.slot, &AS_CHILD));
+    nodes.push(Process::start(&spec, &victim.slot, &AS_CHILD));
     settled(&nodes, 3).await;
     wait("all its partitions have a higher epoch", || {
         let told = nodes[0].last()?;
@@ -90,9 +90,9 @@ async fn a_process_that_restarts_faster_than_the_failover_does_not_resume() {
 
 async fn frozen(leader: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
-    let start = |slot| Process::start(&place, slot, &AS_CHILD);
-    let mut nodes: Vec<_> = place.addresses.keys().map(|slot| start(slot)).collect();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
+    let start = |slot| Process::start(&spec, slot, &AS_CHILD);
+    let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| start(slot)).collect();
     settled(&nodes, 3).await;
     let is = |n: &Process| n.last().unwrap().is_leader == leader;
     let at = nodes.iter().position(is).unwrap();

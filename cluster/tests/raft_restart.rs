@@ -14,10 +14,10 @@ async fn pause(node: &Node) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_peers() {
     let folder = tempfile::tempdir().unwrap();
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     let mut nodes = Vec::new();
     for slot in ["a", "b", "c"] {
-        let mut options = place.options(slot);
+        let mut options = spec.options(slot);
         options.settings.snapshot_entries = 4;
         nodes.push(Node::start(options, 1).await.unwrap());
     }
@@ -32,7 +32,7 @@ async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_pee
     }
 
     // A directory in the place of a temporary file makes the write fail.
-    let raft = place.data_dir(&victim.view().slot).join("raft");
+    let raft = spec.data_dir(&victim.view().slot).join("raft");
     let obstacles = ["snapshot.tmp", "log.tmp"].map(|name| raft.join(name));
     for obstacle in &obstacles {
         wait("no write is under way", || std::fs::create_dir(obstacle).ok()).await;

@@ -42,16 +42,16 @@ fn tls(folder: &Path, slot: &str) -> Arc<PeerTls> {
 }
 
 /// Options of a node with a certificate that has its name.
-fn secured(place: &ClusterSpec, ca: &Authority, slot: &str) -> Options {
-    let folder = place.folder.join(format!("tls-{slot}"));
+fn secured(spec: &ClusterSpec, ca: &Authority, slot: &str) -> Options {
+    let folder = spec.folder.join(format!("tls-{slot}"));
     write(&folder, ca, &[slot]);
-    Options { tls: Some(tls(&folder, slot)), ..place.options(slot) }
+    Options { tls: Some(tls(&folder, slot)), ..spec.options(slot) }
 }
 
-async fn two_of_three(place: &ClusterSpec, ca: &Authority) -> Vec<Node> {
+async fn two_of_three(spec: &ClusterSpec, ca: &Authority) -> Vec<Node> {
     let mut nodes = Vec::new();
     for slot in ["a", "b"] {
-        nodes.push(Node::start(secured(place, ca, slot), place.partitions).await.unwrap());
+        nodes.push(Node::start(secured(spec, ca, slot), spec.partitions).await.unwrap());
     }
     nodes
 }
@@ -63,9 +63,9 @@ fn refused(node: &Node) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn nodes_with_certificates_form_a_cluster_and_take_over() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
-    let mut nodes = two_of_three(&place, &ca).await;
-    nodes.push(Node::start(secured(&place, &ca, "c"), place.partitions).await.unwrap());
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
+    let mut nodes = two_of_three(&spec, &ca).await;
+    nodes.push(Node::start(secured(&spec, &ca, "c"), spec.partitions).await.unwrap());
     wait("all partitions have an active", || {
         let actives: usize = nodes.iter().map(|node| node.actives().len()).sum();
         (actives == 3).then_some(())
@@ -88,13 +88,13 @@ async fn nodes_with_certificates_form_a_cluster_and_take_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_certificate_for_another_slot_is_refused() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
-    let nodes = two_of_three(&place, &ca).await;
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
+    let nodes = two_of_three(&spec, &ca).await;
     // The node claims to be c but presents d's certificate.
     let stolen = folder.path().join("stolen");
     write(&stolen, &ca, &["d"]);
-    let options = Options { tls: Some(tls(&stolen, "d")), ..place.options("c") };
-    let wrong = Node::start(options, place.partitions).await.unwrap();
+    let options = Options { tls: Some(tls(&stolen, "d")), ..spec.options("c") };
+    let wrong = Node::start(options, spec.partitions).await.unwrap();
     wait("each side has refused it", || {
         let all = nodes.iter().all(|node| refused(node) >= 1);
         (all && refused(&wrong) >= 2).then_some(())
@@ -109,9 +109,9 @@ async fn a_certificate_for_another_slot_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_certificate_from_another_ca_is_refused() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
-    let nodes = two_of_three(&place, &ca).await;
-    let wrong = Node::start(secured(&place, &authority(), "c"), place.partitions).await.unwrap();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
+    let nodes = two_of_three(&spec, &ca).await;
+    let wrong = Node::start(secured(&spec, &authority(), "c"), spec.partitions).await.unwrap();
     wait("each side has refused it", || {
         let all = nodes.iter().all(|node| refused(node) >= 2);
         (all && refused(&wrong) >= 2).then_some(())
@@ -125,9 +125,9 @@ async fn a_certificate_from_another_ca_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_plaintext_peer_is_refused() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), authority());
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
-    let mut nodes = two_of_three(&place, &ca).await;
-    let plain = place.start("c").await.unwrap();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
+    let mut nodes = two_of_three(&spec, &ca).await;
+    let plain = spec.start("c").await.unwrap();
     wait("each side has refused the other, both as who dials and as who listens", || {
         let all = nodes.iter().all(|node| refused(node) >= 2);
         (all && refused(&plain) >= 4).then_some(())
@@ -135,7 +135,7 @@ async fn a_plaintext_peer_is_refused() {
     .await;
     assert!(nodes.iter().all(|node| node.actives().is_empty()));
     plain.stop().await;
-    nodes.push(Node::start(secured(&place, &ca, "c"), place.partitions).await.unwrap());
+    nodes.push(Node::start(secured(&spec, &ca, "c"), spec.partitions).await.unwrap());
     wait("the cluster is formed", || {
         let actives: usize = nodes.iter().map(|node| node.actives().len()).sum();
         (actives == 1).then_some(())
@@ -158,16 +158,16 @@ fn without_backoff(mut options: Options) -> Options {
 async fn nodes_change_from_plaintext_to_tls_and_to_another_authority_one_by_one() {
     let (folder, old, new) = (tempfile::tempdir().unwrap(), authority(), authority());
     let slots = ["a", "b", "c"];
-    let place = ClusterSpec::new(folder.path(), &slots, 3);
+    let spec = ClusterSpec::new(folder.path(), &slots, 3);
     let with = |ca: &Authority, slot: &str, plaintext: bool| {
-        let files = place.folder.join(format!("tls-{slot}"));
+        let files = spec.folder.join(format!("tls-{slot}"));
         write(&files, ca, &[slot]);
         let tls = Some(Arc::new(load(&files, slot).with_plaintext(plaintext)));
-        Options { tls, ..without_backoff(place.options(slot)) }
+        Options { tls, ..without_backoff(spec.options(slot)) }
     };
     let mut nodes = Vec::new();
     for slot in slots {
-        nodes.push(Node::start(without_backoff(place.options(slot)), place.partitions).await.unwrap());
+        nodes.push(Node::start(without_backoff(spec.options(slot)), spec.partitions).await.unwrap());
     }
     let whole = |nodes: &[Node]| {
         let live = |node: &Node| node.view().nodes.iter().filter(|n| n.state == Liveness::Live).count();
@@ -178,7 +178,7 @@ async fn nodes_change_from_plaintext_to_tls_and_to_another_authority_one_by_one(
     for (ca, plaintext) in [(&old, true), (&old, false), (&old, true), (&new, true), (&new, false)] {
         for (at, slot) in slots.iter().enumerate() {
             nodes.remove(at).stop().await;
-            nodes.insert(at, Node::start(with(ca, slot, plaintext), place.partitions).await.unwrap());
+            nodes.insert(at, Node::start(with(ca, slot, plaintext), spec.partitions).await.unwrap());
             wait("all work with it", || whole(&nodes)).await;
         }
     }
@@ -192,12 +192,12 @@ async fn nodes_change_from_plaintext_to_tls_and_to_another_authority_one_by_one(
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_authority_is_taken_without_a_restart() {
     let (folder, old, new) = (tempfile::tempdir().unwrap(), authority(), authority());
-    let place = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
-    let options: Vec<Options> = ["a", "b", "c"].iter().map(|slot| secured(&place, &old, slot)).collect();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
+    let options: Vec<Options> = ["a", "b", "c"].iter().map(|slot| secured(&spec, &old, slot)).collect();
     let reload = |with: usize| options.iter().take(with).map(|o| o.tls.as_ref().unwrap().reload()).collect::<Vec<_>>();
     let mut nodes = Vec::new();
     for options in &options {
-        nodes.push(Node::start(options.clone(), place.partitions).await.unwrap());
+        nodes.push(Node::start(options.clone(), spec.partitions).await.unwrap());
     }
     wait("there is an active", || nodes.iter().any(|node| !node.actives().is_empty()).then_some(())).await;
     let both = format!("{}{}", old.pem(), new.pem());
@@ -214,8 +214,8 @@ async fn a_new_authority_is_taken_without_a_restart() {
     // Restart c, so that its peers connect to it with their reloaded certificates.
     nodes.remove(2).stop().await;
     write(&folder.path().join("tls-c"), &new, &["c"]);
-    let again = Options { tls: Some(tls(&folder.path().join("tls-c"), "c")), ..place.options("c") };
-    nodes.push(Node::start(again, place.partitions).await.unwrap());
+    let again = Options { tls: Some(tls(&folder.path().join("tls-c"), "c")), ..spec.options("c") };
+    nodes.push(Node::start(again, spec.partitions).await.unwrap());
     wait("c knows the leader again, and the others know c", || {
         let live =
             |node: &Node| node.view().nodes.iter().filter(|n| n.state == hotspare_cluster::Liveness::Live).count();

@@ -38,7 +38,7 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
     cluster.nodes[leader].start();
     cluster.wait_ready();
     let (code, said, _) = tokens.run(&cluster, "alice", &["restart-input", "0", "--from", "end"]);
-    assert!(code == 3 && said.contains("does not stand still"), "{said}");
+    assert!(code == 3 && said.contains("is not blocked"), "{said}");
 }
 
 #[test]

@@ -133,10 +133,10 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     lose(&cluster, 2);
     refused(recover(&cluster, 0, &["--lost", &c, "--confirm", &c]), "2 of 3 voters are not lost");
     refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "hotspare-1 answers");
-    refused(recover(&cluster, 0, &["--lost", "hotspare-1=99", "--confirm", "x"]), "is no node of this cluster");
+    refused(recover(&cluster, 0, &["--lost", "hotspare-1=99", "--confirm", "x"]), "is not a member of this cluster");
     // A frozen one is not lost.
     cluster.nodes[1].sigstop();
-    refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "says nothing");
+    refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "does not respond");
     cluster.nodes[1].sigcont();
     cluster.nodes[1].kill9();
     lose(&cluster, 1);

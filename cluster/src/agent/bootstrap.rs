@@ -37,10 +37,10 @@ pub(crate) async fn start_group(node: &Arc<Node>, identity: &Identity) -> Result
 
 /// Persists the assigned node id and starts Raft with it.
 async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<(), String> {
-    let alone = node.identity_change.lock().await;
+    let guard = node.identity_change.lock().await;
     let before = node.identity();
     if before.node_id != NodeId(0) && before.node_id != node_id {
-        return Err(format!("this disk has node id {} already", before.node_id));
+        return Err(format!("this data folder already has node id {}", before.node_id));
     }
     let identity = Identity { cluster_id, node_id, ..before };
     let folder = node.options.data_dir.clone();
@@ -50,7 +50,7 @@ async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<
     };
     hotspare_system::spawn_blocking(create).await.map_err(|e| e.to_string())??;
     fail::fail_point!("adopt_before_identity");
-    node.save_identity(&alone, identity.clone()).await?;
+    node.save_identity(&guard, identity.clone()).await?;
     fail::fail_point!("adopt_after_identity");
     if node.group().is_none() {
         start_group(node, &identity).await?;
@@ -61,7 +61,7 @@ async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<
 /// Accepts the node id assigned by the peer that is forming the cluster.
 pub(crate) async fn handle_form_request(node: &Arc<Node>, cluster_id: String, members: &[(NodeId, Slot)]) -> Response {
     if node.initialized() {
-        return Response::Failed("this node belongs to a cluster already".into());
+        return Response::Failed("this node already belongs to a cluster".into());
     }
     let Some((node_id, _)) = members.iter().find(|(_, slot)| *slot == node.options.slot) else {
         return Response::Failed(format!("{} is not among the members", node.options.slot));

@@ -44,21 +44,21 @@ async fn should_campaign(node: &Arc<Node>, dead: &Slot, incarnation: u64) -> boo
     let status = node.raft_status();
     let me = (status.last_log_index.unwrap_or(0), node.me());
     let voters: Vec<Slot> = {
-        let detector = node.detector(); // always before the state
+        let detector = node.detector(); // lock order: detector, then state
         let state = node.replicated.read();
         let of = |id: &NodeId| state.nodes.get(id).map(|n| n.slot.clone());
         let live = |slot: &Slot| detector.liveness(slot) == Liveness::Live;
         status.voters.iter().filter(|id| **id != me.1).filter_map(of).filter(|s| s != dead && live(s)).collect()
     };
     let within = node.options.settings.confirm_timeout.max(Duration::from_millis(1));
-    let mut asked = tokio::task::JoinSet::new();
+    let mut forwarded = tokio::task::JoinSet::new();
     for slot in voters {
         let (node, request) = (node.clone(), Request::Proof { slot: dead.clone(), incarnation });
-        asked.spawn(async move { node.links.request(&slot, &request, within).await });
+        forwarded.spawn(async move { node.links.request(&slot, &request, within).await });
     }
     let mut confirmed = false;
-    while let Some(answer) = asked.join_next().await {
-        let Ok(Ok(Response::Proof { proved, node_id, last_log_index })) = answer else {
+    while let Some(response) = forwarded.join_next().await {
+        let Ok(Ok(Response::Proof { proved, node_id, last_log_index })) = response else {
             continue;
         };
         confirmed |= proved;

@@ -33,7 +33,7 @@ pub(crate) struct EventLoop {
     limits: TransportOptions,
     inputs: mpsc::Receiver<Input>,
     watched: Option<StatusWatch>,
-    leading: Leader,
+    leader: Leader,
     elections: ElectionTracker,
     forming: bool,
     formed_at: Moment,
@@ -43,13 +43,13 @@ pub(crate) struct EventLoop {
 
 impl EventLoop {
     pub(crate) fn new(node: Arc<Node>, limits: TransportOptions, inputs: mpsc::Receiver<Input>) -> Self {
-        let leading = Leader::new(node.clone());
+        let leader = Leader::new(node.clone());
         Self {
             node,
             limits,
             inputs,
             watched: None,
-            leading,
+            leader,
             elections: ElectionTracker::default(),
             forming: false,
             formed_at: Duration::ZERO,
@@ -79,7 +79,7 @@ impl EventLoop {
             if let Some(group) = self.node.group() {
                 let status = group.status();
                 self.count_elections(&group, &status);
-                self.leading.step(&group, &status);
+                self.leader.step(&group, &status);
             }
         }
     }
@@ -101,33 +101,33 @@ impl EventLoop {
                 }
                 self.observe(&slot, Observation::Heard { incarnation }, at);
             }
-            Input::PeerView { about, teller, view } => {
+            Input::PeerView { about, reporter, view } => {
                 let now = self.node.now();
-                self.observe(&about, Observation::Reported { teller, view }, now);
+                self.observe(&about, Observation::Reported { reporter, view }, now);
             }
-            Input::Proposed { committed } => self.leading.on_proposal_done(committed),
-            Input::MembersChanged => self.leading.on_membership_change_done(),
+            Input::Proposed { committed } => self.leader.on_proposal_done(committed),
+            Input::MembersChanged => self.leader.on_membership_change_done(),
             Input::JoinEnded => self.forming = false,
             Input::RaftReplaced => self.watched = None,
-            Input::Operation { request, reply } => self.leading.handle_operation(*request, reply),
+            Input::Operation { request, reply } => self.leader.handle_operation(*request, reply),
             Input::Wake => self.watch_group(),
         }
     }
 
     /// Warns if a peer restarted with a shorter Raft log, which means that its data folder was restored from an old
     /// copy.
-    fn check_log_regression(&mut self, slot: &Slot, incarnation: u64, told: &Heartbeat) {
-        let Some(has) = told.last_log_index else { return };
+    fn check_log_regression(&mut self, slot: &Slot, incarnation: u64, heartbeat: &Heartbeat) {
+        let Some(has) = heartbeat.last_log_index else { return };
         let committed = self.node.raft_status().committed_index.unwrap_or(0);
-        let before = self.logs.insert(slot.clone(), (incarnation, told.node_id, has.min(committed)));
+        let before = self.logs.insert(slot.clone(), (incarnation, heartbeat.node_id, has.min(committed)));
         if let Some((process, id, had)) = before
             && process != incarnation
-            && id == told.node_id
+            && id == heartbeat.node_id
             && has < had
         {
             tracing::warn!(
                 %slot, has, had,
-                "data_folder_went_back: its Raft log ends before what it had, as after a restore from an old copy. What it lacks is sent again"
+                "data_folder_went_back: the peer's Raft log is shorter than before, as after a restore from an old backup. The leader resends the missing entries"
             );
         }
     }
@@ -184,7 +184,7 @@ impl EventLoop {
                 Finding::Gone(slot) => self.on_peer_gone(&slot),
                 Finding::Back { slot, incarnation, falsely_deposed } => {
                     tracing::info!(%slot, incarnation, falsely_deposed, "peer_is_back");
-                    self.leading.on_liveness_change();
+                    self.leader.on_liveness_change();
                     if falsely_deposed {
                         self.report_false_positive(&slot, incarnation);
                     }
@@ -195,7 +195,7 @@ impl EventLoop {
 
     fn on_peer_gone(&mut self, slot: &Slot) {
         let verdict = self.node.detector().verdict(slot, 0).cloned();
-        self.leading.on_liveness_change();
+        self.leader.on_liveness_change();
         let Some(verdict) = verdict else { return };
         count_blocked(&self.node, slot);
         tracing::warn!(%slot, cause = ?verdict.cause, incarnation = verdict.incarnation, "peer_is_gone");
@@ -221,15 +221,15 @@ impl EventLoop {
     /// Asks all live peers when they last heard from a suspected node.
     fn request_confirmations(&self, about: &Slot) {
         let within = self.node.options.settings.confirm_timeout;
-        for teller in self.node.links.connected() {
-            if teller == *about || self.node.detector().liveness(&teller) != Liveness::Live {
+        for reporter in self.node.links.connected() {
+            if reporter == *about || self.node.detector().liveness(&reporter) != Liveness::Live {
                 continue;
             }
             let (node, about) = (self.node.clone(), about.clone());
             self.node.spawn_task(async move {
-                let answer = node.links.request(&teller, &Request::ViewOf(about.clone()), within).await;
-                if let Ok(Response::View(Some(view))) = answer {
-                    let _ = node.inputs.send(Input::PeerView { about, teller, view }).await;
+                let response = node.links.request(&reporter, &Request::ViewOf(about.clone()), within).await;
+                if let Ok(Response::View(Some(view))) = response {
+                    let _ = node.inputs.send(Input::PeerView { about, reporter, view }).await;
                 }
             });
         }
@@ -283,11 +283,11 @@ pub(crate) async fn send_heartbeats(node: Arc<Node>) {
     let mut ticks = interval(node.options.settings.heartbeat_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let clocks = |node: &Node| Node::wall().0.saturating_sub(i64::try_from(node.now().as_millis()).unwrap_or(i64::MAX));
-    let mut apart_ms = clocks(&node);
+    let mut offset_ms = clocks(&node);
     loop {
         ticks.tick().await;
-        let now_apart_ms = clocks(&node);
-        let by_ms = now_apart_ms.saturating_sub(std::mem::replace(&mut apart_ms, now_apart_ms));
+        let new_offset_ms = clocks(&node);
+        let by_ms = new_offset_ms.saturating_sub(std::mem::replace(&mut offset_ms, new_offset_ms));
         if by_ms.abs() >= CLOCK_STEP_MS {
             tracing::warn!(by_ms, "clock_stepped");
         }

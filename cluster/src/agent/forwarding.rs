@@ -25,12 +25,12 @@ pub(crate) async fn submit(
 ) -> Result<OperationResponse, OperationError> {
     request.request_id.get_or_insert_with(|| uuid::Uuid::new_v4().to_string());
     let begin = Instant::now();
-    let asked = ForwardedRequest { request, token };
+    let forwarded = ForwardedRequest { request, token };
     loop {
-        let answer = try_submit(node, &asked).await;
-        let again = matches!(answer, Err(OperationError::NoLeader | OperationError::Unknown(_)));
+        let response = try_submit(node, &forwarded).await;
+        let again = matches!(response, Err(OperationError::NoLeader | OperationError::Unknown(_)));
         if !again || begin.elapsed() > LEADER_WAIT {
-            return answer;
+            return response;
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -48,20 +48,20 @@ pub(crate) async fn inject(
         return handler::inject(node, drill, &fault);
     }
     match node.links.request(slot, &Request::Inject { drill, fault, token }, RESPONSE_TIMEOUT).await {
-        Ok(Response::Injected(answer)) => answer,
+        Ok(Response::Injected(response)) => response,
         Ok(other) => Err(format!("{slot} answered {other:?}")),
         Err(error) => Err(error.to_string()),
     }
 }
 
-async fn try_submit(node: &Arc<Node>, asked: &ForwardedRequest) -> Result<OperationResponse, OperationError> {
+async fn try_submit(node: &Arc<Node>, request: &ForwardedRequest) -> Result<OperationResponse, OperationError> {
     let status = node.raft_status();
     if status.is_leader {
-        return handler::handle_operation(node, asked.request.clone()).await;
+        return handler::handle_operation(node, request.request.clone()).await;
     }
     let slot = status.leader.and_then(|id| slot_at(node, id)).ok_or(OperationError::NoLeader)?;
-    match node.links.request(&slot, &Request::Operation(Box::new(asked.clone())), RESPONSE_TIMEOUT).await {
-        Ok(Response::Operation(answer)) => answer,
+    match node.links.request(&slot, &Request::Operation(Box::new(request.clone())), RESPONSE_TIMEOUT).await {
+        Ok(Response::Operation(response)) => response,
         Ok(other) => Err(OperationError::Unknown(format!("{slot} answered {other:?}"))),
         Err(error) => Err(OperationError::Unknown(error.to_string())),
     }

@@ -13,7 +13,7 @@ use crate::detector::{Observation, ms_between};
 use crate::drill::Fault;
 use crate::history::Phases;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
-use crate::raft::{ProposeError, RaftTransport};
+use crate::raft::ProposeError;
 use crate::report::PromotionOutcome;
 use crate::state::{Batch, Command, NewNode, Timing};
 use crate::transport::{Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, RefusalReason, Request, Response};
@@ -55,12 +55,12 @@ impl Handler for Server {
                 let seen = Observation::Goodbye { incarnation: from.incarnation };
                 let _ = node.inputs.send(Input::Observed { slot, seen, at }).await;
             }
-            Notice::Assigned(news) => node.replicated.assignments.merge(news),
-            Notice::Handover(word) => {
+            Notice::Assigned(updates) => node.replicated.assignments.merge(updates),
+            Notice::Handover(message) => {
                 // Look up the sender by slot, because it may not have had a node id at the handshake.
                 let id = node.replicated.read().nodes.iter().find(|(_, n)| n.slot == from.slot).map(|(id, _)| *id);
                 if let Some(id) = id {
-                    drop(node.handovers.try_send((id, word)));
+                    drop(node.handovers.try_send((id, message)));
                 }
             }
         }
@@ -72,14 +72,14 @@ impl Handler for Server {
             Request::Propose(batch) if batch.commands.iter().all(Command::is_node_report) => {
                 to_response(propose(node, batch).await)
             }
-            Request::Propose(_) => Response::Failed("no node asks for this of itself".to_owned()),
+            Request::Propose(_) => Response::Failed("only the Raft leader may propose this command".to_owned()),
             Request::Outcome(outcome) => to_response(commit_outcome(node, outcome).await),
             Request::ViewOf(slot) => Response::View(node.detector().view_of(&slot, node.now())),
             Request::Proof { slot, incarnation } => proof(node, &slot, incarnation).await,
             Request::Form { cluster_id, members } => bootstrap::handle_form_request(node, cluster_id, &members).await,
             Request::Join(new) => join(node, from, new).await,
-            Request::Chunk(ask) => checkpoint_chunk(node, ask).await,
-            Request::Operation(asked) => Response::Operation(handle_forwarded(node, &from.slot, *asked).await),
+            Request::Chunk(message) => checkpoint_chunk(node, message).await,
+            Request::Operation(forwarded) => Response::Operation(handle_forwarded(node, &from.slot, *forwarded).await),
             Request::Inject { drill, fault, token } => {
                 let known = authorize(node, &from.slot, token, "inject");
                 Response::Injected(known.and_then(|_| inject(node, drill, &fault)))
@@ -88,8 +88,8 @@ impl Handler for Server {
     }
 
     fn check_removed(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal> {
-        let told = Hello { node_id: heartbeat.node_id, ..theirs.clone() };
-        self.check(&told).err().filter(|refusal| refusal.reason == RefusalReason::Tombstoned)
+        let claimed = Hello { node_id: heartbeat.node_id, ..theirs.clone() };
+        self.check(&claimed).err().filter(|refusal| refusal.reason == RefusalReason::Tombstoned)
     }
 
     fn refused_by(&self, ours: &Hello, refusal: &Refusal) {
@@ -114,19 +114,19 @@ impl Handler for Server {
     }
 }
 
-async fn checkpoint_chunk(node: &Node, ask: ChunkRequest) -> Response {
+async fn checkpoint_chunk(node: &Node, request: ChunkRequest) -> Response {
     let replicas = node.replicas.clone();
-    match hotspare_system::spawn_blocking(move || replicas.checkpoint_chunk(&ask)).await {
-        Ok(piece) => Response::Chunk(piece),
+    match hotspare_system::spawn_blocking(move || replicas.checkpoint_chunk(&request)).await {
+        Ok(chunk) => Response::Chunk(chunk),
         Err(error) => Response::Failed(error.to_string()),
     }
 }
 
 /// Injects a fault into this node if the given drill is running.
 pub(crate) fn inject(node: &Node, drill: OperationId, fault: &Fault) -> Result<u64, String> {
-    let goes_on = node.replicated.read().running_drill().map(|drill| drill.id);
-    if goes_on != Some(drill) {
-        return Err(format!("{drill} is no drill that goes on, as far as {} knows", node.identity().slot));
+    let running = node.replicated.read().running_drill().map(|drill| drill.id);
+    if running != Some(drill) {
+        return Err(format!("{drill} is not a running drill according to {}", node.identity().slot));
     }
     node.replicas.inject(fault)
 }
@@ -168,14 +168,14 @@ pub(crate) async fn commit_outcome(node: &Node, outcome: PromotionOutcome) -> Re
 async fn handle_forwarded(
     node: &Node,
     peer: &Slot,
-    asked: ForwardedRequest,
+    forwarded: ForwardedRequest,
 ) -> Result<OperationResponse, OperationError> {
-    let ForwardedRequest { mut request, token } = asked;
+    let ForwardedRequest { mut request, token } = forwarded;
     let needs_token = node.replicated.read().has_format_level(compat::TOKENS_SINCE);
     if needs_token && !request.dry_run {
-        let told = authorize(node, peer, token, request.act.name());
-        request.by =
-            told.map_err(|why| OperationError::refused(format!("the Raft leader {}: {why}", node.identity().slot)))?;
+        let claimed = authorize(node, peer, token, request.act.name());
+        request.by = claimed
+            .map_err(|why| OperationError::refused(format!("the Raft leader {}: {why}", node.identity().slot)))?;
     }
     handle_operation(node, request).await
 }
@@ -184,7 +184,7 @@ async fn handle_forwarded(
 fn authorize(node: &Node, peer: &Slot, token: Option<TokenHash>, act: &str) -> Result<String, String> {
     let known = match token {
         Some(token) => node.replicas.authorize(token, act),
-        None => Err(format!("{act} needs the token of an operator, and {peer} shows none")),
+        None => Err(format!("{act} needs the token of an operator, but {peer} forwarded none")),
     };
     known.inspect_err(|why| tracing::warn!(%peer, act, why, "operator_refused"))
 }
@@ -194,10 +194,10 @@ pub(crate) async fn handle_operation(
     node: &Node,
     request: OperationRequest,
 ) -> Result<OperationResponse, OperationError> {
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     let input = Input::Operation { request: Box::new(request), reply };
     node.inputs.send(input).await.map_err(|_| OperationError::NoLeader)?;
-    answer.await.unwrap_or_else(|_| Err(OperationError::Unknown("this node stops".to_owned())))
+    response.await.unwrap_or_else(|_| Err(OperationError::Unknown("this node is shutting down".to_owned())))
 }
 
 async fn proof(node: &Node, slot: &Slot, incarnation: u64) -> Response {
@@ -220,7 +220,7 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
         return Response::NotLeader(status.leader);
     };
     if new.slot != from.slot || new.store_uuid != from.store_uuid {
-        return Response::Failed("a node can only ask for itself".into());
+        return Response::Failed("the join request does not match the sender's slot and data folder".into());
     }
     let identity = node.identity();
     let holder = {

@@ -32,12 +32,12 @@ impl ElectionTracker {
             }
             self.leader = Some(leader);
         }
-        let stands = status.voted_for_me && status.term > self.candidate;
-        if let Some(before) = self.open.filter(|_| stands || status.term > self.candidate) {
+        let is_candidate = status.voted_for_me && status.term > self.candidate;
+        if let Some(before) = self.open.filter(|_| is_candidate || status.term > self.candidate) {
             *meters.elections.entry(format!("{before}/lost")).or_default() += 1;
             self.open = None;
         }
-        if stands {
+        if is_candidate {
             self.candidate = status.term;
             self.open = Some(cause());
         }
@@ -58,7 +58,7 @@ pub(crate) fn count_blocked(node: &Node, gone: &Slot) {
         node.peers().values().filter(|p| p.heartbeat.report.raft_stopped()).map(|p| p.heartbeat.node_id).collect();
     stopped.extend(failed.map(|_| me));
     let (live, actives) = {
-        let detector = node.detector(); // always before the state
+        let detector = node.detector(); // lock order: detector, then state
         let state = node.replicated.read();
         let is_live = |id: &&NodeId| {
             let slot = state.nodes.get(id).map(|n| &n.slot);

@@ -103,8 +103,8 @@ impl Cluster {
         let joined = identity.node_id != NodeId(0);
         if joined && !identity.removed && !raft::log_exists(&options.data_dir) {
             let folder = options.data_dir.display().to_string();
-            let why = "it is missing though this node has an id; a vote may be lost. \
-                       Repair: restore the volume whole, or give this node an empty folder, it then joins under a new id";
+            let why = "the log is missing although this node has an id, so a vote may be lost. \
+                       Repair: restore the whole volume, or give this node an empty folder so that it joins under a new id";
             return Err(StartError::Raft { folder, why: why.into() });
         }
         let listener = net::listen(&options.listen)
@@ -117,9 +117,9 @@ impl Cluster {
             idle_max: (settings.suspect_after * 4).max(Duration::from_secs(1)),
             tls: options.tls.clone(),
         };
-        let (inputs, brain_inputs) = mpsc::channel(INPUTS_MAX);
+        let (inputs, input_receiver) = mpsc::channel(INPUTS_MAX);
         let node = Arc::new(Node::new(options, replicas, identity.clone(), lock, inputs));
-        let brain = event_loop::EventLoop::new(node.clone(), limits.clone(), brain_inputs);
+        let event_loop = event_loop::EventLoop::new(node.clone(), limits.clone(), input_receiver);
         if joined
             && !identity.removed
             && let Err(why) = bootstrap::start_group(&node, &identity).await
@@ -137,7 +137,7 @@ impl Cluster {
         }
         node.replicas.set_format_level(node.format_level());
         node.spawn_task(serve_forever(listener, Arc::new(Server(node.clone())), limits.clone()));
-        node.spawn_task(brain.run());
+        node.spawn_task(event_loop.run());
         node.spawn_task(event_loop::send_heartbeats(node.clone()));
         node.spawn_task(outbox::run(node.clone()));
         node.spawn_task(incidents::record(node.clone()));
@@ -197,10 +197,10 @@ impl Cluster {
 
     /// Reports that Kafka fenced this node's active. With `reassign`, the leader orders a new epoch if `epoch` is still
     /// the latest, which is faster than a local retry.
-    pub fn report_fenced(&self, partition: PartitionId, epoch: Epoch, ask: bool) {
+    pub fn report_fenced(&self, partition: PartitionId, epoch: Epoch, reassign: bool) {
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, "active_fenced");
         self.node.fenced().insert(partition, epoch);
-        if ask {
+        if reassign {
             let node = self.node.me();
             self.node.enqueue_report(Report::Command(Command::Fenced { partition, node, epoch }));
         }
@@ -265,10 +265,10 @@ impl Cluster {
     pub fn checkpoint_holders(&self, partition: PartitionId) -> Vec<Slot> {
         let peers = self.node.peers().clone();
         let detector = self.node.detector();
-        let holds = |slot: &Slot, told: &crate::transport::Heartbeat| {
-            told.format_level >= 2
+        let holds = |slot: &Slot, heartbeat: &crate::transport::Heartbeat| {
+            heartbeat.format_level >= 2
                 && detector.liveness(slot) == Liveness::Live
-                && told.report.replica(partition).is_some()
+                && heartbeat.report.replica(partition).is_some()
         };
         peers.iter().filter(|(slot, peer)| holds(slot, &peer.heartbeat)).map(|(slot, _)| slot.clone()).collect()
     }
@@ -277,11 +277,11 @@ impl Cluster {
     pub async fn fetch_checkpoint_chunk(
         &self,
         from: &Slot,
-        ask: ChunkRequest,
+        request: ChunkRequest,
         within: Duration,
     ) -> Result<Option<CheckpointChunk>, String> {
-        match self.node.links.request(from, &Request::Chunk(ask), within).await {
-            Ok(Response::Chunk(piece)) => Ok(piece),
+        match self.node.links.request(from, &Request::Chunk(request), within).await {
+            Ok(Response::Chunk(chunk)) => Ok(chunk),
             Ok(other) => Err(format!("{from} answered {other:?}")),
             Err(error) => Err(error.to_string()),
         }
@@ -298,9 +298,9 @@ impl Cluster {
     }
 
     /// Sends a handover message to a peer. Delivery is not guaranteed.
-    pub fn send_handover(&self, to: NodeId, word: HandoverMessage) {
+    pub fn send_handover(&self, to: NodeId, message: HandoverMessage) {
         if let Some(slot) = self.node.slot_of(to) {
-            self.node.links.notify(&slot, &Notice::Handover(word));
+            self.node.links.notify(&slot, &Notice::Handover(message));
         }
     }
 
@@ -325,14 +325,14 @@ impl Cluster {
             mine.filter(|(_, p)| p.active_incarnation == node.incarnation).map(|(id, _)| *id).collect::<Vec<_>>()
         };
         let alone = node.replicated.read().nodes.len() <= 1;
-        let mut helper_seen = started;
+        let mut successor_seen = started;
         while !alone && !left().is_empty() && node.now().saturating_sub(started) < timeout {
             let view = self.view();
-            let helps =
+            let is_useful =
                 |peer: &crate::NodeView| peer.node_id != me && peer.state == crate::Liveness::Live && !peer.stopping;
-            if view.nodes.iter().any(helps) {
-                helper_seen = node.now();
-            } else if node.now().saturating_sub(helper_seen) > SUCCESSOR_WAIT {
+            if view.nodes.iter().any(is_useful) {
+                successor_seen = node.now();
+            } else if node.now().saturating_sub(successor_seen) > SUCCESSOR_WAIT {
                 // All others are dead or stopping too: nobody will ever take over.
                 break;
             }
@@ -349,22 +349,22 @@ impl Cluster {
         let Some(group) = node.group() else {
             return false;
         };
-        let mut asked = false;
+        let mut requested = false;
         loop {
             let status = group.status();
             if !status.is_leader {
                 // The transfer is complete only when another node is known to lead.
-                if !asked || status.leader.is_some_and(|l| l != node.me()) {
-                    return asked;
+                if !requested || status.leader.is_some_and(|l| l != node.me()) {
+                    return requested;
                 }
-            } else if !asked {
+            } else if !requested {
                 let Some(to) = status::successor(node, &status) else {
                     return false;
                 };
                 if group.transfer_leadership(to).await.is_err() {
                     return false;
                 }
-                asked = true;
+                requested = true;
             }
             if node.now().saturating_sub(started) >= within {
                 return false;
@@ -401,7 +401,7 @@ fn check_options(options: &Options) -> Result<(), StartError> {
         return bad("cluster.name and node.slot must not be empty".into());
     }
     if options.expected_slots.is_empty() || options.expected_slots.len() > 7 {
-        return bad(format!("cluster.expected_slots has {} slots; 1, 3 or 5 make sense", options.expected_slots.len()));
+        return bad(format!("cluster.expected_slots has {} slots; use 1, 3 or 5", options.expected_slots.len()));
     }
     if s.suspect_after < s.heartbeat_interval * 4 {
         return bad(format!(

@@ -44,7 +44,7 @@ pub(crate) enum Input {
     /// Another node reported its view of a suspected peer.
     PeerView {
         about: Slot,
-        teller: Slot,
+        reporter: Slot,
         view: PeerView,
     },
     /// The proposal of a plan finished.
@@ -159,20 +159,20 @@ impl Node {
         inputs: mpsc::Sender<Input>,
     ) -> Self {
         let (incarnation, _) = uuid::Uuid::new_v4().as_u64_pair();
-        let incarnation = (incarnation >> 11).max(1); // also exact in programs that read numbers as doubles
-        let board = crate::assignment::AssignmentPublisher::new(identity.node_id, incarnation);
+        let incarnation = (incarnation >> 11).max(1); // 53 bits, so JSON readers that use doubles keep it exact
+        let publisher = crate::assignment::AssignmentPublisher::new(identity.node_id, incarnation);
         let events_max = options.settings.history_events_max;
-        let (handovers, handovers_told) = mpsc::channel(HANDOVERS_MAX);
+        let (handovers, handover_receiver) = mpsc::channel(HANDOVERS_MAX);
         let detector = Detector::new(options.slot.clone(), options.settings.clone());
         let removed = identity.removed;
         if removed {
-            board.retire();
+            publisher.retire();
         }
         Self {
             replicas,
             incarnation,
             links: Arc::default(),
-            replicated: Arc::new(SharedState::new(board, events_max)),
+            replicated: Arc::new(SharedState::new(publisher, events_max)),
             inputs,
             started: Instant::now(),
             identity: RwLock::new(identity),
@@ -199,7 +199,7 @@ impl Node {
             voting_by_proof: AtomicBool::new(false),
             voted_at_us: AtomicU64::new(0),
             handovers,
-            handover_receiver: Mutex::new(Some(handovers_told)),
+            handover_receiver: Mutex::new(Some(handover_receiver)),
             options,
         }
     }
@@ -225,7 +225,7 @@ impl Node {
 
     /// Persists the identity, then updates the copy in memory. The caller must take the guard before reading the old
     /// identity.
-    pub(crate) async fn save_identity(&self, _alone: &IdentityGuard<'_>, identity: Identity) -> Result<(), String> {
+    pub(crate) async fn save_identity(&self, _guard: &IdentityGuard<'_>, identity: Identity) -> Result<(), String> {
         let (folder, saved) = (self.options.data_dir.clone(), identity.clone());
         let save = move || identity::save(&folder, &saved).map_err(|error| error.to_string());
         hotspare_system::spawn_blocking(save).await.map_err(|error| error.to_string())??;
@@ -342,12 +342,12 @@ impl Node {
         crate::compat::level(replicated.max(self.identity().format_level))
     }
 
-    pub(crate) fn enqueue_report(&self, duty: Report) {
-        let mut duties = self.outbox();
-        if !duties.contains(&duty) {
-            duties.push(duty);
+    pub(crate) fn enqueue_report(&self, report: Report) {
+        let mut outbox = self.outbox();
+        if !outbox.contains(&report) {
+            outbox.push(report);
         }
-        drop(duties);
+        drop(outbox);
         self.outbox_changed.notify_one();
     }
 

@@ -24,9 +24,9 @@ pub(crate) async fn run(node: Arc<Node>) {
             continue;
         }
         let mut failed = false;
-        for duty in waiting {
-            if is_obsolete(&node, &duty) || send(&node, &duty).await {
-                node.outbox().retain(|d| *d != duty);
+        for report in waiting {
+            if is_obsolete(&node, &report) || send(&node, &report).await {
+                node.outbox().retain(|d| *d != report);
             } else {
                 failed = true;
             }
@@ -38,9 +38,9 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 /// Whether a report is already in the replicated state, or no longer applies.
-fn is_obsolete(node: &Node, duty: &Report) -> bool {
+fn is_obsolete(node: &Node, report: &Report) -> bool {
     let state = node.replicated.read();
-    match duty {
+    match report {
         Report::Outcome(outcome) => state
             .history
             .events
@@ -64,10 +64,10 @@ fn is_obsolete(node: &Node, duty: &Report) -> bool {
 }
 
 /// Sends a report to the leader. Returns whether the leader committed it.
-pub(super) async fn send(node: &Arc<Node>, duty: &Report) -> bool {
+pub(super) async fn send(node: &Arc<Node>, report: &Report) -> bool {
     let status = node.raft_status();
     if status.is_leader {
-        let result = match duty {
+        let result = match report {
             Report::Outcome(outcome) => commit_outcome(node, outcome.clone()).await,
             Report::Command(command) => match node.group() {
                 Some(group) => group.propose(Batch { commands: vec![command.clone()] }).await.map(drop),
@@ -76,7 +76,7 @@ pub(super) async fn send(node: &Arc<Node>, duty: &Report) -> bool {
         };
         return result.is_ok();
     }
-    let request = match duty {
+    let request = match report {
         Report::Outcome(outcome) => Request::Outcome(outcome.clone()),
         Report::Command(command) => Request::Propose(Batch { commands: vec![command.clone()] }),
     };
@@ -97,6 +97,6 @@ pub(super) async fn send(node: &Arc<Node>, duty: &Report) -> bool {
 }
 
 pub(super) fn slot_at(node: &Node, id: NodeId) -> Option<Slot> {
-    let told = node.peers().iter().find(|(_, p)| p.heartbeat.node_id == id).map(|(slot, _)| slot.clone());
-    told.or_else(|| node.slot_of(id))
+    let heartbeat = node.peers().iter().find(|(_, p)| p.heartbeat.node_id == id).map(|(slot, _)| slot.clone());
+    heartbeat.or_else(|| node.slot_of(id))
 }

@@ -24,7 +24,7 @@ pub enum JoinError {
 /// Handles a peer's rejection of our handshake. If our node id is tombstoned, this node stops all work.
 pub(super) fn refused_by_peer(node: &Arc<Node>, ours: &Hello, refusal: &Refusal) {
     if ours.store_uuid != node.identity().store_uuid {
-        return; // the answer to who it was before it joined anew
+        return; // a late refusal of the identity from before the rejoin
     }
     match refusal.reason {
         RefusalReason::Tombstoned => retire(node, &refusal.detail),
@@ -44,12 +44,12 @@ fn retire(node: &Arc<Node>, why: &str) {
     let node = node.clone();
     let spawner = node.clone();
     spawner.spawn_task(async move {
-        let alone = node.identity_change.lock().await;
+        let guard = node.identity_change.lock().await;
         if !node.is_removed() {
-            return; // it joins anew already
+            return; // the node has already rejoined
         }
         let identity = Identity { removed: true, ..node.identity() };
-        if let Err(error) = node.save_identity(&alone, identity).await {
+        if let Err(error) = node.save_identity(&guard, identity).await {
             tracing::error!(error, "removal_not_written");
         }
         if let Some(group) = node.take_group() {
@@ -60,13 +60,13 @@ fn retire(node: &Arc<Node>, why: &str) {
 
 /// Moves the identity and the Raft log to a backup folder and rejoins under a new id. Returns the backup folder.
 pub(super) async fn rejoin(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
-    let _alone = node.identity_change.lock().await;
+    let _guard = node.identity_change.lock().await;
     if !node.is_removed() && node.foreign().is_none() {
         let me = node.me();
         return Err(JoinError::Refused(match me.0 {
-            0 => "this node has no id yet: it joins by itself".to_owned(),
+            0 => "this node has no id yet: it will join automatically".to_owned(),
             _ => {
-                format!("node id {me} was not removed; hotspare remove {} first, from another node", node.options.slot)
+                format!("node id {me} was not removed; first run hotspare remove {} on another node", node.options.slot)
             }
         }));
     }

@@ -28,10 +28,14 @@ pub(crate) fn view(node: &Node) -> View {
     let nodes = nodes(node, &status, now);
     let refused_connections = node.refusals().clone();
     let fenced = node.fenced().clone();
-    let leaders = |told: &Heartbeat| (Some(told.node_id), told.term) == (status.leader, status.term);
-    let told =
-        node.peers().values().map(|peer| &peer.heartbeat).find(|told| leaders(told)).and_then(|told| told.led_index);
-    let led_index = if status.is_leader { status.led_index } else { told };
+    let leaders = |heartbeat: &Heartbeat| (Some(heartbeat.node_id), heartbeat.term) == (status.leader, status.term);
+    let heartbeat = node
+        .peers()
+        .values()
+        .map(|peer| &peer.heartbeat)
+        .find(|heartbeat| leaders(heartbeat))
+        .and_then(|heartbeat| heartbeat.led_index);
+    let led_index = if status.is_leader { status.led_index } else { heartbeat };
     let mut meters = node.meters().clone();
     meters.peer_rtt = node.links.round_trips();
     let mut raft_fsync_us_max = 0;
@@ -125,11 +129,11 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
     let state = node.replicated.read();
     // Skip dead peers: our clock may have been adjusted since their offset was measured.
     let live = peers.iter().filter(|(slot, _)| detector.liveness(slot) == Liveness::Live);
-    let middle_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
+    let median_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
     let view = |(id, known): (&NodeId, &crate::state::Node)| {
         let mine = *id == own.node_id;
         let peer = peers.get(&known.slot).filter(|p| p.heartbeat.node_id == *id);
-        let told = if mine { Some(&own) } else { peer.map(|p| &p.heartbeat) };
+        let heartbeat = if mine { Some(&own) } else { peer.map(|p| &p.heartbeat) };
         NodeView {
             node_id: *id,
             slot: known.slot.clone(),
@@ -142,16 +146,16 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
             draining: known.drain.is_some(),
             drain: known.drain.clone(),
             store_uuid: known.store_uuid.clone(),
-            last_log_index: told.and_then(|t| t.last_log_index),
-            nofailover: told.is_some_and(|t| t.nofailover),
-            preferred: told.is_some_and(|t| t.preferred),
+            last_log_index: heartbeat.and_then(|t| t.last_log_index),
+            nofailover: heartbeat.is_some_and(|t| t.nofailover),
+            preferred: heartbeat.is_some_and(|t| t.preferred),
             suspect_after_ms: detector.suspect_timeout(&known.slot, now).filter(|_| !mine).map(ms),
-            clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - middle_ms),
-            stopping: known.stopping || told.is_some_and(|t| t.report.stopping),
-            version: told.map(|t| t.version.clone()),
-            format_level: told.map(|t| compat::level(t.format_level)),
-            leader: told.and_then(|t| t.leader),
-            report: told.map(|t| t.report.clone()),
+            clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - median_ms),
+            stopping: known.stopping || heartbeat.is_some_and(|t| t.report.stopping),
+            version: heartbeat.map(|t| t.version.clone()),
+            format_level: heartbeat.map(|t| compat::level(t.format_level)),
+            leader: heartbeat.and_then(|t| t.leader),
+            report: heartbeat.map(|t| t.report.clone()),
         }
     };
     state.nodes.iter().map(view).collect()
@@ -189,11 +193,11 @@ pub(crate) fn successor(node: &Node, status: &RaftStatus) -> Option<NodeId> {
     let peers = node.peers().clone();
     let detector = node.detector();
     let fit = peers.iter().filter(|(slot, p)| {
-        let told = &p.heartbeat;
-        status.voters.contains(&told.node_id)
+        let heartbeat = &p.heartbeat;
+        status.voters.contains(&heartbeat.node_id)
             && detector.liveness(slot) == Liveness::Live
-            && !told.report.stopping
-            && !told.report.raft_stopped()
+            && !heartbeat.report.stopping
+            && !heartbeat.report.raft_stopped()
     });
     let best = fit.max_by_key(|(_, p)| (p.heartbeat.last_log_index, std::cmp::Reverse(p.heartbeat.node_id)));
     best.map(|(_, p)| p.heartbeat.node_id)

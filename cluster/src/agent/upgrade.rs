@@ -8,13 +8,13 @@ use crate::identity::Identity;
 
 /// Writes the replicated format level to the identity file if the level has risen.
 pub(super) async fn persist_format_level(node: Arc<Node>) {
-    let alone = node.identity_change.lock().await;
+    let guard = node.identity_change.lock().await;
     let (level, before) = (node.replicated.read().format_level, node.identity());
     if level <= before.format_level || node.is_removed() {
         return;
     }
     let identity = Identity { format_level: level, ..before };
-    match node.save_identity(&alone, identity).await {
+    match node.save_identity(&guard, identity).await {
         Ok(()) => tracing::info!(format_level = level, "format_level_raised"),
         // The next state change triggers a retry.
         Err(error) => tracing::warn!(error, "format_level_not_written"),

@@ -42,7 +42,7 @@ pub(crate) enum Observation {
     /// The process announced its shutdown.
     Goodbye { incarnation: u64 },
     /// Another node reported its view of the peer.
-    Reported { teller: Slot, view: PeerView },
+    Reported { reporter: Slot, view: PeerView },
 }
 
 /// One node's view of a peer, used to confirm a suspicion.
@@ -201,7 +201,7 @@ impl Detector {
                 Vec::new()
             }
             Observation::Goodbye { incarnation } => self.on_goodbye(slot, incarnation, now),
-            Observation::Reported { teller, view } => self.on_peer_view(slot, &teller, view, now),
+            Observation::Reported { reporter, view } => self.on_peer_view(slot, &reporter, view, now),
         }
     }
 
@@ -296,7 +296,7 @@ impl Detector {
         vec![Finding::Gone(slot.clone())]
     }
 
-    fn on_peer_view(&mut self, slot: &Slot, teller: &Slot, view: PeerView, now: Moment) -> Vec<Finding> {
+    fn on_peer_view(&mut self, slot: &Slot, reporter: &Slot, view: PeerView, now: Moment) -> Vec<Finding> {
         let me = self.me.clone();
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
@@ -320,7 +320,7 @@ impl Detector {
         let last_sign = peer.last_heard;
         let mut evidence = vec![
             evidence_of(&me, "heartbeats_missed", last_sign, *since),
-            evidence_of(teller, if view.proved { "process_gone" } else { "heartbeats_missed" }, last_sign, now),
+            evidence_of(reporter, if view.proved { "process_gone" } else { "heartbeats_missed" }, last_sign, now),
         ];
         evidence
             .extend(peer.accepts_at.map(|at| evidence_of(&me, Symptom::AcceptsConnections.as_ref(), last_sign, at)));
@@ -334,25 +334,25 @@ impl Detector {
     pub(crate) fn tick(&mut self, now: Moment) -> Vec<Finding> {
         let gap = self.ticked.map_or(Duration::ZERO, |t| now.saturating_sub(t));
         self.ticked = Some(now);
-        let held_up = gap > self.settings.own_stall_max;
+        let stalled = gap > self.settings.own_stall_max;
         let mut findings = Vec::new();
         for (slot, peer) in &mut self.peers {
-            if held_up {
+            if stalled {
                 peer.silent_from = peer.silent_from.max(now);
             }
             let silence = now.saturating_sub(peer.silent_from);
-            let patience = peer.suspect_timeout(&self.settings, now);
+            let timeout = peer.suspect_timeout(&self.settings, now);
             match &mut peer.status {
-                Status::Live if !peer.probed && silence < patience && silence >= patience / 2 => {
+                Status::Live if !peer.probed && silence < timeout && silence >= timeout / 2 => {
                     peer.probed = true;
                     findings.push(Finding::Probe(slot.clone()));
                 }
-                Status::Unknown | Status::Live if silence >= patience => {
+                Status::Unknown | Status::Live if silence >= timeout => {
                     peer.status = Status::Suspect { since: now, asked: now, refuted: false };
                     findings.push(Finding::Confirm(slot.clone()));
                 }
                 Status::Suspect { asked, .. }
-                    if now.saturating_sub(*asked) >= self.settings.confirm_timeout && silence >= patience =>
+                    if now.saturating_sub(*asked) >= self.settings.confirm_timeout && silence >= timeout =>
                 {
                     *asked = now;
                     findings.push(Finding::Confirm(slot.clone()));

@@ -35,7 +35,7 @@ fn run(d: &mut Detector, from: u64, to: u64, beating: &[(&str, u64)]) -> Vec<Fin
 }
 
 fn reported(age_ms: u64, incarnation: u64) -> Observation {
-    Observation::Reported { teller: slot("c"), view: PeerView { age_ms, proved: false, incarnation } }
+    Observation::Reported { reporter: slot("c"), view: PeerView { age_ms, proved: false, incarnation } }
 }
 
 #[test]

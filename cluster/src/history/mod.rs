@@ -49,7 +49,7 @@ impl History {
         self.next_seq
     }
 
-    /// The event of a partition's epoch, if it is still kept.
+    /// Finds the retained promotion event of a partition and epoch.
     pub(crate) fn find_mut(&mut self, partition: PartitionId, epoch: Epoch) -> Option<&mut HistoryEvent> {
         let done = |e: &&mut HistoryEvent| e.result != EventResult::Withheld;
         self.events.iter_mut().rev().filter(done).find(|e| e.partition == partition && e.epoch == epoch)

@@ -30,15 +30,15 @@ pub(crate) fn choose(
     state: &State,
     partition: PartitionId,
     entry: &Partition,
-    need: &Trigger,
+    trigger: &Trigger,
     loads: &Loads,
 ) -> Choice {
-    let judge = Evaluator { facts, state, partition, entry, need };
+    let judge = Evaluator { facts, state, partition, entry, trigger };
     let mut choice = Choice { highest_epoch: judge.highest_epoch(), ..Choice::default() };
     let mut good = Vec::new();
     for (rank, node) in judge.candidates().into_iter().enumerate() {
         match judge.evaluate(node) {
-            Ok(_) if need.intent.to.is_some_and(|to| to != node) => {}
+            Ok(_) if trigger.intent.to.is_some_and(|to| to != node) => {}
             Ok(applied) => good.push((node, applied, rank)),
             Err(reason) => choice.passed_over.push(passed_over(state, node, reason)),
         }
@@ -47,10 +47,10 @@ pub(crate) fn choose(
     // Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores offsets. A shutdown
     // may be part of a rolling restart, so it also favours nodes that restart last or have restarted. Each partition
     // then moves at most twice.
-    let planned = need.kind == EventKind::Switchover;
+    let planned = trigger.kind == EventKind::Switchover;
     let best = good.iter().max_by_key(|(node, applied, rank)| {
         let (warm, far) = if planned { (judge.is_warm(*node), 0) } else { (true, *applied) };
-        let stays = (need.reason == Reason::Shutdown).then(|| judge.rollout_rank(*node));
+        let stays = (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(*node));
         let preferred = facts.is_preferred(*node) && judge.is_warm(*node);
         (warm, stays, preferred, far, Reverse(loads.actives(*node)), *node != facts.me, Reverse(*rank), Reverse(*node))
     });
@@ -91,23 +91,23 @@ struct Evaluator<'a> {
     state: &'a State,
     partition: PartitionId,
     entry: &'a Partition,
-    need: &'a Trigger,
+    trigger: &'a Trigger,
 }
 
 impl Evaluator<'_> {
     fn candidates(&self) -> Vec<NodeId> {
-        if self.need.kind == EventKind::Initial {
+        if self.trigger.kind == EventKind::Initial {
             return self.state.nodes.keys().copied().collect();
         }
-        if self.need.reason == Reason::EpochJump {
+        if self.trigger.reason == Reason::EpochJump {
             // Only the epoch is outdated, so promote the same node again with a higher one.
             return self.entry.active.into_iter().collect();
         }
         let mut all = self.entry.standbys.clone();
-        if self.need.kind == EventKind::Failover {
+        if self.trigger.kind == EventKind::Failover {
             // The active's node is a candidate too, after a restart or as a last resort, unless its current process is
             // being replaced.
-            let replaced = matches!(self.need.reason, Reason::Operator | Reason::Stuck | Reason::Stalled);
+            let replaced = matches!(self.trigger.reason, Reason::Operator | Reason::Stuck | Reason::Stalled);
             let without = |a: &NodeId| replaced && self.is_ordered_process(*a);
             all.extend(self.entry.active.filter(|a| !self.entry.standbys.contains(a) && !without(a)));
         }
@@ -127,7 +127,7 @@ impl Evaluator<'_> {
 
     /// The changelog offset of an eligible replica, or why it is not eligible.
     fn evaluate(&self, node: NodeId) -> Result<i64, CandidateReason> {
-        let initial = self.need.kind == EventKind::Initial;
+        let initial = self.trigger.kind == EventKind::Initial;
         let known = self.state.nodes.get(&node).ok_or(CandidateReason::Dead)?;
         let seen = self.facts.nodes.get(&node).ok_or(CandidateReason::Dead)?;
         let host = Host {
@@ -141,13 +141,13 @@ impl Evaluator<'_> {
         };
         host.check_live()?;
         let again = self.entry.active == Some(node) && self.is_ordered_process(node);
-        if again && self.need.reason == Reason::EpochJump {
+        if again && self.trigger.reason == Reason::EpochJump {
             return Ok(0);
         }
         let active = self.entry.active.and_then(|id| self.facts.nodes.get(&id));
         let version = active.map(|node| node.version.as_str()).unwrap_or_default();
-        let report = host.check_eligible(version, self.need.intent.allow_nofailover)?;
-        let is_cut_off = match self.need.reason {
+        let report = host.check_eligible(version, self.trigger.intent.allow_nofailover)?;
+        let is_cut_off = match self.trigger.reason {
             Reason::Stalled => !seen.reaches_kafka(self.facts.stalled_after),
             // A promotion would fail again while Kafka is unreachable.
             Reason::PromotionFailed => Duration::from_millis(report.kafka_age_ms) > KAFKA_AGE_MAX,
@@ -178,7 +178,7 @@ impl Evaluator<'_> {
     /// Operator requests and drains need a warm successor unless `allow_cold` is set. Shutdowns and failures cannot
     /// wait for one.
     fn must_be_warm(&self) -> bool {
-        matches!(self.need.reason, Reason::Operator | Reason::Drain) && !self.need.intent.allow_cold
+        matches!(self.trigger.reason, Reason::Operator | Reason::Drain) && !self.trigger.intent.allow_cold
     }
 
     fn is_warm(&self, node: NodeId) -> bool {
@@ -196,12 +196,12 @@ impl Evaluator<'_> {
     fn is_handing_over(&self, node: NodeId, epoch: Epoch) -> bool {
         let order = self.entry.order.as_ref();
         let switchover = order.is_some_and(|o| o.kind == EventKind::Switchover && o.from == Some(node));
-        self.need.kind == EventKind::Failover && switchover && epoch < self.entry.epoch
+        self.trigger.kind == EventKind::Failover && switchover && epoch < self.entry.epoch
     }
 
     /// A node may retry its failed promotion only after a delay, and only if no other node is eligible.
     fn check_retry(&self, node: NodeId) -> Result<(), CandidateReason> {
-        if self.need.reason != Reason::PromotionFailed {
+        if self.trigger.reason != Reason::PromotionFailed {
             return Ok(());
         }
         let others = self.entry.standbys.iter().filter(|s| **s != node);

@@ -49,16 +49,16 @@ pub(crate) fn next_change(
     fit: impl Fn(NodeId) -> bool,
 ) -> Option<MembershipChange> {
     let replaced: Vec<NodeId> = state.nodes.values().filter_map(|n| n.replaces).collect();
-    let goes = |id: &NodeId| replaced.contains(id) || state.nodes.get(id).is_none_or(|n| n.leaving.is_some());
+    let is_leaving = |id: &NodeId| replaced.contains(id) || state.nodes.get(id).is_none_or(|n| n.leaving.is_some());
     for (id, known) in &state.nodes {
-        if !status.members.contains(id) && !goes(id) {
+        if !status.members.contains(id) && !is_leaving(id) {
             let member = Member { slot: known.slot.0.clone(), address: known.address.clone() };
             return Some(MembershipChange::Learn(*id, member));
         }
     }
     let spare = |id: &NodeId| {
         let joining = state.nodes.get(id).is_none_or(|n| n.replaces.is_some());
-        status.members.contains(id) && !status.voters.contains(id) && !goes(id) && !joining && fit(*id)
+        status.members.contains(id) && !status.voters.contains(id) && !is_leaving(id) && !joining && fit(*id)
     };
     let spares: Vec<NodeId> = state.nodes.keys().copied().filter(spare).collect();
     for (id, known) in &state.nodes {
@@ -76,8 +76,8 @@ pub(crate) fn next_change(
     // Keep the number of voters odd: an even number tolerates no additional failure.
     let voters = status.voters.len();
     let more = if voters % 2 == 1 { 2 } else { 1 };
-    let room = voters > 0 && voters + more <= voters_wanted && spares.len() >= more;
-    room.then(|| MembershipChange::Promote(spares.into_iter().take(more).collect()))
+    let can_grow = voters > 0 && voters + more <= voters_wanted && spares.len() >= more;
+    can_grow.then(|| MembershipChange::Promote(spares.into_iter().take(more).collect()))
 }
 
 /// The next step in removing the node `old`.

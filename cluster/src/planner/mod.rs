@@ -219,24 +219,24 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
         if facts.is_reseeding(*partition, entry) {
             plan.reseeding.push(*partition);
         }
-        let Some(need) = find_trigger(facts, state, *partition, entry, settings) else {
+        let Some(trigger) = find_trigger(facts, state, *partition, entry, settings) else {
             withhold::clear(*partition, entry, &mut plan);
             continue;
         };
-        if need.kind == EventKind::Switchover && matches!(need.reason, Reason::Drain | Reason::Operator) {
+        if trigger.kind == EventKind::Switchover && matches!(trigger.reason, Reason::Drain | Reason::Operator) {
             if moves >= settings.moves_max {
                 continue;
             }
             moves += 1;
         }
-        let choice = choose(facts, state, *partition, entry, &need, &loads);
-        match withhold::check(facts, state, *partition, &need, &choice, settings) {
+        let choice = choose(facts, state, *partition, entry, &trigger, &loads);
+        match withhold::check(facts, state, *partition, &trigger, &choice, settings) {
             Some(withheld) => {
-                operations::expire_step(facts, state, &need, &withheld, &mut plan);
-                withhold::record(facts, state, &need, &choice, &withheld, settings, &mut plan);
+                operations::expire_step(facts, state, &trigger, &withheld, &mut plan);
+                withhold::record(facts, state, &trigger, &choice, &withheld, settings, &mut plan);
                 plan.withheld.push(withheld);
             }
-            None => order(facts, *partition, entry, need, choice, settings, &mut loads, &mut plan),
+            None => order(facts, *partition, entry, trigger, choice, settings, &mut loads, &mut plan),
         }
     }
     operations::finish_drains(facts, state, &mut plan);
@@ -353,8 +353,8 @@ fn find_trigger(
     entry: &Partition,
     settings: &Settings,
 ) -> Option<Trigger> {
-    if let Some(wish) = operations::failover(state, partition) {
-        return Some(Trigger { proved: true, intent: wish, ..Trigger::new(EventKind::Failover, Reason::Operator) });
+    if let Some(intent) = operations::failover(state, partition) {
+        return Some(Trigger { proved: true, intent, ..Trigger::new(EventKind::Failover, Reason::Operator) });
     }
     let Some(active) = entry.active else {
         let first = entry.epoch == Epoch(0);
@@ -400,11 +400,11 @@ fn find_trigger(
     if failed {
         return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
     }
-    if let Some(need) = stall::find_trigger(facts, state, partition, entry) {
-        return Some(need);
+    if let Some(trigger) = stall::find_trigger(facts, state, partition, entry) {
+        return Some(trigger);
     }
-    if let Some(wish) = operations::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {
-        return Some(Trigger { intent: wish, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
+    if let Some(intent) = operations::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {
+        return Some(Trigger { intent, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
     }
     let node = state.nodes.get(&active)?;
     if node.stopping || seen.report.is_some_and(|r| r.stopping) {
@@ -426,7 +426,7 @@ fn order(
     facts: &Facts<'_>,
     partition: PartitionId,
     entry: &Partition,
-    need: Trigger,
+    trigger: Trigger,
     choice: Choice,
     settings: &Settings,
     loads: &mut Loads,
@@ -438,7 +438,7 @@ fn order(
     let mut standbys = entry.standbys.clone();
     standbys.extend(entry.active.filter(|a| !entry.standbys.contains(a)));
     standbys.retain(|s| *s != target);
-    let (evidence, phases_ms, last_sign) = timing(facts, partition, &need);
+    let (evidence, phases_ms, last_sign) = timing(facts, partition, &trigger);
     loads.move_active(entry.active, target);
     plan.last_signs.insert((partition, epoch), last_sign);
     plan.commands.push(Command::Order(Box::new(OrderCommand {
@@ -448,28 +448,28 @@ fn order(
         target,
         target_incarnation,
         standbys,
-        kind: need.kind,
-        reason: need.reason,
-        by: need.intent.by,
+        kind: trigger.kind,
+        reason: trigger.reason,
+        by: trigger.intent.by,
         at: facts.wall,
         evidence,
         phases_ms,
         passed_over: choice.passed_over,
         antiflap_window_ms: millis(settings.antiflap_window),
-        operation: need.intent.operation,
+        operation: trigger.intent.operation,
     })));
 }
 
 /// Returns the evidence, the phase durations so far and the moment at which the failover started.
-fn timing(facts: &Facts<'_>, partition: PartitionId, need: &Trigger) -> (Vec<Evidence>, Phases, Moment) {
+fn timing(facts: &Facts<'_>, partition: PartitionId, trigger: &Trigger) -> (Vec<Evidence>, Phases, Moment) {
     let held = facts.withheld_since.get(&partition).map_or(0.0, |since| ms_between(*since, facts.now));
-    let Some(verdict) = &need.verdict else {
-        let last_sign = need.last_sign.unwrap_or(facts.now);
+    let Some(verdict) = &trigger.verdict else {
+        let last_sign = trigger.last_sign.unwrap_or(facts.now);
         let detect = ms_between(last_sign, facts.now);
-        return (need.evidence.clone(), Phases { detect, held, ..Phases::default() }, last_sign);
+        return (trigger.evidence.clone(), Phases { detect, held, ..Phases::default() }, last_sign);
     };
     let detect = ms_between(verdict.last_sign, verdict.at);
     let elect = ms_between(verdict.at, facts.leader_since);
-    let evidence = verdict.evidence.iter().chain(&need.evidence).cloned().collect();
+    let evidence = verdict.evidence.iter().chain(&trigger.evidence).cloned().collect();
     (evidence, Phases { detect, held, elect, ..Phases::default() }, verdict.last_sign)
 }

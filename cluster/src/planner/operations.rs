@@ -48,9 +48,9 @@ fn intent(
 }
 
 /// Fails a step that has been withheld for too long.
-pub(super) fn expire_step(facts: &Facts<'_>, state: &State, need: &Trigger, withheld: &Withheld, plan: &mut Plan) {
-    let Some(operation) = need.intent.operation.and_then(|id| state.operations.get(id)) else { return };
-    if facts.wall.0.saturating_sub(operation.at.0) < STEP_WAIT_MS || need.reason != Reason::Operator {
+pub(super) fn expire_step(facts: &Facts<'_>, state: &State, trigger: &Trigger, withheld: &Withheld, plan: &mut Plan) {
+    let Some(operation) = trigger.intent.operation.and_then(|id| state.operations.get(id)) else { return };
+    if facts.wall.0.saturating_sub(operation.at.0) < STEP_WAIT_MS || trigger.reason != Reason::Operator {
         return;
     }
     let candidates: Vec<_> =
@@ -83,8 +83,8 @@ pub(super) fn finish_drains(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
         let runs = state.operations.get(drain.operation).is_some_and(crate::operation::Operation::is_running);
         let active = |p: &crate::state::Partition| {
             // The old active keeps working until its successor has committed.
-            let gives = p.order.as_ref().is_some_and(|order| order.from == Some(*id));
-            p.active == Some(*id) || (gives && p.stage == crate::state::Stage::Ordered)
+            let is_source = p.order.as_ref().is_some_and(|order| order.from == Some(*id));
+            p.active == Some(*id) || (is_source && p.stage == crate::state::Stage::Ordered)
         };
         let held = state.partitions.values().any(|p| active(p) || (drain.evacuate && p.standbys.contains(id)));
         if runs && !held {

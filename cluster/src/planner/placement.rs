@@ -193,18 +193,18 @@ struct Imbalance {
 fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
     let able = |id: &NodeId| facts.nodes.get(id).is_some_and(|n| !n.nofailover);
     let hosts: Vec<NodeId> = hosts(facts, state).into_iter().filter(able).collect();
-    let (homes, others): (Vec<NodeId>, Vec<NodeId>) = hosts.iter().copied().partition(|id| facts.is_preferred(*id));
-    let (homes, others) = if homes.is_empty() { (others, homes) } else { (homes, others) };
+    let (preferred, others): (Vec<NodeId>, Vec<NodeId>) = hosts.iter().copied().partition(|id| facts.is_preferred(*id));
+    let (preferred, others) = if preferred.is_empty() { (others, preferred) } else { (preferred, others) };
     let weights = weights(facts, state);
     let load = |node: &NodeId| state.actives_on(*node).map(|partition| weights[&partition]).sum::<u64>();
-    let to = homes.iter().copied().min_by_key(|home| (load(home), *home))?;
-    let astray = others.into_iter().filter(|other| load(other) > 0).max_by_key(|other| (load(other), *other));
-    let from = astray.or_else(|| homes.iter().copied().max_by_key(|home| (load(home), *home)))?;
-    let (most, fewest) = (load(&from), load(&to));
-    let larger = |partition: &PartitionId| (most - weights[partition]).max(fewest + weights[partition]);
+    let to = preferred.iter().copied().min_by_key(|home| (load(home), *home))?;
+    let misplaced = others.into_iter().filter(|other| load(other) > 0).max_by_key(|other| (load(other), *other));
+    let from = misplaced.or_else(|| preferred.iter().copied().max_by_key(|home| (load(home), *home)))?;
+    let (highest, lowest) = (load(&from), load(&to));
+    let larger = |partition: &PartitionId| (highest - weights[partition]).max(lowest + weights[partition]);
     let free = |partition: &PartitionId| state.blocking_pause(Some(*partition), facts.wall).is_none();
-    let helps = |partition: &PartitionId| astray.is_some() || larger(partition) + WEIGHT <= most;
-    let mut partitions: Vec<PartitionId> = state.actives_on(from).filter(free).filter(helps).collect();
+    let is_useful = |partition: &PartitionId| misplaced.is_some() || larger(partition) + WEIGHT <= highest;
+    let mut partitions: Vec<PartitionId> = state.actives_on(from).filter(free).filter(is_useful).collect();
     partitions.sort_by_key(|partition| (larger(partition), *partition));
     Some(Imbalance { to, partitions }).filter(|uneven| !uneven.partitions.is_empty())
 }

@@ -32,17 +32,18 @@ pub(super) fn find_trigger(
     let reseeding = facts.is_reseeding(partition, entry);
     let active = entry.active.filter(|_| entry.stage == Stage::Confirmed || reseeding)?;
     let report = facts.nodes.get(&active)?.report?;
-    let hears = |node: NodeId| facts.nodes.get(&node).is_some_and(|node| node.reaches_kafka(facts.stalled_after));
-    let hearing = entry.standbys.iter().copied().find(|standby| hears(*standby));
+    let reaches_kafka =
+        |node: NodeId| facts.nodes.get(&node).is_some_and(|node| node.reaches_kafka(facts.stalled_after));
+    let connected_standby = entry.standbys.iter().copied().find(|standby| reaches_kafka(*standby));
     let by = |node: NodeId, what: String| Evidence { seen_by: state.slot_of(node), what, at_ms: 0.0 };
-    let heard = hearing.map(|standby| by(standby, "kafka_answers".to_owned()));
+    let heard = connected_standby.map(|standby| by(standby, "kafka_answers".to_owned()));
     // The baseline is the smallest response gap among the other nodes that reach Kafka.
-    let others = facts.nodes.iter().filter(|(id, _)| **id != active && hears(**id));
+    let others = facts.nodes.iter().filter(|(id, _)| **id != active && reaches_kafka(**id));
     let gap = others.filter_map(|(_, node)| Some(node.report?.kafka_gap_ms)).min().map(Duration::from_millis);
     let slower = |than: Option<Duration>| than.unwrap_or_default().saturating_mul(SLOWER_FACTOR);
     let kafka_age = Duration::from_millis(report.kafka_age_ms);
     // If no standby reaches Kafka either, Kafka itself is down.
-    if kafka_age >= facts.stalled_after && kafka_age >= slower(gap) && hearing.is_some() {
+    if kafka_age >= facts.stalled_after && kafka_age >= slower(gap) && connected_standby.is_some() {
         let own = by(active, format!("{} {} ms", Symptom::KafkaSilent.as_ref(), report.kafka_age_ms));
         return Some(trigger(facts, Reason::Stalled, kafka_age, [Some(own), heard]));
     }
@@ -51,10 +52,10 @@ pub(super) fn find_trigger(
         return None;
     }
     let replica = report.replica(partition).filter(|r| r.role == Role::Active && r.epoch == entry.epoch)?;
-    let turned = Duration::from_millis(replica.loop_age_ms);
-    if turned >= facts.stuck_after {
+    let loop_age = Duration::from_millis(replica.loop_age_ms);
+    if loop_age >= facts.stuck_after {
         let own = by(active, format!("loop_stopped {} ms", replica.loop_age_ms));
-        return Some(trigger(facts, Reason::Stuck, turned, [Some(own), None]));
+        return Some(trigger(facts, Reason::Stuck, loop_age, [Some(own), None]));
     }
     let waiting = Duration::from_millis(replica.waiting_ms);
     if waiting < facts.stalled_after * REACHABLE_FACTOR {
@@ -66,7 +67,8 @@ pub(super) fn find_trigger(
         let other = by(other, format!("partition {of} commits within {} ms", waits.as_millis()));
         return Some(trigger(facts, Reason::Stalled, waiting, [Some(own), Some(other)]));
     }
-    let alone = others.0.is_empty() && hearing.is_some() && waiting >= slower(gap).saturating_mul(COMMIT_ROUND_TRIPS);
+    let alone =
+        others.0.is_empty() && connected_standby.is_some() && waiting >= slower(gap).saturating_mul(COMMIT_ROUND_TRIPS);
     (alone && waiting >= facts.stalled_after * ALONE_FACTOR)
         .then(|| trigger(facts, Reason::Stalled, waiting, [Some(own), heard]))
 }
@@ -125,9 +127,9 @@ impl OtherActives {
             // An assigned active in another role has had trouble with Kafka too. An idle active says nothing about
             // Kafka.
             let is_active = replica.role == Role::Active;
-            let (commits, tells) = (commits && is_active, !is_active || commits || ms(replica.waiting_ms) > late);
+            let (commits, is_relevant) = (commits && is_active, !is_active || commits || ms(replica.waiting_ms) > late);
             let waits = ms(replica.waited_ms.max(replica.waiting_ms));
-            tells.then_some(OtherActive { node, partition: *partition, commits, waits })
+            is_relevant.then_some(OtherActive { node, partition: *partition, commits, waits })
         });
         let (elsewhere, here): (Vec<_>, Vec<_>) = all.partition(|other| other.node != active);
         Self(if elsewhere.is_empty() { here } else { elsewhere })

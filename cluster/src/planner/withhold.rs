@@ -15,13 +15,13 @@ pub(super) fn check(
     facts: &Facts<'_>,
     state: &State,
     partition: PartitionId,
-    need: &Trigger,
+    trigger: &Trigger,
     choice: &Choice,
     settings: &Settings,
 ) -> Option<Withheld> {
     let candidates = choice.passed_over.clone();
     let withheld = |reason, remaining| Withheld { partition, reason, remaining, input_offset: None, candidates };
-    let automatic = is_automatic(need.kind, need.reason);
+    let automatic = is_automatic(trigger.kind, trigger.reason);
     if automatic && settings.observe_only {
         return Some(withheld(WithheldReason::ObserveOnly, None));
     }
@@ -29,7 +29,7 @@ pub(super) fn check(
         let left = u64::try_from(pause.until.0.saturating_sub(facts.wall.0)).unwrap_or(0);
         return Some(withheld(WithheldReason::Paused, Some(Duration::from_millis(left))));
     }
-    if let Some(remaining) = antiflap(facts, state, partition, need, settings) {
+    if let Some(remaining) = antiflap(facts, state, partition, trigger, settings) {
         let stuck = is_crash_looping(state, partition);
         let reason = if stuck { WithheldReason::SameOffset } else { WithheldReason::Antiflap };
         let input_offset = stuck.then(|| next_input(facts, partition)).flatten();
@@ -42,7 +42,7 @@ pub(super) fn check(
 pub(super) fn record(
     facts: &Facts<'_>,
     state: &State,
-    need: &Trigger,
+    trigger: &Trigger,
     choice: &Choice,
     withheld: &Withheld,
     settings: &Settings,
@@ -51,28 +51,29 @@ pub(super) fn record(
     let partition = withheld.partition;
     let Some(entry) = state.partitions.get(&partition) else { return };
     // The history already shows the failed promotion.
-    if withheld.reason == WithheldReason::Antiflap && matches!(need.reason, Reason::PromotionFailed | Reason::EpochJump)
+    if withheld.reason == WithheldReason::Antiflap
+        && matches!(trigger.reason, Reason::PromotionFailed | Reason::EpochJump)
     {
         return;
     }
-    if need.kind != EventKind::Failover || entry.withheld.as_deref() == Some(withheld.reason.as_ref()) {
+    if trigger.kind != EventKind::Failover || entry.withheld.as_deref() == Some(withheld.reason.as_ref()) {
         return;
     }
     let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
-    if entry.withheld.is_none() && recently_recorded(state, epoch, need, withheld, facts.wall, settings) {
+    if entry.withheld.is_none() && recently_recorded(state, epoch, trigger, withheld, facts.wall, settings) {
         return;
     }
     let named = |node_id| state.node_ref(node_id);
     let Some(to) = choice.target.or(entry.active) else { return };
-    let (evidence, phases_ms, _) = timing(facts, partition, need);
+    let (evidence, phases_ms, _) = timing(facts, partition, trigger);
     let event = HistoryEvent {
         seq: 0,
-        kind: need.kind,
-        reason: need.reason,
+        kind: trigger.kind,
+        reason: trigger.reason,
         partition,
         epoch,
         result: EventResult::Withheld,
-        by: need.intent.by.clone(),
+        by: trigger.intent.by.clone(),
         at: facts.wall,
         from: entry.active.map(named),
         from_incarnation: 0,
@@ -86,7 +87,7 @@ pub(super) fn record(
         passed_over: withheld.candidates.clone(),
         false_positive: false,
         withheld: Some(withheld.reason.as_ref().to_owned()),
-        operation: need.intent.operation,
+        operation: trigger.intent.operation,
         paused: false,
         error: None,
         note: None,
@@ -100,7 +101,7 @@ pub(super) fn record(
 fn recently_recorded(
     state: &State,
     epoch: Epoch,
-    need: &Trigger,
+    trigger: &Trigger,
     withheld: &Withheld,
     wall: WallTime,
     settings: &Settings,
@@ -108,7 +109,7 @@ fn recently_recorded(
     let window_ms = millis(settings.antiflap_window);
     let recent = state.history.events.iter().rev().take_while(|event| wall.0.saturating_sub(event.at.0) < window_ms);
     let same = |event: &HistoryEvent| {
-        (event.partition, event.epoch, event.reason) == (withheld.partition, epoch, need.reason)
+        (event.partition, event.epoch, event.reason) == (withheld.partition, epoch, trigger.reason)
             && event.withheld.as_deref() == Some(withheld.reason.as_ref())
     };
     recent.into_iter().any(same)
@@ -146,13 +147,13 @@ fn antiflap(
     facts: &Facts<'_>,
     state: &State,
     partition: PartitionId,
-    need: &Trigger,
+    trigger: &Trigger,
     settings: &Settings,
 ) -> Option<Duration> {
-    let entry = state.partitions.get(&partition).filter(|_| need.kind == EventKind::Failover)?;
-    let Backoff { pause, remaining, .. } = match need.reason {
+    let entry = state.partitions.get(&partition).filter(|_| trigger.kind == EventKind::Failover)?;
+    let Backoff { pause, remaining, .. } = match trigger.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
-            failover_backoff(state, partition, entry, facts.wall, settings, need.proved)
+            failover_backoff(state, partition, entry, facts.wall, settings, trigger.proved)
         }
         Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(facts, state, partition, settings),
         _ => return None,

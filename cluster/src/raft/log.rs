@@ -39,8 +39,8 @@ impl LogCache {
         match record {
             Record::Vote(vote) => self.vote = Some(vote.into()),
             Record::Committed(id) => self.committed = id.map(LogId::from),
-            Record::Entry(form) => {
-                let entry = Entry::from(form);
+            Record::Entry(wire) => {
+                let entry = Entry::from(wire);
                 self.entries.insert(entry.log_id.index, entry);
             }
             Record::TruncateAfter(last) => self.truncate_after(last),
@@ -77,18 +77,18 @@ impl Log {
     /// Opens the log at `path`, or makes an empty one.
     pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<Self> {
         let (file, records) = log_file::open(path, fsync_warn)?;
-        let mut kept = LogCache::default();
+        let mut cache = LogCache::default();
         for record in records {
-            kept.replay(record);
+            cache.replay(record);
         }
-        Ok(Self { file: Arc::new(file), cache: Arc::new(Mutex::new(kept)) })
+        Ok(Self { file: Arc::new(file), cache: Arc::new(Mutex::new(cache)) })
     }
 
     /// Reads the entries and the vote of a stopped node.
     pub(super) fn read(path: &Path) -> io::Result<(BTreeMap<u64, Entry>, Option<Vote>)> {
         let log = Self::open(path, Duration::MAX)?;
-        let mut kept = log.cache();
-        Ok((std::mem::take(&mut kept.entries), kept.vote))
+        let mut cache = log.cache();
+        Ok((std::mem::take(&mut cache.entries), cache.vote))
     }
 
     pub(crate) fn fsyncs(&self) -> Arc<FsyncStats> {
@@ -129,8 +129,8 @@ impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let kept = self.cache();
-        Ok(LogState { last_purged_log_id: kept.purged, last_log_id: kept.last() })
+        let cache = self.cache();
+        Ok(LogState { last_purged_log_id: cache.purged, last_log_id: cache.last() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -144,16 +144,16 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        let mut kept = self.cache();
-        kept.committed = committed;
-        kept.committed_unwritten = true;
+        let mut cache = self.cache();
+        cache.committed = committed;
+        cache.committed_unwritten = true;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         // The stored commit index may point at an entry that a crash truncated.
-        let kept = self.cache();
-        Ok(kept.committed.min(kept.last()))
+        let cache = self.cache();
+        Ok(cache.committed.min(cache.last()))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
@@ -163,13 +163,13 @@ impl RaftLogStorage<Types> for Log {
     {
         let mut records = Vec::new();
         {
-            let mut kept = self.cache();
-            if std::mem::take(&mut kept.committed_unwritten) {
-                records.push(Record::Committed(wire_log_id(kept.committed.as_ref())));
+            let mut cache = self.cache();
+            if std::mem::take(&mut cache.committed_unwritten) {
+                records.push(Record::Committed(wire_log_id(cache.committed.as_ref())));
             }
             for entry in entries {
                 records.push(Record::Entry(WireEntry::from(&entry)));
-                kept.entries.insert(entry.log_id.index, entry);
+                cache.entries.insert(entry.log_id.index, entry);
             }
         }
         self.file.append(records, Box::new(move |result| callback.io_completed(result)));
@@ -184,9 +184,9 @@ impl RaftLogStorage<Types> for Log {
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let records = {
-            let mut kept = self.cache();
-            kept.purge(log_id);
-            kept.to_records()
+            let mut cache = self.cache();
+            cache.purge(log_id);
+            cache.to_records()
         };
         let (tx, rx) = oneshot::channel();
         self.file.rewrite(records, Box::new(move |result| drop(tx.send(result))));

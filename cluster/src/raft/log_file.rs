@@ -119,8 +119,8 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
             Framed::End => return Ok((records, at)),
             Framed::Torn if followed_by_valid_record(rest) => {
                 return Err(damaged(format!(
-                    "the record at byte {at} is damaged though later ones are whole; the disk has lost data. \
-                     Repair: give this node an empty folder, it then joins under a new id"
+                    "the record at byte {at} is damaged but later records are intact; the disk has lost data. \
+                     Repair: give this node an empty folder so that it joins under a new id"
                 )));
             }
             Framed::Torn => return Ok((records, at)),
@@ -128,7 +128,9 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
                 let json = match payload.split_first() {
                     Some((&FORMAT, json)) => json,
                     Some((newer, _)) => {
-                        return Err(damaged(format!("format {newer}, this program reads {FORMAT}; run the newer one")));
+                        return Err(damaged(format!(
+                            "format {newer}, this program reads {FORMAT}; run a newer version"
+                        )));
                     }
                     None => return Err(damaged(format!("the record at byte {at} is empty"))),
                 };
@@ -308,7 +310,7 @@ mod tests {
         let mut bytes = fs::read(&path).unwrap();
         bytes[12] ^= 1;
         fs::write(&path, &bytes).unwrap();
-        assert!(reopen(&path).unwrap_err().to_string().contains("is damaged though later ones are whole"));
+        assert!(reopen(&path).unwrap_err().to_string().contains("is damaged but later records are intact"));
         assert_eq!(fs::read(&path).unwrap(), bytes, "nothing was changed");
     }
 

@@ -118,7 +118,7 @@ impl Group {
         cluster_name: &str,
         data_dir: &Path,
         settings: &Settings,
-        carrier: Arc<dyn RaftTransport>,
+        transport: Arc<dyn RaftTransport>,
         replicated: Arc<SharedState>,
     ) -> Result<Self, String> {
         let folder = data_dir.join("raft");
@@ -127,7 +127,7 @@ impl Group {
         let fsyncs = log.fsyncs();
         let storage_guards = [log.storage_guard(), machine.storage_guard()];
         let config = config(cluster_name, settings).validate().map_err(|e| e.to_string())?;
-        let network = Network { carrier, rpc_timeout: settings.rpc_timeout };
+        let network = Network { transport, rpc_timeout: settings.rpc_timeout };
         let raft = Raft::new(me.0, Arc::new(config), network, log, machine).await.map_err(|e| e.to_string())?;
         Ok(Self { raft, me, snapshot_buffer: Arc::default(), fsyncs, transferred: Arc::default(), storage_guards })
     }
@@ -259,15 +259,15 @@ impl Group {
 
     /// Answers a peer's request.
     pub(crate) async fn serve(&self, body: &[u8]) -> Vec<u8> {
-        let answer = match network::decode::<RaftRequest>(body) {
-            Ok(ask) => self.handle(ask).await.unwrap_or_else(RaftResponse::Failed),
+        let response = match network::decode::<RaftRequest>(body) {
+            Ok(request) => self.handle(request).await.unwrap_or_else(RaftResponse::Failed),
             Err(why) => RaftResponse::Failed(why),
         };
-        network::encode(&answer).unwrap_or_default()
+        network::encode(&response).unwrap_or_default()
     }
 
-    async fn handle(&self, ask: RaftRequest) -> Result<RaftResponse, String> {
-        match ask {
+    async fn handle(&self, message: RaftRequest) -> Result<RaftResponse, String> {
+        match message {
             RaftRequest::Append { vote, prev, entries, commit } => {
                 let request = network::append_request(vote, prev, entries, commit);
                 let response = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
@@ -311,18 +311,21 @@ impl Group {
             return Err(format!("a snapshot of {total} bytes is too long"));
         }
         let whole = {
-            let mut pieces = self.snapshot_buffer.lock();
+            let mut buffer = self.snapshot_buffer.lock();
             if at == 0 {
-                pieces.clear();
+                buffer.clear();
             }
-            if pieces.len() as u64 != at || at + bytes.len() as u64 > total {
-                return Err(format!("a piece at {at} does not follow {} bytes of {total}", pieces.len()));
+            if buffer.len() as u64 != at || at + bytes.len() as u64 > total {
+                return Err(format!(
+                    "a snapshot chunk starts at byte {at}, but {} of {total} bytes have arrived",
+                    buffer.len()
+                ));
             }
-            pieces.extend_from_slice(&bytes);
-            if (pieces.len() as u64) < total {
+            buffer.extend_from_slice(&bytes);
+            if (buffer.len() as u64) < total {
                 return Ok(RaftResponse::ChunkReceived);
             }
-            std::mem::take(&mut *pieces)
+            std::mem::take(&mut *buffer)
         };
         let meta = state_machine::meta_of(&whole).map_err(|e| e.to_string())?;
         let snapshot = Snapshot { meta, snapshot: whole };

@@ -150,13 +150,13 @@ pub(crate) fn decode<T: for<'de> Deserialize<'de>>(body: &[u8]) -> Result<T, Str
 
 /// Creates an openraft network client for each peer.
 pub(crate) struct Network {
-    pub(crate) carrier: Arc<dyn RaftTransport>,
+    pub(crate) transport: Arc<dyn RaftTransport>,
     pub(crate) rpc_timeout: Duration,
 }
 
 /// The openraft network client for one peer.
 pub(crate) struct Client {
-    carrier: Arc<dyn RaftTransport>,
+    transport: Arc<dyn RaftTransport>,
     rpc_timeout: Duration,
     target: NodeId,
     slot: Slot,
@@ -167,7 +167,7 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Client {
         Client {
-            carrier: self.carrier.clone(),
+            transport: self.transport.clone(),
             rpc_timeout: self.rpc_timeout,
             target: NodeId(target),
             slot: Slot(node.slot.clone()),
@@ -176,29 +176,30 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Client {
-    async fn request(&self, ask: &RaftRequest, option: &RPCOption) -> Result<RaftResponse, RPCError<Types>> {
+    async fn request(&self, request: &RaftRequest, option: &RPCOption) -> Result<RaftResponse, RPCError<Types>> {
         let network = |why: String| RPCError::Network(NetworkError::from_string(why));
         let timeout = option.hard_ttl().max(self.rpc_timeout);
-        let body = encode(ask).map_err(network)?;
-        let answer = self.carrier.send(self.target, &self.slot, body, timeout).await.map_err(|e| match e {
+        let body = encode(request).map_err(network)?;
+        let response = self.transport.send(self.target, &self.slot, body, timeout).await.map_err(|e| match e {
             RequestError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&e)),
             RequestError::Failed { .. } => RPCError::Network(NetworkError::new(&e)),
         })?;
-        match decode(&answer).map_err(network)? {
+        match decode(&response).map_err(network)? {
             RaftResponse::Failed(why) => Err(network(format!("{}: {why}", self.slot))),
-            answer => Ok(answer),
+            response => Ok(response),
         }
     }
 
-    fn unexpected(&self, answer: &RaftResponse) -> RPCError<Types> {
-        RPCError::Network(NetworkError::from_string(format!(
-            "{} gave an answer that does not fit: {answer:?}",
-            self.slot
-        )))
+    fn unexpected(&self, response: &RaftResponse) -> RPCError<Types> {
+        RPCError::Network(NetworkError::from_string(format!("{} sent an unexpected response: {response:?}", self.slot)))
     }
 
-    async fn request_vote(&self, ask: RaftRequest, option: &RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        match self.request(&ask, option).await? {
+    async fn request_vote(
+        &self,
+        request: RaftRequest,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        match self.request(&request, option).await? {
             RaftResponse::Voted { vote, granted, last } => {
                 Ok(VoteResponse::new(Vote::from(vote), last.map(LogId::from), granted))
             }
@@ -213,14 +214,14 @@ impl Client {
         option: &RPCOption,
     ) -> Result<RaftResponse, RPCError<Types>> {
         let mut last = RaftResponse::ChunkReceived;
-        for (number, piece) in bytes.chunks(CHUNK_BYTES).enumerate() {
-            let ask = RaftRequest::Chunk {
+        for (number, chunk) in bytes.chunks(CHUNK_BYTES).enumerate() {
+            let request = RaftRequest::Chunk {
                 vote: vote.into(),
                 total: bytes.len() as u64,
                 at: (number * CHUNK_BYTES) as u64,
-                bytes: piece.to_vec(),
+                bytes: chunk.to_vec(),
             };
-            last = self.request(&ask, option).await?;
+            last = self.request(&request, option).await?;
             if matches!(last, RaftResponse::HigherVote(_)) {
                 break;
             }
@@ -239,13 +240,13 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let fitting = entries_that_fit(&rpc.entries);
         let cut = (fitting < rpc.entries.len()).then(|| rpc.entries.get(fitting.saturating_sub(1)).map(|e| e.log_id));
-        let ask = RaftRequest::Append {
+        let request = RaftRequest::Append {
             vote: (&rpc.vote).into(),
             prev: wire_log_id(rpc.prev_log_id.as_ref()),
             entries: rpc.entries.iter().take(fitting).map(WireEntry::from).collect(),
             commit: wire_log_id(rpc.leader_commit.as_ref()),
         };
-        match self.request(&ask, &option).await? {
+        match self.request(&request, &option).await? {
             RaftResponse::Appended => {
                 Ok(cut.map_or(AppendEntriesResponse::Success, AppendEntriesResponse::PartialSuccess))
             }
@@ -262,8 +263,8 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let last = wire_log_id(rpc.last_log_id.as_ref());
-        let ask = RaftRequest::Vote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
-        self.request_vote(ask, &option).await
+        let request = RaftRequest::Vote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
+        self.request_vote(request, &option).await
     }
 
     async fn pre_vote(
@@ -272,8 +273,8 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let last = wire_log_id(rpc.last_log_id.as_ref());
-        let ask = RaftRequest::PreVote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
-        self.request_vote(ask, &option).await
+        let request = RaftRequest::PreVote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
+        self.request_vote(request, &option).await
     }
 
     async fn full_snapshot(
@@ -283,11 +284,11 @@ impl RaftNetworkV2<Types> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let answer = tokio::select! {
+        let response = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = self.send_snapshot(&vote, &snapshot.snapshot, &option) => answer,
+            response = self.send_snapshot(&vote, &snapshot.snapshot, &option) => response,
         };
-        match answer.map_err(|e| StreamingError::Network(NetworkError::new(&e)))? {
+        match response.map_err(|e| StreamingError::Network(NetworkError::new(&e)))? {
             RaftResponse::SnapshotInstalled(vote) | RaftResponse::HigherVote(vote) => {
                 Ok(SnapshotResponse::new(vote.into()))
             }
@@ -300,12 +301,12 @@ impl RaftNetworkV2<Types> for Client {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let ask = RaftRequest::Transfer {
+        let request = RaftRequest::Transfer {
             vote: req.from_leader().into(),
             to: *req.to_node_id(),
             last: wire_log_id(req.last_log_id()),
         };
-        match self.request(&ask, &option).await? {
+        match self.request(&request, &option).await? {
             RaftResponse::Transferred => Ok(Ok(())),
             other => Err(self.unexpected(&other)),
         }

@@ -42,11 +42,11 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
-    pub(crate) fn new(board: AssignmentPublisher, history_events_max: usize) -> Self {
+    pub(crate) fn new(publisher: AssignmentPublisher, history_events_max: usize) -> Self {
         Self {
             state: RwLock::default(),
             next_index: AtomicU64::new(0),
-            assignments: board,
+            assignments: publisher,
             changed: Notify::new(),
             history_events_max,
         }
@@ -63,7 +63,7 @@ impl SharedState {
             return applied;
         }
         let mut assigned: Vec<PartitionId> = Vec::new();
-        let news = {
+        let updates = {
             let mut state = self.state.write();
             for command in batch.commands {
                 for event in state.apply(index, command, self.history_events_max) {
@@ -78,7 +78,7 @@ impl SharedState {
             let of = |p| state.partitions.get(p).map(|entry| (*p, entry.assignment()));
             assigned.iter().filter_map(of).collect::<Vec<_>>()
         };
-        self.assignments.merge(news);
+        self.assignments.merge(updates);
         self.changed.notify_one();
         applied
     }
@@ -90,9 +90,9 @@ impl SharedState {
     /// Replaces the state by one that includes all commands below `next_index`.
     pub(crate) fn replace(&self, new: State, next_index: u64) {
         self.next_index.store(next_index, Ordering::Release);
-        let news: Vec<_> = new.partitions.iter().map(|(p, entry)| (*p, entry.assignment())).collect();
+        let updates: Vec<_> = new.partitions.iter().map(|(p, entry)| (*p, entry.assignment())).collect();
         *self.state.write() = new;
-        self.assignments.merge(news);
+        self.assignments.merge(updates);
         self.changed.notify_one();
     }
 }
@@ -153,13 +153,13 @@ fn load(path: &Path) -> io::Result<Option<OurSnapshot>> {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "the snapshot {} is damaged. Repair: give this node an empty folder, it then joins under a new id",
+                "the snapshot {} is damaged. Repair: give this node an empty folder so that it joins under a new id",
                 path.display()
             ),
         ));
     };
-    let form = decode(payload)?;
-    Ok(Some(Snapshot { meta: form.meta.into(), snapshot: payload.to_vec() }))
+    let wire = decode(payload)?;
+    Ok(Some(Snapshot { meta: wire.meta.into(), snapshot: payload.to_vec() }))
 }
 
 fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
@@ -168,7 +168,7 @@ fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
         Some((&FORMAT, json)) => {
             serde_json::from_slice(json).map(SnapshotFile::upgraded).map_err(|e| bad(e.to_string()))
         }
-        Some((newer, _)) => Err(bad(format!("format {newer}, this program reads {FORMAT}; run the newer one"))),
+        Some((newer, _)) => Err(bad(format!("format {newer}, this program reads {FORMAT}; run a newer version"))),
         None => Err(bad("it is empty".into())),
     }
 }
@@ -176,22 +176,22 @@ fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
 /// Reads the state and metadata from a snapshot file, if it exists.
 pub(super) fn read_snapshot(path: &Path) -> io::Result<Option<(State, SnapshotMeta)>> {
     let Some(snapshot) = load(path)? else { return Ok(None) };
-    let form = decode(&snapshot.snapshot)?;
-    Ok(Some((form.state, form.meta.into())))
+    let wire = decode(&snapshot.snapshot)?;
+    Ok(Some((wire.state, wire.meta.into())))
 }
 
 /// Writes a snapshot file and returns its payload.
 pub(super) fn write_snapshot(path: &Path, meta: &SnapshotMeta, state: State) -> io::Result<Vec<u8>> {
     let mut payload = vec![FORMAT];
-    let form = SnapshotFile { meta: meta.into(), state, writer_level: FORMAT_LEVEL };
-    serde_json::to_writer(&mut payload, &form).map_err(io::Error::other)?;
+    let wire = SnapshotFile { meta: meta.into(), state, writer_level: FORMAT_LEVEL };
+    serde_json::to_writer(&mut payload, &wire).map_err(io::Error::other)?;
     write(path, &payload)?;
     Ok(payload)
 }
 
 /// Decodes the metadata of a snapshot received from a peer.
 pub(crate) fn meta_of(payload: &[u8]) -> io::Result<SnapshotMeta> {
-    decode(payload).map(|form| form.meta.into())
+    decode(payload).map(|wire| wire.meta.into())
 }
 
 fn write(path: &Path, payload: &[u8]) -> io::Result<()> {
@@ -276,16 +276,16 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Vec<u8>) -> io::Result<()> {
         let path = self.path.clone();
-        let form = blocking(move || {
-            let form = decode(&snapshot)?;
+        let wire = blocking(move || {
+            let wire = decode(&snapshot)?;
             write(&path, &snapshot)?;
-            Ok(form)
+            Ok(wire)
         })
         .await?;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         if !self.replicated.is_ahead_of(self.last_applied) {
-            self.replicated.replace(form.state, self.last_applied.next_index());
+            self.replicated.replace(wire.state, self.last_applied.next_index());
         }
         Ok(())
     }

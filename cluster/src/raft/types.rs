@@ -69,8 +69,8 @@ impl From<&Vote> for WireVote {
 }
 
 impl From<WireVote> for Vote {
-    fn from(form: WireVote) -> Self {
-        if form.committed { Vote::new_committed(form.term, form.node) } else { Vote::new(form.term, form.node) }
+    fn from(wire: WireVote) -> Self {
+        if wire.committed { Vote::new_committed(wire.term, wire.node) } else { Vote::new(wire.term, wire.node) }
     }
 }
 
@@ -88,8 +88,8 @@ impl From<&LogId> for WireLogId {
 }
 
 impl From<WireLogId> for LogId {
-    fn from(form: WireLogId) -> Self {
-        LogId { leader_id: LeaderIdOf::<Types> { term: form.term, node_id: form.node }, index: form.index }
+    fn from(wire: WireLogId) -> Self {
+        LogId { leader_id: LeaderIdOf::<Types> { term: wire.term, node_id: wire.node }, index: wire.index }
     }
 }
 
@@ -113,9 +113,9 @@ impl From<&Membership<u64, Member>> for WireMembership {
 }
 
 impl From<WireMembership> for Membership<u64, Member> {
-    fn from(form: WireMembership) -> Self {
+    fn from(wire: WireMembership) -> Self {
         // Never reject a stored membership: it was valid when it was written.
-        let WireMembership { configs, nodes } = form;
+        let WireMembership { configs, nodes } = wire;
         if configs.is_empty() && nodes.is_empty() {
             return Membership::default();
         }
@@ -137,8 +137,8 @@ impl From<&StoredMembership> for WireStoredMembership {
 }
 
 impl From<WireStoredMembership> for StoredMembership {
-    fn from(form: WireStoredMembership) -> Self {
-        StoredMembership::new(form.log_id.map(LogId::from), form.membership.into())
+    fn from(wire: WireStoredMembership) -> Self {
+        StoredMembership::new(wire.log_id.map(LogId::from), wire.membership.into())
     }
 }
 
@@ -168,13 +168,13 @@ impl From<&Entry> for WireEntry {
 }
 
 impl From<WireEntry> for Entry {
-    fn from(form: WireEntry) -> Self {
-        let payload = match form.what {
+    fn from(wire: WireEntry) -> Self {
+        let payload = match wire.what {
             WirePayload::Blank => EntryPayload::Blank,
             WirePayload::Commands(batch) => EntryPayload::Normal(batch),
             WirePayload::Membership(membership) => EntryPayload::Membership(membership.into()),
         };
-        Entry::new(form.id.into(), payload)
+        Entry::new(wire.id.into(), payload)
     }
 }
 
@@ -191,7 +191,7 @@ impl From<&SnapshotMeta> for WireSnapshotMeta {
 }
 
 impl From<WireSnapshotMeta> for SnapshotMeta {
-    fn from(form: WireSnapshotMeta) -> Self {
-        SnapshotMeta { last_log_id: form.last.map(LogId::from), last_membership: form.membership.into() }
+    fn from(wire: WireSnapshotMeta) -> Self {
+        SnapshotMeta { last_log_id: wire.last.map(LogId::from), last_membership: wire.membership.into() }
     }
 }

@@ -214,7 +214,7 @@ impl State {
                     known.floor = seen;
                     Vec::new()
                 }
-                _ => ignored("no such partition, or known"),
+                _ => ignored("the partition is unknown or already up to date"),
             },
             Command::Fenced { partition, node, epoch } => match self.partitions.get_mut(&partition) {
                 Some(known) if known.epoch == epoch && known.active == Some(node) => {
@@ -292,7 +292,7 @@ impl State {
             return vec![Effect::Ignored("the order is outdated")];
         }
         if self.is_blocked_by_pause(&order) {
-            return vec![Effect::Ignored("automatic acts are paused")];
+            return vec![Effect::Ignored("automatic changes are paused")];
         }
         let paused = self.paused(Some(order.partition), order.at).is_some();
         let from_incarnation = if entry.active.is_some() { entry.active_incarnation } else { 0 };
@@ -334,8 +334,8 @@ impl State {
         let Some(entry) = self.partitions.get_mut(&order.partition) else {
             return Vec::new();
         };
-        let by_itself = matches!(order.reason, Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled);
-        let counts = by_itself && !drilled;
+        let automatic = matches!(order.reason, Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled);
+        let counts = automatic && !drilled;
         if order.kind == EventKind::Failover && counts {
             entry.failovers.push(order.at);
             let oldest = WallTime(order.at.0.saturating_sub(order.antiflap_window_ms));
@@ -372,7 +372,7 @@ impl State {
     fn record_withheld(&mut self, command: WithheldCommand, events_max: usize) -> Vec<Effect> {
         let WithheldCommand { partition, why, event } = command;
         let Some(entry) = self.partitions.get_mut(&partition).filter(|entry| entry.withheld != why) else {
-            return vec![Effect::Ignored("no such partition, or known")];
+            return vec![Effect::Ignored("the partition is unknown or already up to date")];
         };
         entry.withheld.clone_from(&why);
         if let (Some(why), Some(event)) = (why, event) {
@@ -413,7 +413,7 @@ impl State {
                 invariants::uphold(invariants::active_is_no_standby(entry.active, &entry.standbys), Some(partition));
                 vec![Effect::Assigned(partition)]
             }
-            _ => vec![Effect::Ignored("decided on an older state")],
+            _ => vec![Effect::Ignored("the cluster state changed in the meantime")],
         }
     }
 

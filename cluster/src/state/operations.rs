@@ -131,23 +131,27 @@ impl State {
             if same {
                 self.renew_drill(id, at);
             }
-            return vec![if same { Effect::Begun(id) } else { Effect::Ignored("the request id is another's") }];
+            return vec![if same {
+                Effect::Begun(id)
+            } else {
+                Effect::Ignored("the request id belongs to a different operation")
+            }];
         }
         if matches!(request.act, OperationKind::Drill { .. }) && self.running_drill().is_some() {
-            return vec![Effect::Ignored("another drill goes on")];
+            return vec![Effect::Ignored("another drill is running")];
         }
         if request.act.is_exclusive() && self.operations.running().any(|other| other.act.is_exclusive()) {
-            return vec![Effect::Ignored("other settings or partitions are on their way")];
+            return vec![Effect::Ignored("another change of settings or partitions is running")];
         }
         if self.operations.running().count() >= RUNNING_MAX {
-            return vec![Effect::Ignored("too many operations go on")];
+            return vec![Effect::Ignored("too many operations are running")];
         }
         // An epoch change does not invalidate a task, because the next active takes it over.
         let is_older = |(p, epoch): &(PartitionId, Epoch)| {
             self.partitions.get(p).is_none_or(|entry| entry.epoch != *epoch && !request.act.runs_on_actives())
         };
         if steps.iter().any(is_older) {
-            return vec![Effect::Ignored("decided on an older state")];
+            return vec![Effect::Ignored("the cluster state changed in the meantime")];
         }
         self.operations.newest += 1;
         let id = OperationId(self.operations.newest);
@@ -284,7 +288,7 @@ impl State {
         let Some(operation) = operation.filter(|operation| operation.awaits(partition)) else {
             return vec![Effect::Ignored("no such task waits")];
         };
-        let is_of_input = matches!(operation.act, OperationKind::RestartInput { .. });
+        let is_restart = matches!(operation.act, OperationKind::RestartInput { .. });
         for step in operation.steps.iter_mut().filter(|step| step.partition == partition) {
             step.state = if is_done { StepState::Done } else { StepState::Failed };
             step.detail = Some(detail.clone());
@@ -292,7 +296,7 @@ impl State {
         self.operations.finish_completed(at);
         // An input restart ends an outage, so note the skipped input on the outage's history event.
         let epoch = self.partitions.get(&partition).map_or(Epoch(0), |entry| entry.epoch);
-        if is_of_input
+        if is_restart
             && is_done
             && let Some(event) = self.history.find_mut(partition, epoch)
         {

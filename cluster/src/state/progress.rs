@@ -33,17 +33,17 @@ impl State {
                     self.partitions.iter().filter(|(_, entry)| holds(entry)).map(|(number, _)| *number).collect()
                 };
                 // The old active keeps working until its successor has committed.
-                let gives = |entry: &Partition| {
+                let is_source = |entry: &Partition| {
                     let from = entry.order.as_ref().and_then(|order| order.from);
                     entry.active == Some(node) || (from == Some(node) && entry.stage == Stage::Ordered)
                 };
-                let (actives, copies) = (held(&gives), held(&|entry| entry.standbys.contains(&node)));
+                let (actives, copies) = (held(&is_source), held(&|entry| entry.standbys.contains(&node)));
                 if !actives.is_empty() {
                     return Some(format!("waits: {slot} still works on {}", listed(&actives)));
                 }
                 if *evacuate && !copies.is_empty() {
                     return Some(format!(
-                        "waits: {slot} still holds copies, of {}, until others are warm",
+                        "waits: {slot} keeps its replicas of {} until their replacements are warm",
                         listed(&copies)
                     ));
                 }
@@ -51,13 +51,13 @@ impl State {
             }
             OperationKind::Remove { slot } => {
                 let node = self.holder(slot)?;
-                Some(format!("waits until node id {node} of {slot} is out of the Raft group, step by step"))
+                Some(format!("waits until node id {node} of {slot} has left the Raft group"))
             }
             OperationKind::Switchover { .. } | OperationKind::Failover { .. } => {
                 let (waiting, ordered) = (of(StepState::Waiting), of(StepState::Ordered));
                 match (waiting.is_empty(), ordered.is_empty()) {
                     (_, false) => Some(format!("waits for the successor of {} to commit", listed(&ordered))),
-                    (false, true) => Some(format!("waits: nobody was given {} yet", listed(&waiting))),
+                    (false, true) => Some(format!("waits: no successor has been chosen for {} yet", listed(&waiting))),
                     (true, true) => None,
                 }
             }

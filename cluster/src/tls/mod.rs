@@ -81,10 +81,10 @@ pub fn certified_key(
         Ok(certified) => Ok(Arc::new(certified)),
         Err(rustls::Error::InconsistentKeys(_)) => Err(key_file.error(
             format!("it is not the key of the certificate in {} \"{}\"", cert_file.key, cert_file.path.display()),
-            "put certificate and key of the same request there, both at once",
+            "replace the certificate and its matching key together",
         )),
         Err(rustls::Error::InvalidCertificate(error)) => {
-            Err(cert_file.error(format!("its first certificate cannot be read: {error:?}"), "write it anew"))
+            Err(cert_file.error(format!("its first certificate cannot be read: {error:?}"), "issue a new certificate"))
         }
         Err(error) => Err(key_file.error(
             format!("it cannot be used: {error}"),

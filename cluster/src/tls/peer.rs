@@ -127,7 +127,7 @@ impl PemFiles {
 }
 
 fn unusable(files: &PeerFiles, error: &dyn fmt::Display) -> TlsError {
-    files.cert.error(format!("it cannot be used: {error}"), "write certificate and key anew")
+    files.cert.error(format!("it cannot be used: {error}"), "issue a new certificate and key")
 }
 
 /// Checks that peers would accept this node's certificate.
@@ -140,7 +140,7 @@ fn check_own_certificate(
     let names = own.cert.first().map(dns_names).unwrap_or_default();
     if !names_slot(&names, slot) {
         let why = format!("it names {}, and this node is {slot}", listed(&names));
-        let repair = format!("write a certificate with the DNS name {slot} or {slot}.…, or correct node.slot");
+        let repair = format!("issue a certificate with the DNS name {slot} or {slot}.…, or correct node.slot");
         return Err(files.cert.error(why, repair));
     }
     for (usage, name) in [(KeyUsage::server_auth(), "server"), (KeyUsage::client_auth(), "client")] {
@@ -148,18 +148,19 @@ fn check_own_certificate(
             // An invalid signature means that the issuer is a different CA with the same name.
             webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey => {
                 let ca = files.ca.path.display();
-                let why = format!("it is of no authority in {} \"{ca}\", so no peer would take it", files.ca.key);
-                files
-                    .cert
-                    .error(why, "add the certificate of its authority there, or those between them after its own here")
+                let why = format!("it was not issued by a CA in {} \"{ca}\", so peers would reject it", files.ca.key);
+                files.cert.error(
+                    why,
+                    "add the issuing CA to the CA file, or append the intermediate certificates to this file",
+                )
             }
             error => {
                 let why = match error {
                     webpki::Error::CertExpired { .. } => "it has expired".to_owned(),
                     webpki::Error::CertNotValidYet { .. } => "it is not valid yet, by this machine's clock".to_owned(),
-                    error => format!("no peer would take it as a {name}'s: {error}"),
+                    error => format!("peers would reject it as a {name} certificate: {error}"),
                 };
-                files.cert.error(why, "write one that is valid now, for servers and for clients")
+                files.cert.error(why, "issue a currently valid certificate for both server and client authentication")
             }
         })?;
     }
@@ -270,14 +271,14 @@ pub(crate) fn handshake_failure(error: &io::Error, address: &str) -> Option<Stri
             )
         }
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-            "has a certificate of no authority in tls.peer_ca; compare its tls.peer_cert with this node's tls.peer_ca"
+            "has a certificate that was not issued by a CA in tls.peer_ca; compare its tls.peer_cert with this node's tls.peer_ca"
                 .to_owned()
         }
         Error::InvalidCertificate(error) => {
             format!("has a certificate that is refused: {error}; renew its tls.peer_cert")
         }
         Error::NoCertificatesPresented => "shows no certificate; set tls.peer_cert and tls.peer_key there".to_owned(),
-        error => format!("does not speak TLS as this version does: {error}"),
+        error => format!("failed the TLS handshake: {error}"),
     };
     Some(format!("the peer at {address} {why}"))
 }

@@ -101,7 +101,7 @@ fn files_that_cannot_work_are_refused_with_the_repair() {
     write(folder, &cert, &key, "# none\n");
     refused(folder, "tls.peer_ca", "there is no certificate in PEM form in it");
     write(folder, &cert, &key, &Authority::new().pem());
-    refused(folder, "tls.peer_cert", "it is of no authority in tls.peer_ca");
+    refused(folder, "tls.peer_cert", "it was not issued by a CA in tls.peer_ca");
     let (cert, key) = ca.issue(&["hotspare-0"], |params| {
         params.not_before = rcgen::date_time_ymd(2020, 1, 1);
         params.not_after = rcgen::date_time_ymd(2021, 1, 1);
@@ -112,7 +112,7 @@ fn files_that_cannot_work_are_refused_with_the_repair() {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     write(folder, &cert, &key, &ca.pem());
-    refused(folder, "tls.peer_cert", "no peer would take it as a client's");
+    refused(folder, "tls.peer_cert", "peers would reject it as a client certificate");
 }
 
 #[test]

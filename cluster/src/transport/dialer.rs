@@ -106,7 +106,7 @@ async fn connect<H: Handler>(
         Err(_) => return Ok(Attempt::Failed),
     };
     let ours = handler.hello();
-    let shake = async {
+    let handshake = async {
         let net::Connection { reading, mut writing, names } = net::start_client(stream, tls).await?;
         let mut reading = BufReader::new(reading);
         let hello = Frame::encode(Kind::Hello, 0, &ours)?;
@@ -114,8 +114,8 @@ async fn connect<H: Handler>(
         let welcome = frame::read(&mut reading, limits.frame_bytes_max).await?.decode::<Welcome>()?;
         Ok::<_, io::Error>((reading, writing, names, welcome))
     };
-    let (reading, writing, names, welcome) = match timeout(CONNECT_TIMEOUT, shake).await {
-        Ok(Ok(shaken)) => shaken,
+    let (reading, writing, names, welcome) = match timeout(CONNECT_TIMEOUT, handshake).await {
+        Ok(Ok(result)) => result,
         Ok(Err(error)) => return refusal_of(&error, address).map_or(Ok(Attempt::Failed), Err),
         Err(_) => return Ok(Attempt::Failed),
     };

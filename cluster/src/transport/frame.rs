@@ -117,7 +117,7 @@ pub(crate) async fn read<R: AsyncRead + Unpin>(from: &mut R, bytes_max: usize) -
     }
     let length = length as usize;
     if length < HEAD_BYTES || length > bytes_max {
-        return Err(bad(format!("a message of {length} bytes; allowed are {HEAD_BYTES} to {bytes_max}")));
+        return Err(bad(format!("a message has {length} bytes; the allowed range is {HEAD_BYTES} to {bytes_max}")));
     }
     let kind = from.read_u8().await?;
     let kind = Kind::from_byte(kind).ok_or_else(|| bad(format!("unknown message kind {kind}")))?;

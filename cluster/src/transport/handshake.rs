@@ -114,7 +114,7 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
         return Err(Refusal::new(
             RefusalReason::Protocol,
             format!(
-                "{} speaks protocols {} to {}, {} speaks {} to {}; upgrade the older one first to a version between",
+                "{} speaks protocols {} to {}, {} speaks {} to {}; upgrade the older node to an intermediate version first",
                 theirs.slot,
                 theirs.protocol_lowest,
                 theirs.protocol_highest,
@@ -133,13 +133,13 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
     }
     if theirs.slot == ours.slot {
         let reason = if theirs.incarnation == ours.incarnation { RefusalReason::Myself } else { RefusalReason::Slot };
-        let detail = format!("two processes call themselves {}; give one of them another node.slot", ours.slot);
+        let detail = format!("two processes use the slot {}; give one of them another node.slot", ours.slot);
         return Err(Refusal::new(reason, detail));
     }
     let both = !theirs.cluster_id.is_empty() && !ours.cluster_id.is_empty();
     if both && theirs.cluster_id != ours.cluster_id {
         let detail = format!(
-            "{} has cluster id {}, {} has {}: two clusters of one name; empty the data folder of the wrong one",
+            "{} has cluster id {}, {} has {}: two clusters have the same name; empty the data folder of the wrong one",
             theirs.slot, theirs.cluster_id, ours.slot, ours.cluster_id
         );
         return Err(Refusal::new(RefusalReason::ClusterId, detail));
@@ -156,7 +156,7 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
     }
     if known.store_uuid.as_ref().is_some_and(|uuid| *uuid != theirs.store_uuid) {
         let detail = format!(
-            "node id {} of {} belongs to another disk than {}; a data folder was copied? empty it",
+            "node id {} of {} is not registered to data folder {}; if the folder is a copy, empty it",
             theirs.node_id, theirs.slot, theirs.store_uuid
         );
         return Err(Refusal::new(RefusalReason::StoreUuid, detail));

@@ -98,8 +98,8 @@ impl Link {
     }
 
     fn complete(&self, frame: Frame) {
-        if let Some(asker) = self.waiting().remove(&frame.id) {
-            let _ = asker.send(frame);
+        if let Some(sender) = self.waiting().remove(&frame.id) {
+            let _ = sender.send(frame);
         }
     }
 
@@ -118,14 +118,14 @@ impl Link {
         self.waiting().insert(id, tx);
         if self.out.try_send(frame).is_err() {
             self.waiting().remove(&id);
-            return Err(self.failed("the connection is closed, or too much waits to be sent"));
+            return Err(self.failed("the connection is closed, or its send queue is full"));
         }
-        let answer = tokio::time::timeout(within, rx).await;
+        let response = tokio::time::timeout(within, rx).await;
         self.waiting().remove(&id);
-        match answer {
+        match response {
             Ok(Ok(frame)) => Ok(frame),
             Ok(Err(_)) => Err(self.failed("the connection broke")),
-            Err(_) => Err(self.failed(format!("none within {} ms", within.as_millis()))),
+            Err(_) => Err(self.failed(format!("timed out after {} ms", within.as_millis()))),
         }
     }
 }
@@ -154,10 +154,10 @@ impl Links {
         within: Duration,
     ) -> Result<Frame, RequestError> {
         let begin = Instant::now();
-        let answer = link.request(build, within).await?;
+        let response = link.request(build, within).await?;
         let mut round_trips = self.round_trips.lock();
         round_trips.entry(link.slot.0.clone()).or_default().observe(SHORT_BOUNDS_S, begin.elapsed().as_secs_f64());
-        Ok(answer)
+        Ok(response)
     }
 
     fn add(&self, link: Arc<Link>) {
@@ -222,8 +222,8 @@ impl Links {
         within: Duration,
     ) -> Result<Response, RequestError> {
         let link = self.get(slot).ok_or_else(|| RequestError::Unreachable(slot.clone()))?;
-        let answer = self.timed_request(&link, |id| Frame::encode(Kind::Request, id, request), within).await?;
-        answer.decode().map_err(|e| link.failed(e))
+        let response = self.timed_request(&link, |id| Frame::encode(Kind::Request, id, request), within).await?;
+        response.decode().map_err(|e| link.failed(e))
     }
 }
 

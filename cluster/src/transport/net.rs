@@ -51,8 +51,8 @@ pub(crate) struct Connection {
 /// Performs the client's TLS handshake, if TLS is configured.
 pub(crate) async fn start_client(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Connection> {
     let Some(tls) = tls else { return Ok(plain(stream)) };
-    let nobody = ServerName::try_from("hotspare-peer").map_err(io::Error::other)?;
-    let stream = tls.connector().connect(nobody, stream).await?;
+    let placeholder = ServerName::try_from("hotspare-peer").map_err(io::Error::other)?;
+    let stream = tls.connector().connect(placeholder, stream).await?;
     let names = names(stream.get_ref().1);
     Ok(secured(stream, names))
 }

@@ -44,17 +44,17 @@ pub(crate) async fn probe(address: &str, identity: &Identity, tls: Option<&PeerT
         format_level: FORMAT_LEVEL,
         cluster_level: 0,
     };
-    let ask = async {
+    let request = async {
         let net::Connection { reading, mut writing, .. } = net::start_client(stream, tls).await?;
         let mut reading = BufReader::new(reading);
         frame::write(&mut writing, &Frame::encode(Kind::Hello, 0, &hello)?, RESPONSE_BYTES_MAX).await?;
         frame::read(&mut reading, RESPONSE_BYTES_MAX).await?.decode::<Welcome>()
     };
-    match timeout(within, ask).await {
+    match timeout(within, request).await {
         Ok(Ok(Welcome::Welcome { hello, .. })) => ProbeResult::Node(hello.node_id, hello.store_uuid),
         Ok(Ok(Welcome::Refused(refusal))) => ProbeResult::Refused(refusal.detail),
-        Ok(Err(error)) => ProbeResult::Refused(format!("it does not talk as a peer: {error}")),
+        Ok(Err(error)) => ProbeResult::Refused(format!("the peer handshake failed: {error}")),
         // A frozen process does not count as lost.
-        Err(_) => ProbeResult::Refused("it takes connections and says nothing".to_owned()),
+        Err(_) => ProbeResult::Refused("it accepts connections but does not respond".to_owned()),
     }
 }

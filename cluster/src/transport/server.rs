@@ -25,9 +25,9 @@ const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Accepts connections until the agent stops.
 pub(crate) async fn serve_forever<H: Handler>(listener: net::Listener, handler: Arc<H>, limits: TransportOptions) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else {
+        let Ok(permit) = permits.clone().acquire_owned().await else {
             return;
         };
         match net::accept(&listener).await {
@@ -35,7 +35,7 @@ pub(crate) async fn serve_forever<H: Handler>(listener: net::Listener, handler: 
                 let (handler, limits) = (handler.clone(), limits.clone());
                 let spawner = handler.clone();
                 spawner.spawn(async move {
-                    let _place = place;
+                    let _permit = permit;
                     if let Err(e) = connection(stream, &from, handler, &limits).await {
                         tracing::debug!(error = %e, "peer_connection_ended");
                     }
@@ -55,10 +55,10 @@ async fn connection<H: Handler>(
     handler: Arc<H>,
     limits: &TransportOptions,
 ) -> io::Result<()> {
-    let speaking = timeout(HELLO_TIMEOUT, net::start_server(stream, limits.tls.as_deref())).await;
-    let speaking = speaking.map_err(|_| io::ErrorKind::TimedOut)?;
+    let connection = timeout(HELLO_TIMEOUT, net::start_server(stream, limits.tls.as_deref())).await;
+    let connection = connection.map_err(|_| io::ErrorKind::TimedOut)?;
     let net::Connection { reading, mut writing, names } =
-        speaking.inspect_err(|error| report_refusal(error, from, handler.as_ref()))?;
+        connection.inspect_err(|error| report_refusal(error, from, handler.as_ref()))?;
     let mut reading = BufReader::new(reading);
     let first = timeout(HELLO_TIMEOUT, frame::read(&mut reading, HELLO_BYTES_MAX)).await;
     let first = match first.map_err(|_| io::ErrorKind::TimedOut)? {
@@ -77,7 +77,7 @@ async fn connection<H: Handler>(
         (Kind::Hello, Ok(hello)) => hello,
         _ => {
             let reason = RefusalReason::Magic;
-            handler.refused(&Refusal { reason, detail: "something that is no hotspare peer connected".into() });
+            handler.refused(&Refusal { reason, detail: "a client that is not a hotspare peer connected".into() });
             return Ok(());
         }
     };

@@ -269,13 +269,13 @@ pub fn now_us() -> u64 {
 
 /// In a child process: runs the node until killed. Elsewhere: does nothing.
 pub fn run_if_child() {
-    let Ok(asked) = std::env::var(CHILD) else {
+    let Ok(request) = std::env::var(CHILD) else {
         return;
     };
-    let (slot, place): (String, ClusterSpec) = serde_json::from_str(&asked).unwrap();
+    let (slot, spec): (String, ClusterSpec) = serde_json::from_str(&request).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async move {
-        let node = place.start(&slot).await.unwrap();
+        let node = spec.start(&slot).await.unwrap();
         let mut assignments = node.cluster.assignments();
         loop {
             let timed = tokio::time::timeout(Duration::from_millis(50), assignments.changed()).await;
@@ -290,7 +290,7 @@ pub fn run_if_child() {
                 node_id: node.id(),
                 leader: view.leader,
                 is_leader: view.is_leader,
-                settled: settled(&view, place.partitions, place.standbys as usize),
+                settled: settled(&view, spec.partitions, spec.standbys as usize),
                 live: view.nodes.iter().filter(|n| n.state == hotspare_cluster::Liveness::Live).count(),
                 fsync_us_max: view.raft_fsync_us_max,
                 actives,
@@ -314,11 +314,11 @@ pub struct Process {
 
 impl Process {
     /// Runs the current executable as the node `slot`. `args` must make it call [`run_if_child`].
-    pub fn start(place: &ClusterSpec, slot: &str, args: &[&str]) -> Self {
-        let asked = serde_json::to_string(&(slot, place)).unwrap();
+    pub fn start(spec: &ClusterSpec, slot: &str, args: &[&str]) -> Self {
+        let request = serde_json::to_string(&(slot, spec)).unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(args)
-            .env(CHILD, asked)
+            .env(CHILD, request)
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .spawn()

@@ -118,10 +118,10 @@ pub fn coverage() -> Vec<Property<Protocol>> {
             })
         }),
         Property::sometimes(RENEWED, |_, world: &World| {
-            let goes_on = |node: &crate::world::Node| {
+            let resumes = |node: &crate::world::Node| {
                 node.tenure.is_some_and(|tenure| tenure.renewed && tenure.epoch == node.replica.epoch_seen)
             };
-            world.nodes.iter().any(|node| goes_on(node) && node.active_step().is_some())
+            world.nodes.iter().any(|node| resumes(node) && node.active_step().is_some())
         }),
         Property::sometimes(JUMPED, |_, world: &World| {
             world.raft.orders.len() == 2 && world.raft.epoch() > 2 && world.has_active()
@@ -150,8 +150,8 @@ fn is_exact(world: &World) -> bool {
 
 fn is_promoted_complete(world: &World) -> Result<(), Violation> {
     let end = Offset(world.log_end().into());
-    (0..NODES).filter(|place| world.broker.owners[*place]).try_for_each(|place| {
-        let node = &world.nodes[place];
+    (0..NODES).filter(|index| world.broker.owners[*index]).try_for_each(|index| {
+        let node = &world.nodes[index];
         let is_idle = node.active_step() == Some(Step::Idle);
         let checked = invariants::promoted_at_log_end(Offset(node.replica.next.into()), end);
         if is_idle { checked } else { Ok(()) }
@@ -159,7 +159,7 @@ fn is_promoted_complete(world: &World) -> Result<(), Violation> {
 }
 
 fn writers(world: &World) -> usize {
-    (0..NODES).filter(|place| world.broker.owners[*place] && world.nodes[*place].active_step().is_some()).count()
+    (0..NODES).filter(|index| world.broker.owners[*index] && world.nodes[*index].active_step().is_some()).count()
 }
 
 fn is_one_active(world: &World) -> Result<(), Violation> {

@@ -80,19 +80,19 @@ impl Rules {
 
     /// Lists the actions that might be enabled. [`Rules::step`] checks their preconditions.
     pub fn candidate_actions(&self, world: &World, out: &mut Vec<Action>) {
-        for (place, node) in world.nodes.iter().enumerate() {
+        for (index, node) in world.nodes.iter().enumerate() {
             if node.process == Process::Up {
-                out.extend([Action::Order(place), Action::Report(place), Action::Apply(place)]);
-                out.extend([Action::Suspect(place), Action::Freeze(place)]);
+                out.extend([Action::Order(index), Action::Report(index), Action::Apply(index)]);
+                out.extend([Action::Suspect(index), Action::Freeze(index)]);
                 let orders = u8::try_from(world.raft.orders.len()).expect("a bounded number of orders");
-                out.extend((1..=orders).map(|number| Action::Deliver(place, number)));
-                out.extend(next_of_tenure(node.tenure.map(|tenure| tenure.step)).iter().map(|action| action(place)));
+                out.extend((1..=orders).map(|number| Action::Deliver(index, number)));
+                out.extend(next_of_tenure(node.tenure.map(|tenure| tenure.step)).iter().map(|action| action(index)));
             } else {
-                out.extend([Action::Restart(place), Action::Thaw(place)]);
+                out.extend([Action::Restart(index), Action::Thaw(index)]);
             }
-            out.push(Action::Crash(place));
-            if world.broker.open[place].is_some() {
-                out.extend([Action::Decide(place), Action::MakeVisible(place)]);
+            out.push(Action::Crash(index));
+            if world.broker.open[index].is_some() {
+                out.extend([Action::Decide(index), Action::MakeVisible(index)]);
             }
         }
         out.push(Action::TimeOut);
@@ -157,22 +157,22 @@ impl Rules {
             return false;
         }
         let Some(newest) = world.raft.newest() else { return true };
-        let place = usize::from(newest.node);
-        if world.nodes[place].process != Process::Up || !world.is_for(newest, place) {
+        let index = usize::from(newest.node);
+        if world.nodes[index].process != Process::Up || !world.is_for(newest, index) {
             return true;
         }
-        world.raft.needs_jump() && target == place
+        world.raft.needs_jump() && target == index
     }
 
     /// Models `Command::Outcome`, `Command::EpochSeen` and `Command::Fenced`.
-    fn report(&self, world: &mut World, place: usize) -> Option<()> {
-        up(world, place)?;
+    fn report(&self, world: &mut World, index: usize) -> Option<()> {
+        up(world, index)?;
         let newest = world.raft.newest()?;
-        let is_newest = |epoch| newest.epoch == epoch && world.is_for(newest, place);
-        let node = &world.nodes[place];
+        let is_newest = |epoch| newest.epoch == epoch && world.is_for(newest, index);
+        let node = &world.nodes[index];
         if let Some((ordered, seen)) = node.pending_report {
             let is_own = is_newest(ordered);
-            world.nodes[place].pending_report = None;
+            world.nodes[index].pending_report = None;
             world.raft.superseded |= is_own;
             if is_own || seen > newest.epoch || self.has(Mutation::StaleReportsCount) {
                 world.raft.floor = world.raft.floor.max(seen);
@@ -188,9 +188,9 @@ impl Rules {
     // --- a node: supervisor
 
     /// Starts a tenure for a new order, or retries the current order after being fenced.
-    fn begin(&self, world: &mut World, place: usize) -> Option<()> {
-        let order = world.seen_by(&world.nodes[place]).filter(|order| world.is_for(*order, place))?;
-        let node = &mut world.nodes[place];
+    fn begin(&self, world: &mut World, index: usize) -> Option<()> {
+        let order = world.seen_by(&world.nodes[index]).filter(|order| world.is_for(*order, index))?;
+        let node = &mut world.nodes[index];
         let is_new = order.epoch > node.tried;
         (node.tenure.is_none() && (is_new || node.renew)).then_some(())?;
         let first = if self.has(Mutation::StableOffsetBeforeFence) { Step::Settling } else { Step::Fencing(None) };
@@ -200,12 +200,12 @@ impl Rules {
     }
 
     /// Ends a tenure between two transactions if a newer order has replaced it.
-    fn stop(&self, world: &mut World, place: usize) -> Option<()> {
-        let tenure = world.nodes[place].tenure?;
-        let order = world.seen_by(&world.nodes[place])?;
-        let is_over = !world.is_for(order, place) || order.epoch > tenure.epoch;
+    fn stop(&self, world: &mut World, index: usize) -> Option<()> {
+        let tenure = world.nodes[index].tenure?;
+        let order = world.seen_by(&world.nodes[index])?;
+        let is_over = !world.is_for(order, index) || order.epoch > tenure.epoch;
         let can = matches!(tenure.step, Step::Idle | Step::CatchingUp(_));
-        (is_over && can).then(|| self.stand_by(&mut world.nodes[place], false))
+        (is_over && can).then(|| self.stand_by(&mut world.nodes[index], false))
     }
 
     /// Demotes a node to standby. It rolls back to its last known commit and reads the changelog from there.
@@ -221,8 +221,8 @@ impl Rules {
     // --- a node: promotion
 
     /// Models `InitProducerId`: waits for a decided transaction, aborts an open one, and fences all earlier producers.
-    fn fence(&self, world: &mut World, place: usize, without_marker: bool) -> Option<()> {
-        let tenure = world.nodes[place].tenure?;
+    fn fence(&self, world: &mut World, index: usize, without_marker: bool) -> Option<()> {
+        let tenure = world.nodes[index].tenure?;
         let Step::Fencing(stable) = tenure.step else { return None };
         let broker = &mut world.broker;
         let is_decided = |open: &Option<OpenTransaction>| open.is_some_and(|open| open.phase == Phase::Decided);
@@ -239,16 +239,16 @@ impl Rules {
             }
             broker.owners = [false; NODES];
         }
-        broker.owners[place] = true;
+        broker.owners[index] = true;
         let step = stable.map_or(Step::Settling, Step::CatchingUp);
-        world.nodes[place].tenure = Some(Tenure { step, ..tenure });
+        world.nodes[index].tenure = Some(Tenure { step, ..tenure });
         Some(())
     }
 
     /// Aborts any leftover transaction, then reads the last stable offset. Fences again if another node has fenced in
     /// the meantime.
-    fn settle(&self, world: &mut World, place: usize) -> Option<()> {
-        let tenure = world.nodes[place].tenure.filter(|tenure| tenure.step == Step::Settling)?;
+    fn settle(&self, world: &mut World, index: usize) -> Option<()> {
+        let tenure = world.nodes[index].tenure.filter(|tenure| tenure.step == Step::Settling)?;
         let end = world.log_end();
         let broker = &mut world.broker;
         let is_undecided = broker.open.iter().any(Option::is_some);
@@ -256,7 +256,7 @@ impl Rules {
             Step::Fencing(Some(end))
         } else if self.has(Mutation::NoFencing) || self.has(Mutation::NoWaitForMarkers) {
             Step::CatchingUp(end)
-        } else if is_undecided || (broker.leftover.is_some() && !broker.owners[place]) {
+        } else if is_undecided || (broker.leftover.is_some() && !broker.owners[index]) {
             Step::Fencing(None)
         } else {
             if !self.has(Mutation::LeftoversStay) {
@@ -264,13 +264,13 @@ impl Rules {
             }
             Step::CatchingUp(end)
         };
-        world.nodes[place].tenure = Some(Tenure { step, ..tenure });
+        world.nodes[index].tenure = Some(Tenure { step, ..tenure });
         Some(())
     }
 
     /// Completes a promotion after the catch-up, unless the changelog shows that its epoch is superseded.
-    fn caught_up(&self, world: &mut World, place: usize) -> Option<()> {
-        let node = &mut world.nodes[place];
+    fn caught_up(&self, world: &mut World, index: usize) -> Option<()> {
+        let node = &mut world.nodes[index];
         let tenure = node.tenure?;
         let Step::CatchingUp(stable) = tenure.step else { return None };
         (node.replica.next >= stable || self.has(Mutation::NoCatchUp)).then_some(())?;
@@ -287,52 +287,52 @@ impl Rules {
 
     // --- a node: the active's loop
 
-    fn write(&self, world: &mut World, place: usize) -> Option<()> {
-        let (node, broker) = (&mut world.nodes[place], &mut world.broker);
+    fn write(&self, world: &mut World, index: usize) -> Option<()> {
+        let (node, broker) = (&mut world.nodes[index], &mut world.broker);
         let tenure = node.tenure.filter(|tenure| tenure.step == Step::Idle)?;
-        if !broker.owners[place] {
+        if !broker.owners[index] {
             self.stand_by(node, true);
             return Some(());
         }
         // The coordinator waits for the previous transaction's marker.
-        (broker.log.len() < self.commits_max && broker.open[place].is_none()).then_some(())?;
+        (broker.log.len() < self.commits_max && broker.open[index].is_none()).then_some(())?;
         let Replica { commit, next_input, counted, .. } = node.replica;
         let entry = Entry { epoch: tenure.epoch, commit: commit + 1, next_input: next_input + 1, counted: counted + 1 };
-        broker.open[place] = Some(OpenTransaction { entry, phase: Phase::Written });
+        broker.open[index] = Some(OpenTransaction { entry, phase: Phase::Written });
         node.tenure = Some(Tenure { step: Step::Written, ..tenure });
         Some(())
     }
 
-    fn refused(&self, world: &mut World, place: usize) -> Option<()> {
-        let node = &mut world.nodes[place];
+    fn refused(&self, world: &mut World, index: usize) -> Option<()> {
+        let node = &mut world.nodes[index];
         let step = node.tenure?.step;
         let is_waiting = matches!(step, Step::Written | Step::Asked(_));
-        (is_waiting && !world.broker.owners[place]).then(|| self.stand_by(node, true))
+        (is_waiting && !world.broker.owners[index]).then(|| self.stand_by(node, true))
     }
 
     // --- faults
 
     fn fail(&self, world: &mut World, action: Action) -> Option<()> {
         match action {
-            Action::Crash(place) => {
-                let node = &mut world.nodes[place];
+            Action::Crash(index) => {
+                let node = &mut world.nodes[index];
                 (node.process != Process::Down).then_some(())?;
                 spend(&mut world.faults.crashes)?;
                 *node = Node { process: Process::Down, ..Node::new(node.incarnation) };
             }
-            Action::Restart(place) => {
-                let node = &mut world.nodes[place];
+            Action::Restart(index) => {
+                let node = &mut world.nodes[index];
                 (node.process == Process::Down).then_some(())?;
                 *node = Node::new(node.incarnation + 1);
             }
-            Action::Freeze(place) => {
-                up(world, place)?;
+            Action::Freeze(index) => {
+                up(world, index)?;
                 spend(&mut world.faults.freezes)?;
-                world.nodes[place].process = Process::Frozen;
+                world.nodes[index].process = Process::Frozen;
             }
-            Action::Thaw(place) => {
-                (world.nodes[place].process == Process::Frozen).then_some(())?;
-                world.nodes[place].process = Process::Up;
+            Action::Thaw(index) => {
+                (world.nodes[index].process == Process::Frozen).then_some(())?;
+                world.nodes[index].process = Process::Up;
             }
             Action::TimeOut => {
                 let broker = &mut world.broker;
@@ -343,14 +343,14 @@ impl Rules {
                 *open = None;
                 broker.owners = [false; NODES];
             }
-            Action::LoseAnswer(place) => {
-                up(world, place)?;
-                return self.lose_answer(world, place);
+            Action::LoseAnswer(index) => {
+                up(world, index)?;
+                return self.lose_answer(world, index);
             }
-            Action::FenceWithoutMarker(place) => {
-                up(world, place)?;
+            Action::FenceWithoutMarker(index) => {
+                up(world, index)?;
                 spend(&mut world.faults.missing_markers)?;
-                return self.fence(world, place, true);
+                return self.fence(world, index, true);
             }
             _ => return None,
         }
@@ -358,19 +358,19 @@ impl Rules {
     }
 
     /// The writer gives up waiting for a commit response, and later learns the result from the changelog.
-    fn lose_answer(&self, world: &mut World, place: usize) -> Option<()> {
-        let tenure = world.nodes[place].tenure?;
+    fn lose_answer(&self, world: &mut World, index: usize) -> Option<()> {
+        let tenure = world.nodes[index].tenure?;
         let Step::Asked(entry) = tenure.step else { return None };
         spend(&mut world.faults.lost_answers)?;
         let next = world.log_end() + 1;
-        let node = &mut world.nodes[place];
+        let node = &mut world.nodes[index];
         if self.has(Mutation::LostAnswerMeansFailure) {
             node.tenure = Some(Tenure { step: Step::Idle, ..tenure });
         } else if self.has(Mutation::LostAnswerMeansSuccess) {
             node.replica = applied(entry, next, node.replica);
             node.tenure = Some(Tenure { step: Step::Idle, ..tenure });
             // The request itself may have been lost, not only its answer.
-            world.broker.open[place] = world.broker.open[place].filter(|open| open.phase == Phase::Decided);
+            world.broker.open[index] = world.broker.open[index].filter(|open| open.phase == Phase::Decided);
         } else {
             self.stand_by(node, true);
         }
@@ -391,8 +391,8 @@ fn next_of_tenure(step: Option<Step>) -> &'static [fn(usize) -> Action] {
     }
 }
 
-fn up(world: &World, place: usize) -> Option<()> {
-    world.nodes[place].is_up().then_some(())
+fn up(world: &World, index: usize) -> Option<()> {
+    world.nodes[index].is_up().then_some(())
 }
 
 fn spend(budget: &mut u8) -> Option<()> {
@@ -402,9 +402,9 @@ fn spend(budget: &mut u8) -> Option<()> {
 
 /// Orders an epoch above all earlier orders, the epoch floor and the epochs that live replicas report.
 fn order(world: &mut World, target: usize) {
-    let told = world.nodes.iter().filter(|node| node.is_up());
-    let told = told.map(|node| node.replica.epoch_seen.max(node.tenure.map_or(0, |tenure| tenure.epoch)));
-    let epoch = told.chain([world.raft.floor, world.raft.epoch()]).max().unwrap_or(0) + 1;
+    let reported = world.nodes.iter().filter(|node| node.is_up());
+    let reported = reported.map(|node| node.replica.epoch_seen.max(node.tenure.map_or(0, |tenure| tenure.epoch)));
+    let epoch = reported.chain([world.raft.floor, world.raft.epoch()]).max().unwrap_or(0) + 1;
     let node = u8::try_from(target).expect("few nodes");
     world.raft.orders.push(Order { epoch, node, incarnation: world.nodes[target].incarnation });
     world.raft.superseded = false;
@@ -416,44 +416,44 @@ fn applied(entry: Entry, next: u8, before: Replica) -> Replica {
 }
 
 /// Models the standby thread applying one changelog record.
-fn apply(world: &mut World, place: usize) -> Option<()> {
-    let node = &mut world.nodes[place];
+fn apply(world: &mut World, index: usize) -> Option<()> {
+    let node = &mut world.nodes[index];
     node.active_step().is_none().then_some(())?;
     let entry = world.broker.log.get(usize::from(node.replica.next))?;
     node.replica = applied(*entry, node.replica.next + 1, node.replica);
     Some(())
 }
 
-fn ask_commit(world: &mut World, place: usize) -> Option<()> {
-    let tenure = world.nodes[place].tenure.filter(|tenure| tenure.step == Step::Written)?;
-    let open = world.broker.open[place].as_mut()?;
+fn ask_commit(world: &mut World, index: usize) -> Option<()> {
+    let tenure = world.nodes[index].tenure.filter(|tenure| tenure.step == Step::Written)?;
+    let open = world.broker.open[index].as_mut()?;
     open.phase = Phase::Asked;
-    world.nodes[place].tenure = Some(Tenure { step: Step::Asked(open.entry), ..tenure });
+    world.nodes[index].tenure = Some(Tenure { step: Step::Asked(open.entry), ..tenure });
     Some(())
 }
 
-fn decide(world: &mut World, place: usize) -> Option<()> {
+fn decide(world: &mut World, index: usize) -> Option<()> {
     let broker = &mut world.broker;
-    let open = broker.open[place].as_mut().filter(|open| open.phase == Phase::Asked)?;
+    let open = broker.open[index].as_mut().filter(|open| open.phase == Phase::Asked)?;
     open.phase = Phase::Decided;
     Some(())
 }
 
-fn make_visible(world: &mut World, place: usize) -> Option<()> {
+fn make_visible(world: &mut World, index: usize) -> Option<()> {
     let broker = &mut world.broker;
-    let open = broker.open[place].filter(|open| open.phase == Phase::Decided)?;
+    let open = broker.open[index].filter(|open| open.phase == Phase::Decided)?;
     // One marker commits everything that is open under the producer id.
     broker.log.extend(broker.leftover.take());
     broker.log.push(open.entry);
-    broker.open[place] = None;
+    broker.open[index] = None;
     Some(())
 }
 
 /// The commit response arrives once the coordinator has decided, possibly before the marker is in the log.
-fn answered(world: &mut World, place: usize) -> Option<()> {
-    let tenure = world.nodes[place].tenure?;
+fn answered(world: &mut World, index: usize) -> Option<()> {
+    let tenure = world.nodes[index].tenure?;
     let Step::Asked(entry) = tenure.step else { return None };
-    let is_decided = world.broker.open[place].is_some_and(|open| open.phase == Phase::Decided && open.entry == entry);
+    let is_decided = world.broker.open[index].is_some_and(|open| open.phase == Phase::Decided && open.entry == entry);
     let position = world.broker.log.iter().rposition(|logged| *logged == entry);
     let next = match position {
         Some(position) => u8::try_from(position + 1).expect("a bounded log"),
@@ -461,8 +461,8 @@ fn answered(world: &mut World, place: usize) -> Option<()> {
         None => return None,
     };
     // A fenced producer gets an error instead.
-    world.broker.owners[place].then_some(())?;
-    let node = &mut world.nodes[place];
+    world.broker.owners[index].then_some(())?;
+    let node = &mut world.nodes[index];
     node.replica = applied(entry, next, node.replica);
     node.tenure = Some(Tenure { step: Step::Idle, ..tenure });
     Some(())

@@ -249,15 +249,15 @@ impl World {
     /// Symmetry reduction: sorts the nodes, so that states that differ only in node numbering are visited once.
     #[must_use]
     pub fn canonical(&self) -> Self {
-        let named = |place: usize| self.raft.orders.iter().map(move |order| usize::from(order.node) == place);
-        let key = |place: usize| {
+        let named = |index: usize| self.raft.orders.iter().map(move |order| usize::from(order.node) == index);
+        let key = |index: usize| {
             let Broker { owners, open, .. } = &self.broker;
-            (&self.nodes[place], owners[place], open[place], named(place).collect::<Vec<_>>())
+            (&self.nodes[index], owners[index], open[index], named(index).collect::<Vec<_>>())
         };
-        let mut places: [usize; NODES] = std::array::from_fn(|place| place);
-        places.sort_by_cached_key(|place| key(*place));
+        let mut indexes: [usize; NODES] = std::array::from_fn(|index| index);
+        indexes.sort_by_cached_key(|index| key(*index));
         let mut world = self.clone();
-        for (to, from) in places.into_iter().enumerate() {
+        for (to, from) in indexes.into_iter().enumerate() {
             world.nodes[to] = self.nodes[from].clone();
             (world.broker.owners[to], world.broker.open[to]) = (self.broker.owners[from], self.broker.open[from]);
             for (order, before) in world.raft.orders.iter_mut().zip(&self.raft.orders) {

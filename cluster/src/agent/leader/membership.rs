@@ -42,7 +42,7 @@ impl Leader {
                 }
                 MembershipChange::GiveWay => match status::successor(&node, &status) {
                     Some(to) => group.transfer_leadership(to).await,
-                    None => Err("no other voter is live to lead".to_owned()),
+                    None => Err("no other live voter can take over the leadership".to_owned()),
                 },
             };
             fail::fail_point!(&format!("leader_after_{step}"));
@@ -55,7 +55,7 @@ impl Leader {
 
     fn next_change(&self, group: &Group, status: &RaftStatus) -> Option<MembershipChange> {
         let node = &self.node;
-        let detector = node.detector(); // always before the state
+        let detector = node.detector(); // lock order: detector, then state
         let state = node.replicated.read();
         let me = node.me();
         let fit = |id| {

@@ -130,19 +130,19 @@ impl Leader {
         let peers = self.node.peers().clone();
         let (mut nodes, mut format_level) = (Vec::new(), u32::MAX);
         for id in &status.members {
-            let told = if *id == identity.node_id {
+            let heartbeat = if *id == identity.node_id {
                 Some((identity.slot.clone(), &own))
             } else {
                 peers.iter().find(|(_, p)| p.heartbeat.node_id == *id).map(|(slot, p)| (slot.clone(), &p.heartbeat))
             };
-            let Some((slot, told)) = told else { return };
-            format_level = format_level.min(compat::level(told.format_level));
+            let Some((slot, heartbeat)) = heartbeat else { return };
+            format_level = format_level.min(compat::level(heartbeat.format_level));
             nodes.push(NewNode {
                 node_id: *id,
                 slot,
-                address: told.address.clone(),
-                zone: told.zone.clone(),
-                store_uuid: told.store_uuid.clone(),
+                address: heartbeat.address.clone(),
+                zone: heartbeat.zone.clone(),
+                store_uuid: heartbeat.store_uuid.clone(),
             });
         }
         let command = Command::Form { cluster_id: identity.cluster_id, nodes, format_level };
@@ -324,23 +324,23 @@ fn peer_facts<'a>(
     let Some(peer) = peer else {
         return NodeFacts { liveness, incarnation: None, verdicts, ..NodeFacts::default() };
     };
-    let told = &peer.heartbeat;
+    let heartbeat = &peer.heartbeat;
     // A different node id in the same slot means that the disk was replaced, so the old node is gone.
-    let replaced = told.node_id != id;
+    let replaced = heartbeat.node_id != id;
     // Ignore a report from the node's previous process.
     let current = incarnation == Some(peer.incarnation);
     NodeFacts {
         liveness: if replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },
         incarnation: incarnation.filter(|_| !replaced),
-        report: Some(&told.report).filter(|_| current && !replaced),
-        replicas_here: told.replicas_here,
-        nofailover: told.nofailover,
-        preferred: told.preferred,
-        version: told.version.clone(),
+        report: Some(&heartbeat.report).filter(|_| current && !replaced),
+        replicas_here: heartbeat.replicas_here,
+        nofailover: heartbeat.nofailover,
+        preferred: heartbeat.preferred,
+        version: heartbeat.version.clone(),
         last_heard_ms: None,
-        address: told.address.clone(),
-        zone: told.zone.clone(),
-        format_level: compat::level(told.format_level),
+        address: heartbeat.address.clone(),
+        zone: heartbeat.zone.clone(),
+        format_level: compat::level(heartbeat.format_level),
         verdicts,
     }
 }
@@ -359,16 +359,16 @@ fn send_orders(node: &Node, partitions: &[PartitionId]) {
             if let Some(start) = starts.get_mut(&(*partition, entry.epoch)) {
                 start.committed = Some(committed);
             }
-            let news = (*partition, entry.assignment());
+            let updates = (*partition, entry.assignment());
             let concerned = entry.active.into_iter().chain(entry.standbys.iter().copied());
             for slot in concerned.filter_map(|id| state.nodes.get(&id).map(|n| n.slot.clone())) {
-                by_slot.entry(slot).or_default().push(news.clone());
+                by_slot.entry(slot).or_default().push(updates.clone());
             }
         }
     }
-    for (slot, news) in by_slot {
+    for (slot, updates) in by_slot {
         if slot != node.options.slot {
-            node.links.notify(&slot, &Notice::Assigned(news));
+            node.links.notify(&slot, &Notice::Assigned(updates));
         }
     }
 }

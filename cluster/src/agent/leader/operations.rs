@@ -16,8 +16,8 @@ impl Leader {
         request: OperationRequest,
         reply: oneshot::Sender<Result<OperationResponse, OperationError>>,
     ) {
-        let knows_all = self.node.raft_status().led_index.is_some();
-        let (since, group) = match (self.since, self.node.group().filter(|_| knows_all)) {
+        let is_caught_up = self.node.raft_status().led_index.is_some();
+        let (since, group) = match (self.since, self.node.group().filter(|_| is_caught_up)) {
             (Some(since), Some(group)) => (since, group),
             _ => return drop(reply.send(Err(OperationError::NoLeader))),
         };
@@ -32,7 +32,7 @@ impl Leader {
             Some((_, true, true)) => return self.begin(group, request, Vec::new(), reply),
             Some((id, true, false)) => return drop(reply.send(Ok(OperationResponse::Begun(id)))),
             Some((id, false, _)) => {
-                let detail = format!("this request id is that of {id}, which is another act; choose a new one");
+                let detail = format!("this request id belongs to a different operation, {id}; choose a new request id");
                 return drop(reply.send(Err(OperationError::refused(detail))));
             }
             None => {}
@@ -71,7 +71,7 @@ impl Leader {
 fn to_response(result: Result<ApplyResult, ProposeError>) -> Result<OperationResponse, OperationError> {
     match result {
         Ok(ApplyResult { begun: Some(id), .. }) => Ok(OperationResponse::Begun(id)),
-        Ok(ApplyResult { ignored, .. }) => Err(OperationError::refused(format!("{}; ask again", ignored.join("; ")))),
+        Ok(ApplyResult { ignored, .. }) => Err(OperationError::refused(format!("{}; try again", ignored.join("; ")))),
         Err(ProposeError::NotLeader(_)) => Err(OperationError::NoLeader),
         Err(error @ ProposeError::Failed(_)) => Err(OperationError::Unknown(error.to_string())),
     }

@@ -16,7 +16,7 @@ fn liveness(facts: &Facts<'_>, node: NodeId) -> Liveness {
 fn last_heard(seen: Option<&NodeFacts<'_>>) -> String {
     match seen.and_then(|seen| seen.last_heard_ms) {
         Some(ms) => format!("it was heard {ms} ms ago"),
-        None => "the Raft leader has not heard of it".to_owned(),
+        None => "the Raft leader has never heard from it".to_owned(),
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<A
             ));
         }
         Liveness::Suspect | Liveness::Unknown => {
-            return refused(format!("it is not certain that {slot} is dead: {}; ask again", last_heard(seen)));
+            return refused(format!("it is not certain that {slot} is dead: {}; try again", last_heard(seen)));
         }
     }
     check_quorum_without(facts, state, node, slot)
@@ -70,7 +70,7 @@ fn check_quorum_without(
     slot: &Slot,
 ) -> Result<Approval, OperationError> {
     if !facts.voters.contains(&node) {
-        return allowed(format!("{slot} goes, node id {node} is never used again; it has no vote"));
+        return allowed(format!("{slot} leaves the cluster and node id {node} is never used again; it has no vote"));
     }
     let stopped = |id: &NodeId| facts.nodes.get(id).and_then(|seen| seen.report).is_some_and(NodeReport::raft_stopped);
     let live = |id: &NodeId| liveness(facts, *id) == Liveness::Live && !stopped(id);
@@ -89,11 +89,11 @@ fn check_quorum_without(
             voters.len()
         ));
     }
-    let place = match successor {
+    let outcome = match successor {
         Some(successor) => format!("{} takes its vote", state.slot_of(successor)),
-        None => format!("{} voters are left, which survive {} deaths", voters.len(), voters.len() - quorum),
+        None => format!("{} voters are left, which tolerate {} failures", voters.len(), voters.len() - quorum),
     };
-    allowed(format!("{slot} goes, node id {node} is never used again; {place}"))
+    allowed(format!("{slot} leaves the cluster and node id {node} is never used again; {outcome}"))
 }
 
 /// Checks that a node's disk can be declared lost.
@@ -108,7 +108,7 @@ pub(super) fn replace(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<
             refused(format!("node id {node} of {slot} answers: {}. Its disk is not lost", last_heard(seen)))
         }
         Liveness::Suspect | Liveness::Unknown => {
-            refused(format!("it is not certain that node id {node} of {slot} is dead: {}; ask again", last_heard(seen)))
+            refused(format!("it is not certain that node id {node} of {slot} is dead: {}; try again", last_heard(seen)))
         }
     }
 }

@@ -33,21 +33,19 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
     let moves = |kind, reason| MoveCheck { facts, state, kind, reason };
     match act {
         OperationKind::Switchover { which, to, allow_cold } => {
-            let wish = OperatorIntent { allow_cold: *allow_cold, ..OperatorIntent::default() };
-            moves(EventKind::Switchover, Reason::Operator).check(which, to.as_ref(), wish)
+            let intent = OperatorIntent { allow_cold: *allow_cold, ..OperatorIntent::default() };
+            moves(EventKind::Switchover, Reason::Operator).check(which, to.as_ref(), intent)
         }
         OperationKind::Failover { which, to, allow_cold, allow_nofailover } => {
             let (allow_cold, allow_nofailover) = (*allow_cold, *allow_nofailover);
-            let wish = OperatorIntent { allow_cold, allow_nofailover, ..OperatorIntent::default() };
-            moves(EventKind::Failover, Reason::Operator).check(which, to.as_ref(), wish)
+            let intent = OperatorIntent { allow_cold, allow_nofailover, ..OperatorIntent::default() };
+            moves(EventKind::Failover, Reason::Operator).check(which, to.as_ref(), intent)
         }
         OperationKind::Drain { slot, .. } => moves(EventKind::Switchover, Reason::Drain).drain(slot),
-        OperationKind::UnsafeRecover { .. } => refused("a running cluster is not recovered".to_owned()),
+        OperationKind::UnsafeRecover { .. } => refused("unsafe-recover works only on a stopped node".to_owned()),
         OperationKind::Finalize { level } => match upgrade::finalize_obstacle(facts, state, *level) {
             Some(why) => refused(why),
-            None => {
-                allowed(format!("every node knows format level {level}; programs that do not will not start any more"))
-            }
+            None => allowed(format!("every node supports format level {level}; older programs will no longer start")),
         },
         OperationKind::Drill { for_ms, .. } => drill(state, *for_ms),
         OperationKind::FinishDrill { drill, .. } => match state.operations.get(*drill) {
@@ -57,7 +55,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
         OperationKind::Configure { .. } => {
             check_exclusive(state)?;
             let partitions: Vec<_> = state.partitions.keys().copied().collect();
-            tasks(state, &partitions, "the actives go on by other settings")
+            tasks(state, &partitions, "the actives switch to the new settings")
         }
         OperationKind::RestartInput { which, .. } => restart_input(facts, state, which),
         OperationKind::AdoptPartitions { count } => {
@@ -68,7 +66,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
                     "there are {known} partitions already, and at most {PARTITIONS_MAX} are possible"
                 ));
             }
-            allowed(format!("partitions {known} to {} are read too, for good", count - 1))
+            allowed(format!("partitions {known} to {} will be consumed too; this cannot be undone", count - 1))
         }
         OperationKind::Remove { slot } => membership::remove(facts, state, find_node(state, slot)?),
         OperationKind::Replace { slot } => membership::replace(facts, state, find_node(state, slot)?),
@@ -78,7 +76,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
                 state.operations.running().any(|o| matches!(&o.act, OperationKind::Drain { slot: s, .. } if s == slot));
             let drained = state.nodes.get(&node).is_some_and(|n| n.drain.is_some());
             if drained || waits {
-                allowed(format!("{slot} takes part again"))
+                allowed(format!("{slot} can host actives again"))
             } else {
                 refused(format!("{slot} is not being drained"))
             }
@@ -86,7 +84,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
         OperationKind::Pause { partition, for_ms } => {
             check_partition(state, *partition)?;
             if (1..=PAUSE_MS_MAX).contains(for_ms) {
-                return allowed(format!("no automatic act for {} s", for_ms / 1000));
+                return allowed(format!("no automatic changes for {} s", for_ms / 1000));
             }
             refused(format!(
                 "a pause of {for_ms} ms is not allowed: it must be above 0 and at most {PAUSE_MS_MAX} ms (24h)"
@@ -98,7 +96,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
             match own.unwrap_or(state.pause.as_ref()) {
                 Some(_) => allowed("failovers are automatic again".to_owned()),
                 None => refused(match partition {
-                    Some(partition) => format!("partition {partition} is not paused by itself"),
+                    Some(partition) => format!("partition {partition} has no pause of its own"),
                     None => "the cluster is not paused".to_owned(),
                 }),
             }
@@ -110,7 +108,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
 fn check_exclusive(state: &State) -> Result<(), OperationError> {
     match state.operations.running().find(|other| other.act.is_exclusive()) {
         Some(other) => {
-            let what = format!("{} by {} goes on as {} since {}", other.act.name(), other.by, other.id, other.at);
+            let what = format!("{} by {} is running as {} since {}", other.act.name(), other.by, other.id, other.at);
             refused(what).map(|_| ())
         }
         None => Ok(()),
@@ -129,20 +127,20 @@ fn tasks(state: &State, partitions: &[PartitionId], detail: &str) -> Result<Appr
 
 /// Only blocked partitions may restart their input. Any other partition would lose or repeat readings.
 fn restart_input(facts: &Facts<'_>, state: &State, which: &PartitionSelector) -> Result<Approval, OperationError> {
-    let stands_still = |partition: &PartitionId| {
+    let is_blocked = |partition: &PartitionId| {
         let reports = facts.nodes.values().filter_map(|seen| seen.report?.replica(*partition));
         reports.into_iter().any(|replica| replica.barred || replica.problem.is_some())
     };
     let partitions: Vec<PartitionId> = match which {
         PartitionSelector::Partitions(partitions) => partitions.clone(),
-        PartitionSelector::All => state.partitions.keys().copied().filter(stands_still).collect(),
-        PartitionSelector::Node(slot) => state.actives_on(find_node(state, slot)?).filter(stands_still).collect(),
+        PartitionSelector::All => state.partitions.keys().copied().filter(is_blocked).collect(),
+        PartitionSelector::Node(slot) => state.actives_on(find_node(state, slot)?).filter(is_blocked).collect(),
     };
     partitions.iter().try_for_each(|partition| check_partition(state, Some(*partition)))?;
-    match partitions.iter().find(|partition| !stands_still(partition)) {
-        Some(partition) => refused(format!("partition {partition} does not stand still for its input")),
-        None if partitions.is_empty() => refused("no partition stands still for its input".to_owned()),
-        None => tasks(state, &partitions, "their actives read on"),
+    match partitions.iter().find(|partition| !is_blocked(partition)) {
+        Some(partition) => refused(format!("partition {partition} is not blocked on its input")),
+        None if partitions.is_empty() => refused("no partition is blocked on its input".to_owned()),
+        None => tasks(state, &partitions, "the actives resume reading"),
     }
 }
 
@@ -158,27 +156,29 @@ fn drill(state: &State, for_ms: u64) -> Result<Approval, OperationError> {
     if let Some(other) = state.running_drill() {
         let until = other.until.unwrap_or(other.at);
         return refused(format!(
-            "{} by {} goes on since {}. One drill runs at a time; if nobody runs that one any more, it ends at {until}",
+            "{} by {} has been running since {}. One drill runs at a time; unless renewed, its lease ends at {until}",
             other.id, other.by, other.at
         ));
     }
     if (1..=DRILL_MS_MAX).contains(&for_ms) {
-        return allowed("no other drill goes on".to_owned());
+        return allowed("no other drill is running".to_owned());
     }
-    refused(format!("a drill cannot be kept for {for_ms} ms: it must be above 0 and at most {DRILL_MS_MAX} ms (15m)"))
+    refused(format!(
+        "a drill lease of {for_ms} ms is not allowed: it must be above 0 and at most {DRILL_MS_MAX} ms (15m)"
+    ))
 }
 
 fn find_node(state: &State, slot: &Slot) -> Result<NodeId, OperationError> {
     state.holder(slot).ok_or_else(|| {
         let slots: Vec<_> = state.nodes.values().map(|node| node.slot.0.as_str()).collect();
-        OperationError::NotFound(format!("there is no node {slot}; there are {}", slots.join(", ")))
+        OperationError::NotFound(format!("there is no node {slot}; the nodes are {}", slots.join(", ")))
     })
 }
 
 fn check_partition(state: &State, partition: Option<PartitionId>) -> Result<(), OperationError> {
     match partition.filter(|partition| !state.partitions.contains_key(partition)) {
         Some(partition) => Err(OperationError::NotFound(format!(
-            "there is no partition {partition}; there are {}",
+            "there is no partition {partition}; the partition count is {}",
             state.partitions.len()
         ))),
         None => Ok(()),

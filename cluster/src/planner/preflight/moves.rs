@@ -23,12 +23,12 @@ impl MoveCheck<'_> {
         &self,
         which: &PartitionSelector,
         to: Option<&Slot>,
-        mut wish: OperatorIntent,
+        mut intent: OperatorIntent,
     ) -> Result<Approval, OperationError> {
-        wish.to = to.map(|slot| find_node(self.state, slot)).transpose()?;
-        let partitions = self.select(which, wish.to)?;
-        let need = Trigger { intent: wish, ..Trigger::new(self.kind, self.reason) };
-        self.check_all(&partitions, &need, None)
+        intent.to = to.map(|slot| find_node(self.state, slot)).transpose()?;
+        let partitions = self.select(which, intent.to)?;
+        let trigger = Trigger { intent, ..Trigger::new(self.kind, self.reason) };
+        self.check_all(&partitions, &trigger, None)
     }
 
     pub(super) fn drain(&self, slot: &Slot) -> Result<Approval, OperationError> {
@@ -56,8 +56,8 @@ impl MoveCheck<'_> {
         };
         if found.is_empty() {
             let what = match which {
-                PartitionSelector::Node(slot) => format!("{slot} is active of no partition"),
-                _ => "no partition is to be changed".to_owned(),
+                PartitionSelector::Node(slot) => format!("{slot} has no active partitions"),
+                _ => "no partition needs to move".to_owned(),
             };
             return refused(what).map(|_| found);
         }
@@ -67,15 +67,15 @@ impl MoveCheck<'_> {
     fn check_all(
         &self,
         partitions: &[PartitionId],
-        need: &Trigger,
+        trigger: &Trigger,
         drained: Option<&Slot>,
     ) -> Result<Approval, OperationError> {
         let mut loads = Loads::of(self.state);
         let (mut shown, mut steps, mut problems) = (Vec::new(), Vec::new(), Vec::new());
         for partition in partitions {
             let Some(entry) = self.state.partitions.get(partition) else { continue };
-            let choice = choose(self.facts, self.state, *partition, entry, need, &loads);
-            if let Some(problem) = self.problem(*partition, entry, need, &choice) {
+            let choice = choose(self.facts, self.state, *partition, entry, trigger, &loads);
+            if let Some(problem) = self.problem(*partition, entry, trigger, &choice) {
                 problems.push(problem);
             }
             if let Some(target) = choice.target {
@@ -88,7 +88,7 @@ impl MoveCheck<'_> {
             let moves = shown.iter().filter_map(|p| Some(format!("{} to {}", p.partition, p.to.as_ref()?.slot)));
             let moves: Vec<_> = moves.collect();
             match drained {
-                Some(slot) if moves.is_empty() => format!("{slot} is active of nothing"),
+                Some(slot) if moves.is_empty() => format!("{slot} has no active partitions"),
                 _ => format!("partition {}", moves.join(", ")),
             }
         } else {
@@ -102,24 +102,24 @@ impl MoveCheck<'_> {
         }
     }
 
-    fn problem(&self, partition: PartitionId, entry: &Partition, need: &Trigger, choice: &Choice) -> Option<String> {
+    fn problem(&self, partition: PartitionId, entry: &Partition, trigger: &Trigger, choice: &Choice) -> Option<String> {
         let name = |node: NodeId| self.state.slot_of(node);
         let busy = self.state.operations.running().find(|operation| {
-            let goes_on = |s: &StepState| matches!(s, StepState::Waiting | StepState::Ordered);
+            let running = |s: &StepState| matches!(s, StepState::Waiting | StepState::Ordered);
             let is_move = !operation.act.runs_on_actives();
-            is_move && operation.steps.iter().any(|step| step.partition == partition && goes_on(&step.state))
+            is_move && operation.steps.iter().any(|step| step.partition == partition && running(&step.state))
         });
         if let Some(busy) = busy.filter(|_| self.reason == Reason::Operator) {
-            return Some(format!("{} of partition {partition} goes on as {}", busy.act.name(), busy.id));
+            return Some(format!("{} of partition {partition} is running as {}", busy.act.name(), busy.id));
         }
-        if let Some(to) = need.intent.to.filter(|to| entry.active == Some(*to)) {
-            return Some(format!("{} is active of partition {partition} already", name(to)));
+        if let Some(to) = trigger.intent.to.filter(|to| entry.active == Some(*to)) {
+            return Some(format!("{} is already the active of partition {partition}", name(to)));
         }
         let live = |node| self.facts.nodes.get(&node).is_some_and(|seen| seen.liveness == Liveness::Live);
         if self.kind == EventKind::Switchover && !entry.active.is_some_and(live) {
-            return Some(format!("partition {partition} has no live active; hotspare failover does without"));
+            return Some(format!("partition {partition} has no live active; use hotspare failover instead"));
         }
-        match (choice.target, need.intent.to) {
+        match (choice.target, trigger.intent.to) {
             (Some(_), _) => None,
             (None, Some(to)) => Some(format!("{} cannot take partition {partition}", name(to))),
             (None, None) => Some(format!("no node can take partition {partition}")),
@@ -172,8 +172,8 @@ impl MoveCheck<'_> {
         let active = entry.active.and_then(|id| self.facts.nodes.get(&id));
         match reason {
             Some(CandidateReason::Dead | CandidateReason::Suspect) => match seen.and_then(|seen| seen.last_heard_ms) {
-                Some(ms) => format!("last heard of {ms} ms ago"),
-                None => "never heard of by the Raft leader".to_owned(),
+                Some(ms) => format!("last seen {ms} ms ago"),
+                None => "never seen by the Raft leader".to_owned(),
             },
             Some(CandidateReason::Draining) => match self.state.nodes.get(&node).and_then(|n| n.drain.as_ref()) {
                 Some(drain) => format!("since {} by {}: \"{}\"", drain.at, drain.by, drain.reason),
@@ -181,16 +181,19 @@ impl MoveCheck<'_> {
             },
             Some(CandidateReason::Divergent) => match (replica, active.and_then(|a| a.report?.replica(partition))) {
                 (Some(here), Some(active)) => {
-                    format!("digest differs at commit {}, active is at {}; it is rebuilt", here.commit, active.commit)
+                    format!(
+                        "digest differs at commit {}, active is at {}; the replica is being rebuilt",
+                        here.commit, active.commit
+                    )
                 }
-                _ => "digest differs; it is rebuilt".to_owned(),
+                _ => "digest differs; the replica is being rebuilt".to_owned(),
             },
             Some(CandidateReason::VersionTooOld) => {
                 let version = |n: Option<&NodeFacts<'_>>| n.map(|n| n.version.clone()).unwrap_or_default();
                 format!("version {}, the active has {}", version(seen), version(active))
             }
             Some(CandidateReason::Nofailover) => "node.nofailover = true there".to_owned(),
-            Some(CandidateReason::NoReplica) => "it holds none".to_owned(),
+            Some(CandidateReason::NoReplica) => "the node has no replica".to_owned(),
             Some(CandidateReason::PromotionFailed) => match replica.and_then(|replica| replica.problem.clone()) {
                 Some(problem) => problem,
                 None => "just now".to_owned(),

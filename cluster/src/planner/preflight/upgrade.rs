@@ -8,8 +8,8 @@ use crate::planner::{Facts, NodeFacts};
 use crate::state::State;
 use crate::view::Liveness;
 
-fn describe_level(told: u32) -> String {
-    if told == 0 { "has not told its level yet".to_owned() } else { format!("has level {told}") }
+fn describe_level(reported: u32) -> String {
+    if reported == 0 { "has not reported its level yet".to_owned() } else { format!("has level {reported}") }
 }
 
 /// Explains why a node other than `without`, or the cluster, does not support an operation yet.
@@ -25,7 +25,7 @@ pub(super) fn unsupported(state: &State, act: &OperationKind, without: Option<No
     (!state.has_format_level(needed)).then(|| {
         let now = level(state.format_level);
         format!(
-            "{name} needs format level {needed}, the cluster has {now}: hotspare upgrade finalize raises it, for good"
+            "{name} needs format level {needed}, the cluster has {now}: hotspare upgrade finalize raises the level permanently"
         )
     })
 }
@@ -34,7 +34,7 @@ pub(super) fn unsupported(state: &State, act: &OperationKind, without: Option<No
 pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -> Option<String> {
     let now = level(state.format_level);
     if wanted <= now {
-        return Some(format!("the cluster has format level {now} already, and no level is taken back"));
+        return Some(format!("the cluster has format level {now} already, and the level cannot be lowered"));
     }
     let fits = |id: &NodeId| {
         let seen = facts.nodes.get(id);
@@ -47,8 +47,8 @@ pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -
         |(id, node): (&NodeId, &crate::state::Node)| format!("{} {}", node.slot, describe_node(facts.nodes.get(id)));
     let all: Vec<String> = state.nodes.iter().map(of).collect();
     Some(format!(
-        "format level {wanted} must be known to every node, and all must live: {}. Upgrade the older ones, start those that \
-         are down, or take them out with hotspare remove",
+        "format level {wanted} requires that every node is live and supports it: {}. Upgrade the older ones, start those that \
+         are down, or remove them with hotspare remove",
         all.join(", ")
     ))
 }
@@ -58,8 +58,8 @@ fn describe_node(seen: Option<&NodeFacts<'_>>) -> String {
         Some(seen) if seen.liveness == Liveness::Live && seen.report.is_some() => {
             format!("(version {}) knows level {}", seen.version, level(seen.format_level))
         }
-        Some(seen) if seen.liveness == Liveness::Live => "has not told its level yet".to_owned(),
+        Some(seen) if seen.liveness == Liveness::Live => "has not reported its level yet".to_owned(),
         Some(seen) => format!("is {:?}", seen.liveness).to_lowercase(),
-        None => "was never heard of".to_owned(),
+        None => "has never connected".to_owned(),
     }
 }

@@ -338,14 +338,14 @@ impl Rng {
 #[test]
 fn whatever_dies_and_returns_orders_go_to_live_standbys_with_growing_epochs() {
     for seed in 0..200 {
-        let mut dice = Rng(seed);
-        let nodes = 2 + dice.roll(6);
-        let mut world = World::settled(nodes, 1 + dice.roll(20) as u32, dice.roll(3) as u32);
+        let mut rng = Rng(seed);
+        let nodes = 2 + rng.roll(6);
+        let mut world = World::settled(nodes, 1 + rng.roll(20) as u32, rng.roll(3) as u32);
         for step in 0..40 {
             let case = format!("seed {seed}, step {step}");
-            let id = 1 + dice.roll(nodes);
-            match dice.roll(4) {
-                0 if id != 1 => world.die(id, if dice.roll(2) == 0 { Cause::Silent } else { Cause::ProcessDead }),
+            let id = 1 + rng.roll(nodes);
+            match rng.roll(4) {
+                0 if id != 1 => world.die(id, if rng.roll(2) == 0 { Cause::Silent } else { Cause::ProcessDead }),
                 1 if id != 1 => world.restart(id),
                 2 => world.nodes.values_mut().flat_map(|n| &mut n.report.replicas).for_each(|r| {
                     if r.role == Role::Restoring {
@@ -367,7 +367,7 @@ fn whatever_dies_and_returns_orders_go_to_live_standbys_with_growing_epochs() {
                 assert!(again || role == Some(Role::Standby), "{case}: {role:?}");
             }
             world.commit(plan);
-            world.pass(Duration::from_millis(dice.roll(100_000)));
+            world.pass(Duration::from_millis(rng.roll(100_000)));
         }
     }
 }

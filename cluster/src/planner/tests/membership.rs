@@ -43,7 +43,7 @@ fn begin(world: &mut World, act: OperationKind) -> Result<(), String> {
         other => other.to_string(),
     };
     let request = OperationRequest { act, by: "alice".into(), reason: String::new(), request_id: None, dry_run: false };
-    world.act(request).map(drop).map_err(refused)
+    world.submit(request).map(drop).map_err(refused)
 }
 
 fn remove(world: &mut World, id: u64) -> Result<(), String> {
@@ -141,7 +141,7 @@ fn the_format_level_is_raised_only_when_every_node_lives_and_knows_it() {
     assert!(dead.contains("n3 is dead") && dead.contains("hotspare remove"), "{dead}");
     world.nodes.get_mut(&NodeId(3)).unwrap().liveness = Liveness::Live;
     let unknown = finalize(&mut world, FORMAT_LEVEL + 1).unwrap_err();
-    assert!(unknown.contains(&format!("format level {} must be known", FORMAT_LEVEL + 1)), "{unknown}");
+    assert!(unknown.contains(&format!("format level {} requires", FORMAT_LEVEL + 1)), "{unknown}");
     assert_eq!(world.state.format_level, 2, "refusals change nothing");
     finalize(&mut world, 3).unwrap();
     assert_eq!(world.state.format_level, 3);

@@ -65,9 +65,9 @@ impl World {
             zone: String::new(),
             store_uuid: format!("disk-{id}"),
         };
-        let form =
+        let wire =
             Command::Form { cluster_id: "x".into(), nodes: (1..=nodes).map(new).collect(), format_level: FORMAT_LEVEL };
-        let _ = world.state.apply(1, form, 100);
+        let _ = world.state.apply(1, wire, 100);
         for id in 1..=nodes {
             let report =
                 NodeReport { partitions_of_input: Some(partitions), semantics_hash: 7, ..NodeReport::default() };
@@ -127,7 +127,7 @@ impl World {
     }
 
     /// Checks and commits an operation request, like the leader.
-    fn act(&mut self, request: OperationRequest) -> Result<OperationId, OperationError> {
+    fn submit(&mut self, request: OperationRequest) -> Result<OperationId, OperationError> {
         let resolved = self.with_facts(|facts| preflight(facts, &self.state, &request.act))?;
         self.index += 1;
         let command = Command::Begin { request: Box::new(request), steps: resolved.steps, at: self.wall };
@@ -170,16 +170,16 @@ impl World {
                 if !active && !entry.standbys.contains(id) && entry.active != Some(*id) {
                     continue;
                 }
-                let kept = sim.report.replica(*partition).cloned();
+                let cache = sim.report.replica(*partition).cloned();
                 let role = if active { Role::Active } else { Role::Standby };
-                let role = kept.as_ref().map_or(role, |r| match r.role {
+                let role = cache.as_ref().map_or(role, |r| match r.role {
                     Role::Active | Role::Standby => role,
                     other => other,
                 });
                 replicas.push(ReplicaReport {
                     role,
                     epoch: entry.epoch,
-                    ..kept.unwrap_or_else(|| replica(*partition))
+                    ..cache.unwrap_or_else(|| replica(*partition))
                 });
             }
             sim.report.replicas = replicas;
@@ -231,7 +231,7 @@ impl World {
         sim.verdict = Some(Verdict { incarnation, cause, last_sign, at: now, evidence: Vec::new() });
     }
 
-    /// A new process of the node; its replicas have to be restored first.
+    /// Restarts a node. Its replicas start in the restoring role.
     fn restart(&mut self, id: u64) {
         let sim = self.nodes.get_mut(&NodeId(id)).unwrap();
         sim.liveness = Liveness::Live;

@@ -9,7 +9,7 @@ fn an_order_that_was_decided_just_before_a_pause_is_not_given() {
         world.die(active, Cause::ProcessDead);
         let plan = world.plan();
         assert!(!orders(&plan).is_empty());
-        world.act(request(OperationKind::Pause { partition: None, for_ms: 60_000 })).unwrap();
+        world.submit(request(OperationKind::Pause { partition: None, for_ms: 60_000 })).unwrap();
         plan.commands.into_iter().for_each(|command| world.apply(command));
         // At format level 2 the order is applied, because older nodes would apply it too.
         assert_eq!(world.active(0) != active, given, "level {level}");
@@ -49,7 +49,7 @@ fn refusal(result: Result<OperationId, OperationError>) -> Preflight {
 fn a_switchover_moves_the_partition_and_is_done_with_the_first_commit() {
     let mut world = World::settled(3, 1, 2);
     let (from, to) = (world.active(0), 1 + world.active(0) % 3);
-    let id = world.act(switchover(Some(to))).unwrap();
+    let id = world.submit(switchover(Some(to))).unwrap();
     let plan = world.plan();
     let order = orders(&plan)[0].clone();
     assert_eq!((order.kind, order.reason, order.target), (EventKind::Switchover, Reason::Operator, NodeId(to)));
@@ -67,10 +67,10 @@ fn a_switchover_moves_the_partition_and_is_done_with_the_first_commit() {
 #[test]
 fn request_ids_are_idempotent_and_cannot_be_reused() {
     let mut world = World::settled(3, 2, 2);
-    let asked = OperationRequest { request_id: Some("r1".into()), ..switchover(None) };
-    let first = world.act(asked.clone()).unwrap();
+    let forwarded = OperationRequest { request_id: Some("r1".into()), ..switchover(None) };
+    let first = world.submit(forwarded.clone()).unwrap();
     let command = |request| Command::Begin { request: Box::new(request), steps: Vec::new(), at: world.wall };
-    let again = command(asked);
+    let again = command(forwarded);
     let other = command(OperationRequest { request_id: Some("r1".into()), ..pause(None) });
     assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Effect::Begun(first)]);
     assert!(matches!(world.state.apply(91, other, 10)[..], [crate::state::Effect::Ignored(_)]));
@@ -81,8 +81,8 @@ fn request_ids_are_idempotent_and_cannot_be_reused() {
 fn a_refusal_names_every_candidate_with_reason_and_numbers() {
     type Spoil = fn(&mut World, u64);
     let table: [(&str, &str, Spoil); 9] = [
-        ("dead", "last heard of 5 ms ago", |w, id| w.die(id, Cause::ProcessDead)),
-        ("suspect", "last heard", |w, id| w.nodes.get_mut(&NodeId(id)).unwrap().liveness = Liveness::Suspect),
+        ("dead", "last seen 5 ms ago", |w, id| w.die(id, Cause::ProcessDead)),
+        ("suspect", "last seen", |w, id| w.nodes.get_mut(&NodeId(id)).unwrap().liveness = Liveness::Suspect),
         ("restoring", "applied 100 of 900", |w, id| {
             let replica = w.replica(id, 0);
             (replica.role, replica.lso) = (Role::Restoring, Offset(900));
@@ -102,7 +102,7 @@ fn a_refusal_names_every_candidate_with_reason_and_numbers() {
         let (active, standby) = (world.active(0), world.entry(0).standbys[0].0);
         spoil(&mut world, standby);
         let before = world.state.clone();
-        let preflight = refusal(world.act(switchover(None)));
+        let preflight = refusal(world.submit(switchover(None)));
         assert!(preflight.detail.contains("no node can take partition 0"), "{}", preflight.detail);
         let candidates = &preflight.partitions[0].candidates;
         assert_eq!(candidates.len(), 2, "{reason}: all but the active {active}");
@@ -120,8 +120,8 @@ fn a_cold_successor_is_taken_only_where_that_is_asked_for() {
     world.replica(3 - world.active(0), 0).lag_ms = 50_000;
     let which = PartitionSelector::All;
     let cold = OperationKind::Switchover { which, to: None, allow_cold: true };
-    assert!(refusal(world.act(switchover(None))).partitions[0].candidates[0].reason.is_some());
-    world.act(request(cold)).unwrap();
+    assert!(refusal(world.submit(switchover(None))).partitions[0].candidates[0].reason.is_some());
+    world.submit(request(cold)).unwrap();
     assert_eq!(orders(&world.plan()).len(), 1);
 }
 
@@ -138,25 +138,25 @@ fn unknown_targets_and_redundant_requests_are_rejected() {
         OperationKind::Drain { slot: Slot("nobody".into()), evacuate: false },
         OperationKind::Pause { partition: Some(PartitionId(9)), for_ms: 1 },
     ] {
-        assert!(matches!(world.act(request(act)), Err(OperationError::NotFound(_))));
+        assert!(matches!(world.submit(request(act)), Err(OperationError::NotFound(_))));
     }
     let active = world.active(0);
-    assert!(refusal(world.act(switchover(Some(active)))).detail.contains("already"));
+    assert!(refusal(world.submit(switchover(Some(active)))).detail.contains("already"));
     assert!(
-        refusal(world.act(request(OperationKind::Pause { partition: None, for_ms: 25 * HOUR_MS })))
+        refusal(world.submit(request(OperationKind::Pause { partition: None, for_ms: 25 * HOUR_MS })))
             .detail
             .contains("24h")
     );
-    assert!(refusal(world.act(request(OperationKind::Resume { partition: None }))).detail.contains("not paused"));
+    assert!(refusal(world.submit(request(OperationKind::Resume { partition: None }))).detail.contains("not paused"));
     let undrain = OperationKind::Undrain { slot: Slot("n1".into()) };
-    assert!(refusal(world.act(request(undrain))).detail.contains("not being drained"));
+    assert!(refusal(world.submit(request(undrain))).detail.contains("not being drained"));
 }
 
 #[test]
 fn a_successor_that_dies_before_its_first_commit_gives_the_partition_back_to_the_old_active() {
     let mut world = World::settled(2, 1, 1);
     let (from, to) = (world.active(0), 3 - world.active(0));
-    let id = world.act(switchover(None)).unwrap();
+    let id = world.submit(switchover(None)).unwrap();
     let epoch = world.entry(0).epoch;
     let plan = world.plan();
     world.commit(plan);
@@ -175,7 +175,7 @@ fn a_successor_that_dies_before_its_first_commit_gives_the_partition_back_to_the
 #[test]
 fn a_step_that_cannot_be_done_for_a_minute_is_given_up() {
     let mut world = World::settled(2, 1, 1);
-    let id = world.act(switchover(None)).unwrap();
+    let id = world.submit(switchover(None)).unwrap();
     world.replica(3 - world.active(0), 0).role = Role::Restoring;
     assert!(world.plan().commands.is_empty());
     world.pass(Duration::from_secs(61));
@@ -192,7 +192,7 @@ fn a_step_that_cannot_be_done_for_a_minute_is_given_up() {
 fn an_intermittent_withheld_failover_is_recorded_once_per_window() {
     let mut world = World::settled(3, 1, 2);
     let active = world.active(0);
-    world.act(pause(None)).unwrap();
+    world.submit(pause(None)).unwrap();
     for time in 0..5 {
         world.replica(active, 0).loop_age_ms = 2_000;
         let plan = world.plan();
@@ -215,7 +215,7 @@ fn a_paused_failover_is_recorded_once_and_done_by_an_operator_or_after_the_pause
     for by_operator in [true, false] {
         let mut world = World::settled(3, 1, 2);
         let active = world.active(0);
-        world.act(pause(by_operator.then_some(PartitionId(0)))).unwrap();
+        world.submit(pause(by_operator.then_some(PartitionId(0)))).unwrap();
         world.die(active, Cause::ProcessDead);
         let plan = world.plan();
         assert!(orders(&plan).is_empty());
@@ -229,7 +229,7 @@ fn a_paused_failover_is_recorded_once_and_done_by_an_operator_or_after_the_pause
         assert_eq!((event.result, event.withheld.as_deref()), (EventResult::Withheld, Some("paused")));
         assert_eq!(world.state.history.totals.withheld["paused"], 1);
         if by_operator {
-            world.act(failover()).unwrap();
+            world.submit(failover()).unwrap();
         } else {
             world.pass(Duration::from_secs(3601));
         }
@@ -246,7 +246,7 @@ fn an_operators_failover_goes_at_once_and_past_a_living_active() {
     let mut world = World::settled(3, 1, 2);
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().failovers = vec![world.wall; 9];
     let active = world.active(0);
-    world.act(failover()).unwrap();
+    world.submit(failover()).unwrap();
     let plan = world.plan();
     assert_eq!((orders(&plan)[0].kind, orders(&plan)[0].reason), (EventKind::Failover, Reason::Operator));
     assert_ne!(orders(&plan)[0].target, NodeId(active));
@@ -259,10 +259,10 @@ fn a_node_that_is_never_promoted_is_taken_where_an_operator_allows_it() {
     let mut world = World::settled(2, 1, 1);
     let other = 3 - world.active(0);
     world.nodes.get_mut(&NodeId(other)).unwrap().nofailover = true;
-    assert_eq!(refusal(world.act(failover())).partitions[0].candidates[0].reason.as_deref(), Some("nofailover"));
+    assert_eq!(refusal(world.submit(failover())).partitions[0].candidates[0].reason.as_deref(), Some("nofailover"));
     let act =
         OperationKind::Failover { which: PartitionSelector::All, to: None, allow_cold: false, allow_nofailover: true };
-    world.act(request(act)).unwrap();
+    world.submit(request(act)).unwrap();
     assert_eq!(orders(&world.plan())[0].target, NodeId(other));
 }
 
@@ -271,15 +271,15 @@ fn a_node_that_is_never_promoted_is_taken_where_an_operator_allows_it() {
 #[test]
 fn a_pause_blocks_all_automatic_changes() {
     for seed in 0..200_u64 {
-        let mut dice = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+        let mut rng = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         let mut roll = |below: u64| {
-            dice ^= dice << 13;
-            dice ^= dice >> 7;
-            dice ^= dice << 17;
-            dice % below
+            rng ^= rng << 13;
+            rng ^= rng >> 7;
+            rng ^= rng << 17;
+            rng % below
         };
         let mut world = World::settled(4, 8, 1);
-        world.act(request(OperationKind::Pause { partition: None, for_ms: 24 * HOUR_MS })).unwrap();
+        world.submit(request(OperationKind::Pause { partition: None, for_ms: 24 * HOUR_MS })).unwrap();
         for _ in 0..20 {
             let id = 1 + roll(4);
             match roll(6) {
@@ -307,7 +307,7 @@ fn a_pause_blocks_all_automatic_changes() {
 fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
     let mut world = World::settled(3, 6, 2);
     let act = |id: u64| request(OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false });
-    let (first, second) = (world.act(act(2)).unwrap(), world.act(act(3)).unwrap());
+    let (first, second) = (world.submit(act(2)).unwrap(), world.submit(act(3)).unwrap());
     let get = |world: &World, id| world.state.operations.get(id).unwrap().clone();
     let waits = get(&world, second).detail.unwrap();
     assert!(waits.contains("n2 is being drained by alice") && waits.contains("hotspare undrain n2"), "{waits}");
@@ -322,7 +322,7 @@ fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
     assert_eq!(shown(&world, first), None);
     assert_eq!((get(&world, first).state, world.loads()[1]), (OperationState::Done, 0));
     assert!(get(&world, second).is_running() && world.loads()[2] > 0, "until the first takes part again");
-    world.act(request(OperationKind::Undrain { slot: Slot("n2".into()) })).unwrap();
+    world.submit(request(OperationKind::Undrain { slot: Slot("n2".into()) })).unwrap();
     world.settle();
     assert_eq!((get(&world, second).state, world.loads()[2]), (OperationState::Done, 0));
     assert_eq!(get(&world, second).detail, None);
@@ -332,7 +332,7 @@ fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
 fn an_evacuated_node_loses_its_replicas_once_others_have_them() {
     let mut world = World::settled(4, 4, 1);
     let act = OperationKind::Drain { slot: Slot("n4".into()), evacuate: true };
-    let id = world.act(request(act)).unwrap();
+    let id = world.submit(request(act)).unwrap();
     world.settle();
     assert!(world.state.partitions.values().all(|p| p.active != Some(NodeId(4)) && !p.standbys.contains(&NodeId(4))));
     assert!(world.state.partitions.values().all(|p| p.standbys.len() == 1));
@@ -345,7 +345,7 @@ fn a_drain_that_would_leave_a_partition_without_an_active_is_refused() {
     let active = world.active(0);
     world.replica(3 - active, 0).role = Role::Restoring;
     let act = OperationKind::Drain { slot: Slot(format!("n{active}")), evacuate: false };
-    assert!(refusal(world.act(request(act))).detail.contains("no node can take partition 0"));
+    assert!(refusal(world.submit(request(act))).detail.contains("no node can take partition 0"));
 }
 
 #[test]
@@ -362,7 +362,7 @@ fn a_cluster_that_only_observes_records_what_it_would_do_and_does_what_is_asked(
     assert_ne!(event.to.node_id, NodeId(active), "who would have taken it");
     world.pass(world.settings.replace_after + world.settings.rebalance_after);
     assert!(world.plan().commands.is_empty(), "nothing more, and not again");
-    world.act(failover()).unwrap();
+    world.submit(failover()).unwrap();
     world.settle();
     assert_ne!(world.active(0), active, "an operator may");
 }
@@ -375,9 +375,9 @@ fn drill(request_id: &str) -> OperationRequest {
 #[test]
 fn a_drill_is_exclusive_until_its_lease_expires() {
     let mut world = World::settled(3, 2, 2);
-    let id = world.act(drill("r1")).unwrap();
-    let refused = refusal(world.act(drill("r2")));
-    assert!(refused.detail.contains(&format!("{id} by alice goes on since")), "{}", refused.detail);
+    let id = world.submit(drill("r1")).unwrap();
+    let refused = refusal(world.submit(drill("r2")));
+    assert!(refused.detail.contains(&format!("{id} by alice has been running since")), "{}", refused.detail);
     let until = |world: &World| world.state.operations.get(id).unwrap().until.unwrap();
     let first = until(&world);
     assert_eq!(first, world.wall.after(30_000));
@@ -407,17 +407,17 @@ fn a_drill_is_exclusive_until_its_lease_expires() {
 #[test]
 fn a_drill_ends_once_with_its_verdicts() {
     let mut world = World::settled(3, 1, 2);
-    let id = world.act(drill("r1")).unwrap();
+    let id = world.submit(drill("r1")).unwrap();
     let finish = |verdict| {
         let verdicts = [("kill".to_owned(), verdict)].into();
         request(OperationKind::FinishDrill { drill: id, verdicts, detail: "median 43 ms".into() })
     };
-    assert_eq!(world.act(finish(crate::drill::Verdict::Pass)).unwrap(), id);
-    assert_eq!(world.act(finish(crate::drill::Verdict::Fail)).unwrap(), id, "asked again it changes nothing");
+    assert_eq!(world.submit(finish(crate::drill::Verdict::Pass)).unwrap(), id);
+    assert_eq!(world.submit(finish(crate::drill::Verdict::Fail)).unwrap(), id, "asked again it changes nothing");
     let operation = world.state.operations.get(id).unwrap();
     assert_eq!((operation.state, operation.detail.as_deref()), (OperationState::Done, Some("median 43 ms")));
     assert_eq!(world.state.history.totals.drills.ended.len(), 1);
-    world.act(drill("r2")).unwrap();
+    world.submit(drill("r2")).unwrap();
 }
 
 fn configure() -> OperationRequest {
@@ -430,21 +430,21 @@ fn new_operations_are_refused_until_the_upgrade_is_finalized() {
     let mut world = World::settled(3, 2, 2);
     world.state.format_level = 3;
     for act in [configure(), drill()] {
-        let refused = refusal(world.act(act));
+        let refused = refusal(world.submit(act));
         assert!(refused.detail.contains("needs format level 4, the cluster has 3"), "{}", refused.detail);
     }
     world.state.format_level = FORMAT_LEVEL;
     world.state.nodes.values_mut().next().unwrap().format_level = 3;
-    assert!(refusal(world.act(configure())).detail.contains("upgrade them first"));
+    assert!(refusal(world.submit(configure())).detail.contains("upgrade them first"));
 }
 
 #[test]
 fn tasks_survive_a_failover() {
     let mut world = World::settled(3, 2, 2);
-    let id = world.act(configure()).unwrap();
-    assert!(refusal(world.act(configure())).detail.contains("configure by alice goes on as op-"));
-    let asked = |world: &World| world.state.operations.tasks().into_keys().collect::<Vec<_>>();
-    assert_eq!(asked(&world), [PartitionId(0), PartitionId(1)]);
+    let id = world.submit(configure()).unwrap();
+    assert!(refusal(world.submit(configure())).detail.contains("configure by alice is running as op-"));
+    let request = |world: &World| world.state.operations.tasks().into_keys().collect::<Vec<_>>();
+    assert_eq!(request(&world), [PartitionId(0), PartitionId(1)]);
     let ended = |partition, is_done| Command::TaskEnded {
         operation: id,
         partition: PartitionId(partition),
@@ -456,7 +456,7 @@ fn tasks_survive_a_failover() {
     let active = world.active(1);
     world.die(active, Cause::ProcessDead);
     world.settle();
-    assert_eq!(asked(&world), [PartitionId(1)], "its next active does it");
+    assert_eq!(request(&world), [PartitionId(1)], "its next active does it");
     world.apply(ended(1, true));
     assert_eq!(world.state.operations.get(id).unwrap().state, OperationState::Done);
     assert_eq!(world.state.apply(99, ended(1, true), 10), vec![crate::state::Effect::Ignored("no such task waits")]);
@@ -466,17 +466,17 @@ fn tasks_survive_a_failover() {
 fn only_blocked_partitions_restart_their_input() {
     let restart = |which| request(OperationKind::RestartInput { which, from: InputPosition::Start });
     let mut world = World::settled(3, 2, 2);
-    assert!(refusal(world.act(restart(PartitionSelector::All))).detail.contains("no partition stands still"));
+    assert!(refusal(world.submit(restart(PartitionSelector::All))).detail.contains("no partition is blocked"));
     let active = world.active(1);
     world.replica(active, 1).barred = true;
     let zero = PartitionSelector::Partitions(vec![PartitionId(0)]);
-    assert!(refusal(world.act(restart(zero))).detail.contains("partition 0 does not stand still"));
+    assert!(refusal(world.submit(restart(zero))).detail.contains("partition 0 is not blocked"));
     let node = |id| restart(PartitionSelector::Node(Slot(format!("n{id}"))));
-    assert!(refusal(world.act(node(1 + active % 3))).detail.contains("no partition stands still"));
-    assert!(matches!(world.act(node(9)), Err(OperationError::NotFound(_))));
+    assert!(refusal(world.submit(node(1 + active % 3))).detail.contains("no partition is blocked"));
+    assert!(matches!(world.submit(node(9)), Err(OperationError::NotFound(_))));
     let approval = world.with_facts(|facts| preflight(facts, &world.state, &node(active).act)).unwrap();
     assert_eq!(approval.steps, [(PartitionId(1), world.entry(1).epoch)]);
-    let id = world.act(restart(PartitionSelector::All)).unwrap();
+    let id = world.submit(restart(PartitionSelector::All)).unwrap();
     let (partition, detail) = (PartitionId(1), "250 input records were deleted unread".to_owned());
     assert_eq!(world.state.operations.tasks().into_keys().collect::<Vec<_>>(), [partition]);
     world.apply(Command::TaskEnded {
@@ -495,8 +495,8 @@ fn adopted_partitions_get_an_active_and_standbys_and_the_others_stay() {
     let mut world = World::settled(3, 2, 1);
     let before = [world.entry(0).clone(), world.entry(1).clone()];
     let adopt = |count| request(OperationKind::AdoptPartitions { count });
-    assert!(refusal(world.act(adopt(2))).detail.contains("2 partitions already"));
-    world.act(adopt(4)).unwrap();
+    assert!(refusal(world.submit(adopt(2))).detail.contains("2 partitions already"));
+    world.submit(adopt(4)).unwrap();
     world.settle();
     assert_eq!(before, [world.entry(0).clone(), world.entry(1).clone()]);
     for partition in [2, 3] {

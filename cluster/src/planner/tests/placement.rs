@@ -5,8 +5,8 @@ fn the_first_placement_spreads_actives_and_standbys() {
     for (nodes, partitions, standbys) in [(1, 4, 1), (3, 6, 1), (3, 12, 2), (5, 100, 2), (7, 3, 1)] {
         let world = World::settled(nodes, partitions, standbys);
         let loads = world.loads();
-        let (most, fewest) = (loads.iter().max().unwrap(), loads.iter().min().unwrap());
-        assert!(most - fewest <= 1, "{loads:?}");
+        let (highest, lowest) = (loads.iter().max().unwrap(), loads.iter().min().unwrap());
+        assert!(highest - lowest <= 1, "{loads:?}");
         for entry in world.state.partitions.values() {
             assert_eq!(entry.standbys.len() as u64, u64::from(standbys).min(nodes - 1));
             assert!(!entry.standbys.contains(&entry.active.unwrap()));
