@@ -184,7 +184,7 @@ fn run(command: Command) -> anyhow::Result<u8> {
         }
         Command::Try { config, explain, records } => {
             let mut out = io::BufWriter::new(io::stdout().lock());
-            let run = if explain { hotspare_cli::try_::explain } else { hotspare_cli::try_::run };
+            let run = if explain { hotspare_validation::sample::explain } else { hotspare_validation::sample::run };
             let note = run(&config, &records, &mut out)?;
             out.flush()?;
             if let Some(note) = note {

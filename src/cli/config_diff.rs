@@ -16,7 +16,7 @@ use hotspare_windows::store::Store;
 
 use crate::operate;
 use crate::operate::OperationArgs;
-use crate::status::show::{Align, table};
+use crate::table::{Align, table};
 
 /// How the settings in a partition's latest commit compare with the configuration.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

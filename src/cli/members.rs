@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, Format};
 use hotspare_api::document::{NodeDoc, StatusDoc};
 
-use crate::status::show::{Align, age, or_unknown, table};
+use crate::table::{Align, age, or_unknown, table};
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct MembersArgs {

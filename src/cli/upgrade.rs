@@ -11,7 +11,7 @@ use hotspare_node::http::ActBody;
 
 use crate::operate;
 use crate::operate::OperationArgs;
-use crate::status::show::{Align, or_unknown, table};
+use crate::table::{Align, or_unknown, table};
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum UpgradeCommand {

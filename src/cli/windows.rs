@@ -9,7 +9,7 @@ use hotspare_types::units::Timespan;
 use hotspare_types::{PartitionId, WallTime};
 use serde::Deserialize;
 
-use crate::status::show::{Align, age, or_unknown, table};
+use crate::table::{Align, age, or_unknown, table};
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct WindowsArgs {

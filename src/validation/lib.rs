@@ -8,5 +8,6 @@ pub mod librdkafka;
 pub mod local;
 pub mod observer;
 pub mod outage;
+pub mod sample;
 pub mod verify;
 mod worker;

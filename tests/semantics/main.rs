@@ -21,18 +21,18 @@ fn beside(name: &str) -> PathBuf {
 
 /// What `hotspare try` prints for a configuration and a file of records.
 fn tried(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_cli::try_::run)
+    with_files(config, records, hotspare_validation::sample::run)
 }
 
 /// What `hotspare try --explain` prints.
 fn explained(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_cli::try_::explain)
+    with_files(config, records, hotspare_validation::sample::explain)
 }
 
 fn with_files(
     config: &str,
     records: &str,
-    run: impl Fn(&Path, &Path, &mut Vec<u8>) -> Result<Option<String>, hotspare_cli::try_::TryError>,
+    run: impl Fn(&Path, &Path, &mut Vec<u8>) -> Result<Option<String>, hotspare_validation::sample::TryError>,
 ) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));

@@ -1,7 +1,6 @@
 //! `hotspare status`.
 
 mod render;
-pub(crate) mod show;
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState,
 use hotspare_cluster::Liveness;
 use hotspare_types::{NodeId, Role, WallTime};
 
-use super::show::{Align, UNKNOWN, age, count, or_unknown, table};
+use crate::table::{Align, UNKNOWN, age, count, or_unknown, table};
 
 /// The headline shows this many characters of the cluster id.
 const ID_CHARS: usize = 4;

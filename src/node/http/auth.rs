@@ -14,7 +14,7 @@ use jiff::{Span, Timestamp};
 use sha2::{Digest, Sha256};
 
 use super::TokenHash;
-use super::problem::HttpError;
+use super::error::HttpError;
 
 const TOKEN_CHARS_MIN: usize = 32;
 /// Expired failure counts are evicted once this many addresses are tracked.

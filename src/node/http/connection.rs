@@ -16,8 +16,8 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
 use super::ServerOptions;
+use super::error::HttpError;
 use super::idle::{Activity, Connections};
-use super::problem::HttpError;
 use super::tls::{HttpTls, Stream};
 
 /// A connection is closed if the client neither sends a request nor reads the response for this long.

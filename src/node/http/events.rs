@@ -19,8 +19,8 @@ use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 
 use super::Shared;
+use super::error::HttpError;
 use super::history::HistoryEntry;
-use super::problem::HttpError;
 use super::query::Parameters;
 use super::routes::document;
 

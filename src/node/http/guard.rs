@@ -15,9 +15,9 @@ use tokio::time::timeout_at;
 
 use super::auth::Role;
 use super::connection::Caller;
+use super::error::HttpError;
 use super::idle::InFlightRequest;
-use super::places::{BodyWithPermit, RequestClass};
-use super::problem::HttpError;
+use super::permits::{BodyWithPermit, RequestClass};
 use super::{Shared, page, runbooks};
 
 /// An oversized body is drained up to this size, because many clients read no response until they have sent everything.

@@ -10,7 +10,7 @@ use hotspare_types::PartitionId;
 use serde::Serialize;
 
 use super::Shared;
-use super::problem::HttpError;
+use super::error::HttpError;
 use super::query::Parameters;
 
 const EVENTS_DEFAULT: usize = 100;

@@ -1,19 +1,19 @@
 //! The HTTP server. Health, status, history and metrics come from this node's memory, so they need neither a quorum nor
 //! Kafka. Operations are forwarded to the Raft leader.
 
-mod actions;
 mod auth;
 mod connection;
+mod error;
 mod events;
 mod guard;
 mod health;
 mod history;
 mod idle;
 mod metrics;
+mod operations;
 mod page;
-mod places;
+mod permits;
 mod probes;
-mod problem;
 mod query;
 mod readiness;
 mod routes;
@@ -36,7 +36,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use actions::{ActBody, InjectBody, Injected, Joins};
 pub(crate) use auth::Auth;
 pub use health::Health;
 use hotspare_cluster::{
@@ -50,6 +49,7 @@ use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
 use hotspare_windows::store::{Query, Store};
+pub use operations::{ActBody, InjectBody, Injected, Joins};
 pub use readiness::ReadyLimits;
 pub use rules::ServerOptions;
 pub(crate) use rules::advertised_url;
@@ -187,7 +187,7 @@ struct Shared {
     source: Arc<dyn Source>,
     rules: ServerOptions,
     auth: auth::Auth,
-    places: places::Permits,
+    places: permits::Permits,
     events: events::Events,
 }
 
@@ -252,7 +252,7 @@ pub async fn run_source(
     let bounded = connection::BoundedListener::new(listeners.all, &rules, tls);
     // The monitoring listener has its own connection limit and no TLS.
     let watched = listeners.monitoring.map(|listener| connection::BoundedListener::new(listener, &rules, None));
-    let places = places::Permits::new(&rules);
+    let places = permits::Permits::new(&rules);
     let auth = auth::Auth::new(&rules.tokens_file, rules.failures_per_s_max);
     let (ending, mut ended) = watch::channel(false);
     let events = events::Events::new(ended.clone());

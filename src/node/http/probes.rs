@@ -14,7 +14,7 @@ use hotspare_types::units::Timespan;
 use hotspare_types::{PartitionId, Role};
 
 use super::Shared;
-use super::problem::HttpError;
+use super::error::HttpError;
 use super::query::Parameters;
 use crate::replication::ReplicaStatus;
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use axum::extract::Query;
 use axum::http::Uri;
 
-use super::problem::HttpError;
+use super::error::HttpError;
 
 pub(super) struct Parameters(Vec<(String, String)>);
 

@@ -12,10 +12,10 @@ use hotspare_api::status::status;
 use hotspare_types::PartitionId;
 use serde::Serialize;
 
+use super::error::HttpError;
 use super::guard::guard;
-use super::problem::HttpError;
 use super::snapshot::snapshot;
-use super::{Shared, actions, events, history, metrics, page, probes, runbooks, windows};
+use super::{Shared, events, history, metrics, operations, page, probes, runbooks, windows};
 
 /// What operators may ask for.
 const ACTS: [&str; 14] = [
@@ -37,7 +37,7 @@ const ACTS: [&str; 14] = [
 
 /// All paths.
 pub(super) fn router(shared: &Arc<Shared>) -> Router {
-    let acts = ACTS.iter().fold(Router::new(), |router, path| router.route(path, post(actions::act)));
+    let acts = ACTS.iter().fold(Router::new(), |router, path| router.route(path, post(operations::act)));
     let api = Router::new()
         .route(runbooks::PATH, get(runbooks::serve))
         .route("/v1/status", get(whole))
@@ -47,12 +47,12 @@ pub(super) fn router(shared: &Arc<Shared>) -> Router {
         .route("/v1/history", get(history::history))
         .route("/v1/events", get(events::events))
         .route("/v1/windows", get(windows::windows))
-        .route("/v1/operations", get(actions::operations))
-        .route("/v1/operations/{id}", get(actions::operation))
-        .route("/v1/join", post(actions::join))
-        .route("/v1/drill/inject", post(actions::inject))
-        .route("/v1/can-stop/{slot}", get(actions::may_stop))
-        .route("/v1/preflight/{action}", get(actions::preflight))
+        .route("/v1/operations", get(operations::operations))
+        .route("/v1/operations/{id}", get(operations::operation))
+        .route("/v1/join", post(operations::join))
+        .route("/v1/drill/inject", post(operations::inject))
+        .route("/v1/can-stop/{slot}", get(operations::may_stop))
+        .route("/v1/preflight/{action}", get(operations::preflight))
         .merge(acts);
     complete(watched().merge(api).merge(page::router(shared.rules.page)), shared)
 }

@@ -11,12 +11,12 @@ use tokio::sync::oneshot;
 
 use super::{HttpTls, ServerOptions, bind, fixture, run_source};
 
-mod actions;
 mod errors;
 mod events;
 mod https;
+mod operations;
 mod page;
-mod places;
+mod permits;
 mod windows;
 
 struct Server {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Shared;
-use super::problem::HttpError;
+use super::error::HttpError;
 use super::query::Parameters;
 use crate::replication::DatedResponse;
 

@@ -9,7 +9,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 
 use super::Shared;
-use super::problem::HttpError;
+use super::error::HttpError;
 
 const HTML: &str = include_str!("assets/index.html");
 

@@ -1,4 +1,4 @@
-use super::actions::{alice, server_with};
+use super::operations::{alice, server_with};
 use super::*;
 
 /// Asserts that the response is a problem document whose status matches the status line.

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::Shared;
 use super::auth::{Role, token_hash};
 use super::connection::Caller;
-use super::problem::HttpError;
+use super::error::HttpError;
 use super::query::Parameters;
 
 /// Longest wait for a change of an operation.

@@ -10,8 +10,8 @@ use http_body::{Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::ServerOptions;
+use super::error::HttpError;
 use super::idle::InFlightRequest;
-use super::problem::HttpError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequestClass {

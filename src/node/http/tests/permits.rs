@@ -1,7 +1,7 @@
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::Shutdown;
 
-use super::actions::{alice, server_with};
+use super::operations::{alice, server_with};
 use super::*;
 
 fn open(address: SocketAddr, request: &str) -> TcpStream {

@@ -1,5 +1,7 @@
 //! Computes the windows of a sample file without Kafka, for `hotspare try`.
 
+mod spool;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Seek as _, Write};
@@ -18,7 +20,7 @@ use hotspare_windows::store::Store;
 use hotspare_windows::window::is_final;
 use hotspare_windows::window::text::{as_string, write_string};
 
-use crate::spool::Spool;
+use self::spool::Spool;
 
 /// Committing after this many records keeps the undo log short.
 const BATCH_RECORDS_MAX: u64 = 1000;
