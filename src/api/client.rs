@@ -1,8 +1,9 @@
 //! The HTTP client. It tries the given nodes in order until one responds.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_types::text_file;
 use hotspare_types::units::Timespan;
@@ -10,22 +11,9 @@ use serde::de::DeserializeOwned;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use crate::Exit;
+use crate::responses::{ErrorDoc, WindowsDoc};
 
-/// Exit code: done, healthy.
-pub const EXIT_DONE: u8 = 0;
-/// Exit code: an error that is none of the others.
-pub const EXIT_ERROR: u8 = 1;
-/// Exit code: wrong usage.
-pub const EXIT_USAGE: u8 = 2;
-/// Exit code: refused, reasons printed.
-pub const EXIT_REFUSED: u8 = 3;
-/// Exit code: not finished within `--wait`; it goes on.
-pub const EXIT_GOES_ON: u8 = 4;
-/// Exit code: no node can be reached, or no quorum where one is needed.
-pub const EXIT_UNREACHABLE: u8 = 5;
-/// Exit code: not authorised.
-pub const EXIT_UNAUTHORISED: u8 = 8;
-
+pub const RETRY_DELAY: Duration = Duration::from_millis(200);
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Error messages quote at most this much of a response that is not a problem document.
 const SHOWN_CHARS_MAX: usize = 200;
@@ -39,7 +27,7 @@ pub enum Format {
     Json,
 }
 
-/// The flags of every command that sends requests to a node.
+// Not a doc comment, because clap would use it as the description of the commands that include these flags.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClientArgs {
     /// Address of a node. Can be repeated; the first node that responds is used.
@@ -68,16 +56,16 @@ pub struct ClientArgs {
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No node responded. Holds one "address: error" line per node.
-    #[error("no node answered:\n  {}\nname others with --server", .0.join("\n  "))]
+    #[error("no node answered:\n  {}\nRepair: name a running node with --server", .0.join("\n  "))]
     Unreachable(Vec<String>),
     /// A node responded with an error status.
     #[error("{server}: {detail} (HTTP {status})")]
     Refused { server: String, status: u16, detail: String, body: String },
     #[error("--token-file {path}: {error}")]
     Token { path: PathBuf, error: std::io::Error },
-    #[error("--ca {path}: {why}. Name a file with certificates in PEM form")]
+    #[error("--ca {path}: {why}. Repair: name a PEM file with certificates")]
     Authority { path: PathBuf, why: String },
-    #[error("{server} answered what this version does not understand: {why}. Is it a hotspare node of this version?")]
+    #[error("cannot parse the response of {server}: {why}. Check that it is a hotspare node of this version")]
     InvalidResponse { server: String, why: String },
 }
 
@@ -89,21 +77,19 @@ impl ClientError {
             Self::Token { .. } | Self::Authority { .. } | Self::Refused { status: 400 | 404, .. } => Exit::Usage,
             Self::Refused { status: 401 | 403, .. } => Exit::Unauthorized,
             Self::Refused { status: 409, .. } => Exit::Refused,
-            Self::Refused { status: 503, body, .. } if matches!(kind(body).as_str(), "no_leader" | "unknown") => {
+            Self::Refused { status: 503, body, .. }
+                if matches!(error_doc(body).kind.as_str(), "no_leader" | "unknown") =>
+            {
                 Exit::Unreachable
             }
             Self::Refused { .. } | Self::InvalidResponse { .. } => Exit::Error,
         }
     }
 
-    pub fn exit_code(&self) -> u8 {
-        self.exit().into()
-    }
-
     /// Whether the request may have taken effect despite the error.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
-        matches!(self, Self::Refused { status: 503, body, .. } if kind(body) == "unknown")
+        matches!(self, Self::Refused { status: 503, body, .. } if error_doc(body).kind == "unknown")
     }
 }
 
@@ -166,16 +152,16 @@ impl Client {
     /// The trusted root certificates. Without `--ca`, no certificate is trusted.
     fn authorities(&self) -> Result<RootCerts, ClientError> {
         let Some(path) = &self.ca else { return Ok(RootCerts::new_with_certs(&[])) };
-        let wrong = |why: String| ClientError::Authority { path: path.clone(), why };
-        let pem = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+        let invalid = |why: String| ClientError::Authority { path: path.clone(), why };
+        let pem = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
         let mut found = Vec::new();
         for item in parse_pem(&pem) {
-            if let PemItem::Certificate(certificate) = item.map_err(|error| wrong(error.to_string()))? {
+            if let PemItem::Certificate(certificate) = item.map_err(|error| invalid(error.to_string()))? {
                 found.push(certificate);
             }
         }
         if found.is_empty() {
-            return Err(wrong("there is no certificate in it".to_owned()));
+            return Err(invalid("the file contains no certificate".to_owned()));
         }
         Ok(RootCerts::Specific(Arc::new(found)))
     }
@@ -183,6 +169,21 @@ impl Client {
     /// Sends a GET request. Tries the next node after a connection error or a 5xx status.
     pub fn get(&self, path: &str) -> Result<Reply, ClientError> {
         self.try_nodes(path, Method::Get)
+    }
+
+    /// Posts an operation. If the outcome is in doubt, for example because the Raft leader died, repeats the request
+    /// with the same id for up to `wait`.
+    pub fn submit(&self, path: &str, body: &str, request_id: &str, wait: Duration) -> Result<Reply, ClientError> {
+        let (start, mut in_doubt) = (Instant::now(), false);
+        loop {
+            let reply = self.post(path, body, request_id);
+            let Err(error) = &reply else { return reply };
+            in_doubt |= error.is_in_doubt();
+            if !in_doubt || error.exit() != Exit::Unreachable || start.elapsed() >= wait {
+                return reply;
+            }
+            std::thread::sleep(RETRY_DELAY);
+        }
     }
 
     /// Posts a JSON body. Every node gets the same request id, so the operation runs at most once.
@@ -196,19 +197,29 @@ impl Client {
         Ok(Some(text.lines().next().unwrap_or_default().trim().to_owned()))
     }
 
-    fn try_nodes(&self, path: &str, ask: Method<'_>) -> Result<Reply, ClientError> {
+    fn try_nodes(&self, path: &str, method: Method<'_>) -> Result<Reply, ClientError> {
         let (token, agent) = (self.token()?, self.agent()?);
         let mut failures = Vec::new();
         let mut busy = None;
         for server in &self.servers {
-            match self.try_node(agent, server, path, ask, token.as_deref()) {
-                Ok(answer) => return Ok(answer),
+            match self.try_node(agent, server, path, method, token.as_deref()) {
+                Ok(reply) => return Ok(reply),
                 Err(Failure::NoResponse(why)) => failures.push(format!("{server}: {why}")),
                 Err(Failure::Status(status @ 500.., body)) => {
-                    busy = Some(ClientError::Refused { server: server.clone(), status, detail: detail(&body), body });
+                    busy = Some(ClientError::Refused {
+                        server: server.clone(),
+                        status,
+                        detail: error_doc(&body).detail,
+                        body,
+                    });
                 }
                 Err(Failure::Status(status, body)) => {
-                    return Err(ClientError::Refused { server: server.clone(), status, detail: detail(&body), body });
+                    return Err(ClientError::Refused {
+                        server: server.clone(),
+                        status,
+                        detail: error_doc(&body).detail,
+                        body,
+                    });
                 }
             }
         }
@@ -220,17 +231,17 @@ impl Client {
         agent: &ureq::Agent,
         server: &str,
         path: &str,
-        ask: Method<'_>,
+        method: Method<'_>,
         token: Option<&str>,
     ) -> Result<Reply, Failure> {
         let base = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
         if base.starts_with("https:") && self.ca.is_none() {
-            return Err(Failure::NoResponse("name the authority of its certificate with --ca FILE".to_owned()));
+            return Err(Failure::NoResponse("https needs a certificate authority; pass --ca FILE".to_owned()));
         }
         let silent = |error: ureq::Error| Failure::NoResponse(error.to_string());
         let url = format!("{base}{path}");
         let bearer = token.map(|token| format!("Bearer {token}"));
-        let response = match ask {
+        let response = match method {
             Method::Get => match bearer {
                 Some(bearer) => agent.get(url).header("authorization", bearer).call(),
                 None => agent.get(url).call(),
@@ -254,27 +265,45 @@ impl Client {
     }
 }
 
+/// Queries one node for windows, then the nodes that hold the partitions missing from its response.
+pub fn get_windows(args: &ClientArgs, path: &str) -> Result<WindowsDoc, ClientError> {
+    let mut found: WindowsDoc = Client::new(args).get(path)?.document()?;
+    let (mut waiting, mut queried) = (found.elsewhere.clone(), BTreeSet::new());
+    while let Some(server) = waiting.pop().filter(|_| !found.missing.is_empty()) {
+        if !queried.insert(server.clone()) {
+            continue;
+        }
+        let client = ClientArgs { servers: vec![server], ..args.clone() };
+        // Ignore the error, because another node may hold the same partitions.
+        let Ok(more) = Client::new(&client).get(path).and_then(|reply| reply.document::<WindowsDoc>()) else {
+            continue;
+        };
+        for partition in more.partitions {
+            if let Some(index) = found.missing.iter().position(|missing| *missing == partition.partition) {
+                found.missing.swap_remove(index);
+                found.partitions.push(partition);
+            }
+        }
+        waiting.extend(more.elsewhere);
+    }
+    found.complete = found.missing.is_empty();
+    found.partitions.sort_by_key(|partition| partition.partition);
+    Ok(found)
+}
+
+/// Parses an error response. If the body is not a problem document, its start becomes the detail.
+#[must_use]
+pub fn error_doc(body: &str) -> ErrorDoc {
+    let mut error: ErrorDoc = serde_json::from_str(body).unwrap_or_default();
+    if error.detail.is_empty() {
+        error.detail = body.trim().chars().take(SHOWN_CHARS_MAX).collect();
+    }
+    error
+}
+
 enum Failure {
     NoResponse(String),
     Status(u16, String),
-}
-
-/// The `type` of a problem document, or an empty string for any other body.
-fn kind(body: &str) -> String {
-    let problem: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
-    problem["type"].as_str().unwrap_or_default().to_owned()
-}
-
-/// The `detail` of a problem document, or the start of any other body.
-fn detail(body: &str) -> String {
-    #[derive(serde::Deserialize)]
-    struct Problem {
-        detail: String,
-    }
-    match serde_json::from_str::<Problem>(body) {
-        Ok(problem) => problem.detail,
-        Err(_) => body.chars().take(SHOWN_CHARS_MAX).collect::<String>().trim().to_owned(),
-    }
 }
 
 #[cfg(test)]
@@ -296,7 +325,7 @@ mod tests {
     }
 
     /// Starts a server that sends the same response on every connection.
-    fn answering(answer: &'static str) -> String {
+    fn answering(reply: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         thread::spawn(move || {
@@ -304,7 +333,7 @@ mod tests {
                 let mut stream = stream.unwrap();
                 let mut request = [0; 1024];
                 let _length = stream.read(&mut request).unwrap();
-                stream.write_all(answer.as_bytes()).unwrap();
+                stream.write_all(reply.as_bytes()).unwrap();
             }
         });
         address
@@ -325,21 +354,21 @@ mod tests {
         let silent = silent.local_addr().map(|address| (silent, address.to_string())).unwrap();
         for first in [closed_port(), answering(BUSY), silent.1.clone(), "https://127.0.0.1:1".to_owned()] {
             let second = format!("http://{}/", answering(OK));
-            let answer = client(&[&first, &second], 500).get("/v1/status").unwrap();
-            assert_eq!(answer.body, "{}", "after {first}");
+            let reply = client(&[&first, &second], 500).get("/v1/status").unwrap();
+            assert_eq!(reply.body, "{}", "after {first}");
         }
     }
 
     #[test]
     fn exit_codes_distinguish_unreachable_from_refused() {
         let error = client(&[&closed_port(), &closed_port()], 500).get("/v1/status").unwrap_err();
-        assert_eq!(error.exit_code(), EXIT_UNREACHABLE);
+        assert_eq!(error.exit(), Exit::Unreachable);
         assert_eq!(error.to_string().lines().count(), 4);
         let error = client(&[&answering(WRONG), &answering(OK)], 500).get("/v1/history?kind=x").unwrap_err();
-        assert_eq!(error.exit_code(), EXIT_USAGE, "{error}");
+        assert_eq!(error.exit(), Exit::Usage, "{error}");
         let error = client(&[&answering(BUSY), &closed_port()], 500).get("/v1/status").unwrap_err();
-        assert_eq!((error.exit_code(), error.is_in_doubt()), (EXIT_ERROR, false), "{error}");
+        assert_eq!((error.exit(), error.is_in_doubt()), (Exit::Error, false), "{error}");
         let error = client(&[&answering(DOUBT)], 500).post("/v1/drain", "{}", "id").unwrap_err();
-        assert_eq!((error.exit_code(), error.is_in_doubt()), (EXIT_UNREACHABLE, true), "{error}");
+        assert_eq!((error.exit(), error.is_in_doubt()), (Exit::Unreachable, true), "{error}");
     }
 }

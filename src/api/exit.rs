@@ -19,9 +19,3 @@ pub enum Exit {
     Degraded = 10,
     Outage = 11,
 }
-
-impl From<Exit> for u8 {
-    fn from(exit: Exit) -> Self {
-        exit as u8
-    }
-}

@@ -6,8 +6,11 @@ mod exit;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
 pub mod health;
+pub mod openapi;
 pub mod operations;
 mod request;
+pub mod responses;
 pub mod status;
+pub mod upgrade;
 
 pub use exit::Exit;

@@ -24,7 +24,7 @@ macro_rules! operations {
         /// The operations that are subcommands of `hotspare`. `F` holds the flags that they share.
         #[derive(Debug, clap::Subcommand)]
         pub enum Command<F: clap::Args> {
-            $($command { #[command(flatten)] request: $command, #[command(flatten)] flags: F },)*
+            $(#[group(skip)] $command { #[command(flatten)] request: $command, #[command(flatten)] flags: F },)*
         }
 
         impl<F: clap::Args> Command<F> {

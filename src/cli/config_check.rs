@@ -1,20 +1,25 @@
 //! `hotspare config check`.
 
 use std::fmt::Write as _;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 
-use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, Format};
-use hotspare_api::status::prediction::{BUILT_IN_FROM, DETECT_KILLED_MS, ELECT_MS, PROMOTION_MS, silence_ms};
+use hotspare_api::Exit;
+use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
+use hotspare_api::responses::HistoryDoc;
+use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS};
 use hotspare_cluster::{EventResult, Phases};
 use hotspare_config::Config;
+use hotspare_node::maintenance::failover_time::{Estimate, phases};
 use hotspare_types::units::Timespan;
 use hotspare_validation::outage::percentile;
 
-use crate::history::History;
+use crate::failure::CommandResult;
+use crate::table::Align::{Left, Right};
+use crate::table::table;
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct CheckArgs {
+pub(crate) struct CheckArgs {
     /// Also list every setting with its value and where it was set.
     #[arg(long)]
     pub show_origin: bool,
@@ -29,27 +34,14 @@ pub struct CheckArgs {
     pub ca: Option<PathBuf>,
 }
 
-/// A typical and a worst-case duration, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Estimate {
-    typical: f64,
-    worst: f64,
-}
-
 /// The time from the failover decision to the successor's first output, and the source of that figure.
 struct Promotion {
     span: Estimate,
     measured: String,
 }
 
-pub fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
-    let promotion = match promotion(args) {
-        Ok(promotion) => promotion,
-        Err(error) => {
-            writeln!(err, "{error}")?;
-            return Ok(error.exit_code());
-        }
-    };
+pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> CommandResult {
+    let promotion = promotion(args)?;
     let (cluster, standbys) = (&config.cluster, config.replication.standbys);
     writeln!(out, "good: cluster {}, voters {}, standbys of each partition {standbys}", cluster.name, cluster.voters)?;
     if args.show_origin {
@@ -58,18 +50,18 @@ pub fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write, err: &mut dyn
         }
     }
     for setting in config.without_effect() {
-        writeln!(out, "{}: {} has no effect; take it out", setting.origin, setting.key)?;
+        writeln!(out, "{}: {} has no effect; remove it", setting.origin, setting.key)?;
     }
     for risk in config.risks() {
         writeln!(out, "warning: {risk}")?;
     }
     if cluster.voters == 1 || standbys == 0 {
         let why = if standbys == 0 { "replication.standbys is 0" } else { "cluster.voters is 1" };
-        writeln!(out, "no failover: {why}, so nobody can take over when a node dies")?;
-        return Ok(EXIT_DONE);
+        writeln!(out, "no failover: {why}, so no node can take over when a node dies")?;
+        return Ok(Exit::Done);
     }
     out.write_all(prediction(config, &promotion).as_bytes())?;
-    Ok(EXIT_DONE)
+    Ok(Exit::Done)
 }
 
 fn promotion(args: &CheckArgs) -> Result<Promotion, ClientError> {
@@ -85,13 +77,13 @@ fn promotion(args: &CheckArgs) -> Result<Promotion, ClientError> {
         ca: args.ca.clone(),
         format: Format::Json,
     });
-    let history: History = client.get("/v1/history?limit=1000&kind=failover")?.document()?;
+    let history: HistoryDoc = client.get("/v1/history?limit=1000&kind=failover")?.document()?;
     let ended = history.events.iter().filter(|event| event.result == EventResult::Success);
     let mut times: Vec<f64> = ended.map(|event| promotion_ms(&event.phases_ms)).collect();
     times.sort_by(f64::total_cmp);
     Ok(match (percentile(&times, 0.5), times.last()) {
-        (Some(usual), Some(most)) => Promotion {
-            span: Estimate { typical: usual, worst: *most },
+        (Some(typical), Some(&worst)) => Promotion {
+            span: Estimate { typical, worst },
             measured: format!("{} failovers of the cluster at {server}", times.len()),
         },
         _ => Promotion {
@@ -106,47 +98,26 @@ fn promotion_ms(phases: &Phases) -> f64 {
 }
 
 fn prediction(config: &Config, promotion: &Promotion) -> String {
-    let ms = |span: Timespan| f64::from(u32::try_from(span.as_ms()).unwrap_or(u32::MAX));
-    let (failover, raft) = (&config.failover, &config.raft);
-    let confirm = ms(failover.confirm_timeout);
-    let silence = silence_ms(ms(failover.suspect_after), ms(failover.heartbeat_interval));
-    let rows = [
-        (
-            "detected",
-            Estimate { typical: DETECT_KILLED_MS, worst: ms(failover.probe_timeout) + confirm },
-            Estimate { typical: silence, worst: silence + confirm },
-        ),
-        // For a silent node, the election overlaps with the detection timeout.
-        (
-            "leader elected",
-            Estimate { typical: ELECT_MS, worst: 2.0 * ms(raft.election_timeout_max) },
-            Estimate { typical: 0.0, worst: (2.0 * ms(raft.election_timeout_max) - silence).max(0.0) },
-        ),
-        ("standby promoted", promotion.span, promotion.span),
+    let failover = &config.failover;
+    let rows = phases(config, promotion.span);
+    let [.., (_, killed, silent)] = rows;
+    let columns = [
+        ("a failover takes", Left),
+        ("process killed", Right),
+        ("at most", Right),
+        ("node frozen or cut off", Right),
+        ("at most", Right),
     ];
-    let sum = |of: fn(&(&str, Estimate, Estimate)) -> Estimate| {
-        rows.iter().map(of).fold(Estimate::default(), |all, one| Estimate {
-            typical: all.typical + one.typical,
-            worst: all.worst + one.worst,
-        })
+    let row = |(name, killed, silent): (&str, Estimate, Estimate)| {
+        let times = [killed.typical, killed.worst, silent.typical, silent.worst].map(|ms| format!("{ms:.0} ms"));
+        [name.to_owned()].into_iter().chain(times).collect()
     };
-    let (killed, silent) = (sum(|row| row.1), sum(|row| row.2));
-    let mut text = String::new();
-    writeln!(text, "{:<18}{:>20}{:>24}", "a failover takes", "process killed", "node frozen, cut off").ok();
-    writeln!(text, "{:<18}{:>10}{:>10}{:>14}{:>10}", "", "usual", "at most", "usual", "at most").ok();
-    for (name, killed, silent) in rows.into_iter().chain([("in all", killed, silent)]) {
-        let [a, b, c, d] = [killed.typical, killed.worst, silent.typical, silent.worst].map(|ms| format!("{ms:.0} ms"));
-        writeln!(text, "{name:<18}{a:>10}{b:>10}{c:>14}{d:>10}").ok();
-    }
-    writeln!(text, "the promotion was measured: {}", promotion.measured).ok();
+    let mut text = table(&columns, &rows.map(row));
+    writeln!(text, "source of the promotion time: {}", promotion.measured).ok();
     for (key, objective, found) in
         [("objective", failover.objective, killed), ("objective_silent", failover.objective_silent, silent)]
     {
-        let verdict = match ms(objective) {
-            most if found.worst <= most => "met",
-            usual if found.typical <= usual => "met as usual, missed at worst",
-            _ => "missed",
-        };
+        let verdict = found.verdict(objective);
         writeln!(text, "failover.{key} = {objective}: {verdict}").ok();
     }
     text
@@ -168,10 +139,9 @@ mod tests {
         let sets: Vec<String> = minimal.iter().chain(sets).map(|set| (*set).to_owned()).collect();
         let config = load(None, std::iter::empty(), &sets).unwrap();
         let args = CheckArgs { show_origin: true, live: None, token_file: None, ca: None };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
-        assert_eq!(run(&args, &config, &mut out, &mut err).unwrap(), EXIT_DONE);
-        assert!(err.is_empty());
-        String::from_utf8(out).unwrap()
+        let (exit, out, err) = crate::failure::capture(|out| run(&args, &config, out));
+        assert_eq!((exit, err.as_str()), (Exit::Done, ""));
+        out
     }
 
     #[test]
@@ -197,7 +167,7 @@ mod tests {
         let text = checked(&[]);
         assert_eq!(line(&text, "detected"), "detected 0 ms 70 ms 310 ms 360 ms");
         assert_eq!(line(&text, "leader elected"), "leader elected 5 ms 300 ms 0 ms 0 ms");
-        assert!(line(&text, "failover.objective = 250ms").ends_with("met as usual, missed at worst"), "{text}");
+        assert!(line(&text, "failover.objective = 250ms").ends_with("usually met, missed in the worst case"), "{text}");
         let text = checked(&["failover.suspect_after=1s"]);
         assert_eq!(line(&text, "detected"), "detected 0 ms 70 ms 1010 ms 1060 ms");
         assert!(line(&text, "failover.objective_silent").ends_with(": missed"), "{text}");
@@ -206,6 +176,6 @@ mod tests {
     #[test]
     fn no_failover_is_predicted_without_standbys() {
         let text = checked(&["replication.standbys=0"]);
-        assert!(text.contains("no failover: replication.standbys is 0") && !text.contains("in all"), "{text}");
+        assert!(text.contains("no failover: replication.standbys is 0") && !text.contains("process killed"), "{text}");
     }
 }

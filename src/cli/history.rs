@@ -1,19 +1,24 @@
 //! `hotspare history`.
 
 use std::fmt::Write as _;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, EXIT_ERROR, Format};
+use clap::ValueEnum as _;
+use hotspare_api::Exit;
+use hotspare_api::client::{Client, ClientArgs};
 use hotspare_api::document::StatusDoc;
-use hotspare_cluster::{CandidateReason, EventKind, EventResult, HistoryEvent, Incident, Phases};
+use hotspare_api::responses::HistoryDoc;
+use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Phases};
 use hotspare_validation::html;
-use serde::Deserialize;
+
+use crate::failure::{CommandResult, Failure};
+use crate::table::{json_name, print_reply};
 
 const EVENTS_PER_PAGE: u32 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// First actives of a new cluster.
     Initial,
     /// Failovers.
@@ -24,19 +29,8 @@ pub enum Kind {
     Incident,
 }
 
-impl Kind {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Initial => "initial",
-            Self::Failover => "failover",
-            Self::Switchover => "switchover",
-            Self::Incident => "incident",
-        }
-    }
-}
-
 #[derive(Clone, Debug, clap::Args)]
-pub struct HistoryArgs {
+pub(crate) struct HistoryArgs {
     #[command(flatten)]
     pub client: ClientArgs,
     /// Show only this partition.
@@ -56,45 +50,26 @@ pub struct HistoryArgs {
     pub verbose: bool,
 }
 
-/// The answer of `/v1/history`.
-#[derive(Deserialize)]
-pub(super) struct History {
-    pub(super) events: Vec<HistoryEvent>,
-    #[serde(default)]
-    incidents: Vec<Incident>,
-}
-
-impl History {
-    /// Merges events and incidents into one list, newest first.
-    fn render(&self, verbose: bool) -> String {
-        let mut text = String::new();
-        let mut events = self.events.as_slice();
-        for Incident { at, node, partition, kind, detail } in &self.incidents {
-            let (newer, older) = events.split_at(events.iter().take_while(|event| event.at > *at).count());
-            text.push_str(&render(newer, verbose));
-            writeln!(text, "    -  {at}  incident    partition {partition}  {node}  {}  {detail}", kind.name()).ok();
-            events = older;
-        }
-        text + &render(events, verbose)
+/// Merges events and incidents into one list, newest first.
+fn render_page(page: &HistoryDoc, verbose: bool) -> String {
+    let mut text = String::new();
+    let mut events = page.events.as_slice();
+    for Incident { at, node, partition, kind, detail } in &page.incidents {
+        let (newer, older) = events.split_at(events.iter().take_while(|event| event.at > *at).count());
+        text.push_str(&render(newer, verbose));
+        writeln!(text, "    -  {at}  incident    partition {partition}  {node}  {}  {detail}", kind.name()).ok();
+        events = older;
     }
+    text.push_str(&render(events, verbose));
+    if text.is_empty() { "no events\n".to_owned() } else { text }
 }
 
-pub fn run(args: &HistoryArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub(crate) fn run(args: &HistoryArgs, out: &mut dyn Write) -> CommandResult {
     if let Some(file) = &args.report {
-        return report(args, file, out, err);
+        return report(args, file, out);
     }
-    let path = path(args, args.n);
-    let answer = Client::new(&args.client).get(&path);
-    match answer.and_then(|answer| Ok((answer.document::<History>()?, answer))) {
-        Ok((_, answer)) if args.client.format == Format::Json => writeln!(out, "{}", answer.body)?,
-        Ok((history, _)) if history.events.is_empty() && history.incidents.is_empty() => writeln!(out, "no events")?,
-        Ok((history, _)) => out.write_all(history.render(args.verbose).as_bytes())?,
-        Err(error) => {
-            writeln!(err, "{error}")?;
-            return Ok(error.exit_code());
-        }
-    }
-    Ok(EXIT_DONE)
+    let reply = Client::new(&args.client).get(&path(args, args.n))?;
+    print_reply(&reply, args.client.format, out, |page| render_page(page, args.verbose))
 }
 
 fn path(args: &HistoryArgs, limit: u32) -> String {
@@ -102,44 +77,36 @@ fn path(args: &HistoryArgs, limit: u32) -> String {
     if let Some(partition) = args.partition {
         path.push_str(&format!("&partition={partition}"));
     }
-    if let Some(kind) = args.kind {
-        path.push_str(&format!("&kind={}", kind.name()));
+    if let Some(kind) = args.kind.and_then(|kind| kind.to_possible_value()) {
+        path.push_str(&format!("&kind={}", kind.get_name()));
     }
     path
 }
 
 /// Reads the whole history, page by page, and writes the report.
-fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write) -> CommandResult {
     let client = Client::new(&args.client);
     let mut events: Vec<HistoryEvent> = Vec::new();
-    let status = loop {
+    loop {
         let before = events.last().map_or_else(String::new, |last| format!("&before={}", last.seq));
-        let page = client.get(&(path(args, EVENTS_PER_PAGE) + &before)).and_then(|answer| answer.document::<History>());
-        match page {
-            Ok(page) if page.events.is_empty() => break client.get("/v1/status"),
-            Ok(page) => events.extend(page.events),
-            Err(error) => break Err(error),
+        let page: HistoryDoc = client.get(&(path(args, EVENTS_PER_PAGE) + &before))?.document()?;
+        if page.events.is_empty() {
+            break;
         }
-    };
-    let status: StatusDoc = match status.and_then(|answer| answer.document()) {
-        Ok(status) => status,
-        Err(error) => {
-            writeln!(err, "{error}")?;
-            return Ok(error.exit_code());
-        }
-    };
+        events.extend(page.events);
+    }
+    let status: StatusDoc = client.get("/v1/status")?.document()?;
     let html = html::history::page(&status.cluster, &status.at.to_string(), &events);
     if let Err(error) = std::fs::write(file, html) {
-        writeln!(err, "cannot write {}: {error}", file.display())?;
-        return Ok(EXIT_ERROR);
+        return Err(Failure::new(Exit::Error, format!("cannot write {}: {error}", file.display())));
     }
     writeln!(out, "{} events: {}", events.len(), file.display())?;
-    Ok(EXIT_DONE)
+    Ok(Exit::Done)
 }
 
 /// Renders one line per event. `verbose` adds the evidence for each decision.
 #[must_use]
-pub fn render(events: &[HistoryEvent], verbose: bool) -> String {
+pub(crate) fn render(events: &[HistoryEvent], verbose: bool) -> String {
     let mut text = String::new();
     for event in events {
         line(&mut text, event);
@@ -151,38 +118,21 @@ pub fn render(events: &[HistoryEvent], verbose: bool) -> String {
 }
 
 fn line(text: &mut String, event: &HistoryEvent) {
-    let kind = match event.kind {
-        EventKind::Initial => "initial",
-        EventKind::Failover => "failover",
-        EventKind::Switchover => "switchover",
-    };
-    let result = match event.result {
-        EventResult::Pending => "pending",
-        EventResult::Success => "success",
-        EventResult::Failed => "failed",
-        EventResult::Superseded => "superseded",
-        EventResult::Withheld => "withheld",
-    };
+    let (kind, result) = (json_name(event.kind), json_name(event.result));
     let from = event.from.as_ref().map_or("none", |from| &from.slot.0);
     let total = event.total_ms.map_or_else(|| "?".to_owned(), |ms| format!("{ms:.1}ms"));
-    let false_one = if event.false_positive { "  false positive" } else { "" };
+    let false_positive = if event.false_positive { "  false positive" } else { "" };
     writeln!(
         text,
-        "{:>5}  {}  {kind:<10}  partition {}  epoch {}  {from} → {}  {}  {result}  {total}{false_one}",
+        "{:>5}  {}  {kind:<10}  partition {}  epoch {}  {from} → {}  {}  {result}  {total}{false_positive}",
         event.seq,
         event.at,
         event.partition,
         event.epoch,
         event.to.slot,
-        reason(event),
+        json_name(event.reason),
     )
     .ok();
-}
-
-/// The serialized name of the event's reason.
-fn reason(event: &HistoryEvent) -> String {
-    let name = serde_json::to_value(event.reason).ok();
-    name.as_ref().and_then(|name| name.as_str()).unwrap_or("?").to_owned()
 }
 
 fn details(text: &mut String, event: &HistoryEvent) {
@@ -199,7 +149,7 @@ fn details(text: &mut String, event: &HistoryEvent) {
     if let Some(pause) = event.pause_ms {
         detail("pause", format!("{pause:.1}ms"));
     }
-    if event.cause() != reason(event) {
+    if event.cause() != json_name(event.reason) {
         detail("cause", event.cause().to_owned());
     }
     if !event.evidence.is_empty() {
@@ -274,11 +224,11 @@ mod tests {
     fn incidents_and_events_are_merged_by_time() {
         let at = |ms| hotspare_types::WallTime(event().at.0 + ms);
         let incident = Incident { at: at(1), ..hotspare_api::fixture::incidents().remove(0) };
-        let history = History {
+        let history = HistoryDoc {
             events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
             incidents: vec![incident],
         };
-        let text = history.render(false);
+        let text = render_page(&history, false);
         assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118"]);
         assert!(text.contains("incident    partition 1  hotspare-0  changelog_reseeded  window 14:00"), "{text}");
     }
@@ -301,7 +251,8 @@ mod tests {
 
     #[test]
     fn an_unknown_duration_is_a_question_mark() {
-        let event = HistoryEvent { total_ms: None, result: EventResult::Pending, from: None, ..event() };
+        let event =
+            HistoryEvent { total_ms: None, result: hotspare_cluster::EventResult::Pending, from: None, ..event() };
         let line = render(&[event], false);
         assert!(line.contains("none → hotspare-0  process_dead  pending  ?"), "{line}");
     }

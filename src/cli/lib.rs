@@ -1,23 +1,116 @@
-//! The commands, one file each.
+//! The `hotspare` command: parses arguments, calls the other crates and prints the results.
 
-pub mod adopt;
-pub mod config_check;
-pub mod config_diff;
-pub mod config_init;
+mod arguments;
+mod config_check;
+mod config_diff;
+mod config_init;
 pub mod demo;
 pub mod drill;
+mod failure;
 pub mod generate;
-pub mod history;
+mod history;
 pub mod kafka;
-pub mod members;
-pub mod operate;
-pub mod outputs;
-pub mod printable;
-pub mod recover;
-pub mod state;
-pub mod status;
+mod members;
+mod operate;
+mod outputs;
+mod printable;
+mod recover;
+mod state;
+mod status;
 mod table;
-pub mod topics;
-pub mod upgrade;
+mod topics;
+mod upgrade;
 pub mod verify;
-pub mod windows;
+mod windows;
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, FromArgMatches as _};
+use hotspare_api::Exit;
+use hotspare_config::Config;
+use hotspare_types::FORMAT_LEVEL;
+use hotspare_validation::{librdkafka, sample};
+use tokio::runtime::Runtime;
+
+use crate::arguments::{Arguments, Command, ConfigArguments, ConfigCommand};
+use crate::failure::{CommandResult, Failure};
+use crate::printable::Printable;
+use crate::state::StateCommand;
+
+/// Runs the program. The binary passes in the commit, so that a new commit does not rebuild any library.
+#[must_use]
+pub fn main(commit: &'static str) -> ExitCode {
+    hotspare_node::http::COMMIT.get_or_init(|| commit);
+    let version = format!("{} (commit {commit}, format level {FORMAT_LEVEL})", env!("CARGO_PKG_VERSION"));
+    let parser = Arguments::command().version(&*version.leak());
+    let arguments = Arguments::from_arg_matches(&parser.clone().get_matches()).unwrap_or_else(|error| error.exit());
+    let (out, err) = (&mut Printable(io::stdout()), &mut Printable(io::stderr()));
+    let exit = run(arguments.command, parser, out, err).unwrap_or_else(|failure| failure.print(out, err));
+    ExitCode::from(exit as u8)
+}
+
+fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    match command {
+        // The node logs its own error.
+        Command::Node(config) => Ok(hotspare_node::run_process(load(&config)?).map_or(Exit::Error, |()| Exit::Done)),
+        Command::Try { config, explain, records } => try_sample(&config, &records, explain, err),
+        Command::Config { command } => match command {
+            ConfigCommand::Init(args) => config_init::run(&args, &mut io::stdout()),
+            ConfigCommand::Check { config, command } => config_check::run(&command, &load(&config)?, out),
+            ConfigCommand::Diff(config) => config_diff::run(&load(&config)?, out),
+            ConfigCommand::Apply { config, common } => config_diff::apply(&load(&config)?, &common, out, err),
+        },
+        Command::Windows(args) => windows::run(&args, out, err),
+        Command::Status(args) => status::run(&args, out, err),
+        Command::Members(args) => members::run(&args, out),
+        Command::History(args) => history::run(&args, out),
+        Command::Upgrade { command } => upgrade::run(&command, out, err),
+        Command::Operate(command) => operate::run(&command, out, err),
+        Command::Join { request, client } => operate::join(request, &client, out),
+        Command::CanStop { slots, client } => operate::can_stop(&slots, &client, out),
+        Command::AdoptPartitions { config, common } => topics::adopt(&load(&config)?, &common, out, err),
+        Command::Topics { config, command } => topics::run(&command, &load(&config)?, out, &confirm),
+        Command::Outputs { config, command } => outputs::run(command, &load(&config)?, out, err),
+        Command::State { config, command } => match command {
+            StateCommand::Inspect { path } => state::inspect(&path, out),
+            StateCommand::Kafka(command) => state::run(&command, &load(&config)?, out, confirm),
+        },
+        Command::UnsafeRecover { config, command } => block_on(recover::run(command, &load(&config)?, out)),
+        Command::Verify(args) => block_on(verify::run(&args, out, err)),
+        Command::Demo(args) => block_on(demo::run(&args, out, err)),
+        Command::Drill { config, command } => block_on(drill::run(&command, load(&config)?, out, err)),
+        Command::Generate(args) => block_on(generate::run(&args, out, err)),
+        Command::Completions { shell } => {
+            clap_complete::generate(shell, &mut parser, "hotspare", &mut io::stdout());
+            Ok(Exit::Done)
+        }
+        Command::Man { folder } => Ok(clap_mangen::generate_to(parser, folder).map(|()| Exit::Done)?),
+    }
+}
+
+fn try_sample(config: &Path, records: &Path, explain: bool, err: &mut dyn Write) -> CommandResult {
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let run = if explain { sample::explain } else { sample::run };
+    let note = run(config, records, &mut out).map_err(Failure::other)?;
+    out.flush()?;
+    if let Some(note) = note {
+        writeln!(err, "{note}")?;
+    }
+    Ok(Exit::Done)
+}
+
+fn load(args: &ConfigArguments) -> Result<Config, Failure> {
+    librdkafka::load_config(&args.config, &args.sets).map_err(|errors| Failure::new(Exit::Usage, errors))
+}
+
+fn block_on(command: impl Future<Output = Result<Exit, impl Into<Failure>>>) -> CommandResult {
+    Runtime::new()?.block_on(command).map_err(Into::into)
+}
+
+fn confirm(question: &str) -> bool {
+    let mut answer = String::new();
+    let read = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
+    read.is_ok() && answer.trim().eq_ignore_ascii_case("y")
+}

@@ -1,14 +1,15 @@
 //! `hotspare members`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
-use hotspare_api::client::{Client, ClientArgs, EXIT_DONE, Format};
+use hotspare_api::client::{Client, ClientArgs};
 use hotspare_api::document::{NodeDoc, StatusDoc};
 
-use crate::table::{Align, age, or_unknown, table};
+use crate::failure::CommandResult;
+use crate::table::{Align, age, or_unknown, print_reply, table};
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct MembersArgs {
+pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub client: ClientArgs,
     /// Also show the ids of removed nodes, which are never used again.
@@ -16,21 +17,13 @@ pub struct MembersArgs {
     pub all: bool,
 }
 
-pub fn run(args: &MembersArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
-    let answer = Client::new(&args.client).get("/v1/status");
-    match answer.and_then(|answer| Ok((answer.document::<StatusDoc>()?, answer))) {
-        Ok((_, answer)) if args.client.format == Format::Json => writeln!(out, "{}", answer.body)?,
-        Ok((status, _)) => out.write_all(render(&status, args.all).as_bytes())?,
-        Err(error) => {
-            writeln!(err, "{error}")?;
-            return Ok(error.exit_code());
-        }
-    }
-    Ok(EXIT_DONE)
+pub(crate) fn run(args: &MembersArgs, out: &mut dyn Write) -> CommandResult {
+    let reply = Client::new(&args.client).get("/v1/status")?;
+    print_reply(&reply, args.client.format, out, |status| render(status, args.all))
 }
 
 #[must_use]
-pub fn render(status: &StatusDoc, all: bool) -> String {
+pub(crate) fn render(status: &StatusDoc, all: bool) -> String {
     use Align::{Left, Right};
     let columns =
         [("ID", Right), ("SLOT", Left), ("STORE", Left), ("RAFT", Left), ("INDEX", Right), ("LAST CONTACT", Right)];

@@ -1,19 +1,21 @@
 //! `hotspare outputs`.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
-use hotspare_api::client::{EXIT_DONE, EXIT_ERROR, EXIT_UNREACHABLE};
+use hotspare_api::Exit;
 use hotspare_config::Config;
 use hotspare_kafka::{Event, KafkaLog, LogError, Reader, Topic, Topics as _};
 use hotspare_types::PartitionId;
+
+use crate::failure::CommandResult;
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct OutputsArgs {
+pub(crate) struct OutputsArgs {
     /// Keep printing new windows until Ctrl-C.
     #[arg(short, long)]
     pub follow: bool,
@@ -22,29 +24,19 @@ pub struct OutputsArgs {
 /// A reader and the partitions that it has not yet read to the end.
 type OutputReader = (Box<dyn Reader>, BTreeSet<PartitionId>);
 
-pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
-    let mut said = false;
+pub(crate) fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let mut warned = false;
     let (mut reader, mut unread) = loop {
-        match open(config) {
-            Ok(Some(opened)) => break opened,
-            Ok(None) => {
-                if !std::mem::replace(&mut said, true) {
-                    writeln!(
-                        err,
-                        "topic \"{}\" does not exist yet; the first node creates it",
-                        config.topics.output()
-                    )?;
-                }
-                if !args.follow {
-                    return Ok(EXIT_ERROR);
-                }
-                std::thread::sleep(RETRY_DELAY);
-            }
-            Err(error) => {
-                writeln!(err, "{error}")?;
-                return Ok(EXIT_UNREACHABLE);
-            }
+        if let Some(opened) = open(config)? {
+            break opened;
         }
+        if !std::mem::replace(&mut warned, true) {
+            writeln!(err, "topic \"{}\" does not exist yet; the first node creates it", config.topics.output())?;
+        }
+        if !args.follow {
+            return Ok(Exit::Error);
+        }
+        std::thread::sleep(RETRY_DELAY);
     };
     while args.follow || !unread.is_empty() {
         let (mut written, mut failed) = (Ok(()), None);
@@ -63,12 +55,12 @@ pub fn run(args: OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dy
         if let Some(error) = failed {
             writeln!(err, "{error}")?;
             if !args.follow {
-                return Ok(EXIT_UNREACHABLE);
+                return Ok(Exit::Unreachable);
             }
             std::thread::sleep(RETRY_DELAY);
         }
     }
-    Ok(EXIT_DONE)
+    Ok(Exit::Done)
 }
 
 /// Opens all partitions of the output topic at their first offset. Returns `None` if the topic does not exist.

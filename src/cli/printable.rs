@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 /// A writer that escapes control characters except newline and tab. The form `\u001b` is also valid in JSON strings.
 #[derive(Debug)]
-pub struct Printable<W>(pub W);
+pub(crate) struct Printable<W>(pub W);
 
 /// Returns the leading control character, if any, and its length in bytes.
 fn leading_control(bytes: &[u8]) -> Option<(u8, usize)> {

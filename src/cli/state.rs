@@ -1,22 +1,24 @@
 //! `hotspare state`: export, inspect, import, reseed and discard.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use hotspare_api::Exit;
+use hotspare_api::operations::{InputEdge, parse_partition};
 use hotspare_config::Config;
-use hotspare_kafka::{KafkaLog, LogError};
+use hotspare_kafka::KafkaLog;
 use hotspare_node::backup;
 use hotspare_node::backup::{BackupError, Manifest, Plan, ResumeAt};
-use hotspare_node::topics::TopicsError;
 use hotspare_replica::checkpoint::CheckpointFile;
-use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
+use hotspare_system::failpoints;
+use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 
-use crate::topics::{EXIT_DONE, EXIT_ERROR, EXIT_REFUSED, EXIT_UNREACHABLE};
+use crate::failure::{CommandResult, Failure};
 
 #[derive(Clone, Debug, clap::Subcommand)]
-pub enum StateCommand {
+pub(crate) enum StateCommand {
     /// Verify a backup or a checkpoint and show its contents. Needs no configuration and no Kafka.
     Inspect {
         /// A backup folder or a checkpoint file.
@@ -28,7 +30,7 @@ pub enum StateCommand {
 
 /// The commands that need Kafka.
 #[derive(Clone, Debug, clap::Subcommand)]
-pub enum KafkaCommand {
+pub(crate) enum KafkaCommand {
     /// Write a backup of all partitions. The cluster can keep running.
     Export {
         /// A new or empty folder.
@@ -56,7 +58,7 @@ pub enum KafkaCommand {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// The folder that `hotspare state export` wrote.
     folder: PathBuf,
     /// Resume these partitions at these offsets, for example 0=1500,1=1320.
@@ -74,9 +76,9 @@ pub struct ImportArgs {
 
 /// Arguments of `reseed` and `discard`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct RecoverArgs {
+pub(crate) struct RecoverArgs {
     /// Only this partition. Can be repeated.
-    #[arg(long, value_name = "P", value_parser = |text: &str| text.parse().map(PartitionId))]
+    #[arg(long, value_name = "P", value_parser = parse_partition)]
     partition: Vec<PartitionId>,
     #[command(flatten)]
     confirm: ConfirmArgs,
@@ -92,74 +94,32 @@ struct ConfirmArgs {
     dry_run: bool,
 }
 
-/// Where the input resumes after a discard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum InputEdge {
-    /// At the first record that the topic has.
-    Start,
-    /// After the last record.
-    End,
-}
-
 fn parse_offset(text: &str) -> Result<(PartitionId, Offset), &'static str> {
     let parse =
         |(partition, offset): (&str, &str)| Some((PartitionId(partition.parse().ok()?), Offset(offset.parse().ok()?)));
     text.split_once('=').and_then(parse).ok_or("write the partition and the offset, for example 0=1500")
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Failure {
-    #[error(transparent)]
-    Output(#[from] io::Error),
-    #[error(transparent)]
-    Backup(#[from] BackupError),
-}
-
-pub fn inspect(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
-    exit_code(show(path, out), err)
-}
-
-pub fn run(
-    command: &KafkaCommand,
-    config: &Config,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
-    ask: &mut dyn FnMut(&str) -> bool,
-) -> io::Result<u8> {
-    exit_code(try_run(command, config, out, ask), err)
-}
-
-fn exit_code(result: Result<(), Failure>, err: &mut dyn Write) -> io::Result<u8> {
-    let error = match result {
-        Ok(()) => return Ok(EXIT_DONE),
-        Err(Failure::Output(error)) => return Err(error),
-        Err(Failure::Backup(error)) => error,
-    };
-    writeln!(err, "{error}")?;
-    Ok(match error {
-        BackupError::Refused(_) | BackupError::Damaged(_) => EXIT_REFUSED,
-        BackupError::Log(LogError::Unavailable(_)) | BackupError::Topics(TopicsError::Unreachable { .. }) => {
-            EXIT_UNREACHABLE
-        }
-        _ => EXIT_ERROR,
-    })
-}
-
-fn refuse(why: &str) -> Result<(), Failure> {
+fn refuse(why: &str) -> CommandResult {
     Err(BackupError::Refused(why.to_owned()).into())
 }
 
-fn try_run(
+pub(crate) fn run(
     command: &KafkaCommand,
     config: &Config,
     out: &mut dyn Write,
-    ask: &mut dyn FnMut(&str) -> bool,
-) -> Result<(), Failure> {
+    ask: fn(&str) -> bool,
+) -> CommandResult {
+    if config.drill.enabled
+        && let Ok(text) = std::env::var(failpoints::VARIABLE)
+    {
+        failpoints::arm(&text).map_err(Failure::other)?;
+    }
     let log = KafkaLog::new(config.kafka_options()).map_err(BackupError::Log)?;
     let (plan, confirm, question) = match command {
         KafkaCommand::Export { folder } => {
             backup::export(&log, config, folder)?;
-            return show(folder, out);
+            return inspect(folder, out);
         }
         KafkaCommand::Import(args) => (
             backup::plan_import(&log, config, &args.folder, &resume_at(args, config)?)?,
@@ -171,17 +131,19 @@ fn try_run(
             common.confirm,
             "Reseed the changelog?",
         ),
-        KafkaCommand::Discard { from, common } => {
-            let from = if *from == InputEdge::Start { InputPosition::Start } else { InputPosition::End };
-            (backup::plan_discard(&log, config, from, &common.partition)?, common.confirm, "Discard the state?")
-        }
+        KafkaCommand::Discard { from, common } => (
+            backup::plan_discard(&log, config, (*from).into(), &common.partition)?,
+            common.confirm,
+            "Discard the state?",
+        ),
     };
     plan.lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
     if plan.is_empty() {
         return refuse("no partition can be written; nothing was changed");
     }
     if confirm.dry_run {
-        return Ok(writeln!(out, "dry run: nothing was changed")?);
+        writeln!(out, "dry run: nothing was changed")?;
+        return Ok(Exit::Done);
     }
     if !confirm.yes && !ask(question) {
         return refuse("not confirmed; nothing was changed");
@@ -189,7 +151,7 @@ fn try_run(
     execute(plan, &log, config, out)
 }
 
-fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> Result<(), Failure> {
+fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> CommandResult {
     let unrepaired: Vec<_> = plan.unrepaired.iter().map(ToString::to_string).collect();
     let mut printed = Ok(());
     plan.execute(log, config, |partition, progress| {
@@ -197,7 +159,7 @@ fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> 
     })?;
     printed?;
     if unrepaired.is_empty() {
-        return Ok(());
+        return Ok(Exit::Done);
     }
     refuse(&format!(
         "these partitions still have no state: {}. Repair: run the command on a node that held them",
@@ -217,7 +179,7 @@ fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError
     })
 }
 
-fn show(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
+pub(crate) fn inspect(path: &Path, out: &mut dyn Write) -> CommandResult {
     if path.is_file() {
         let file = CheckpointFile::open(path).map_err(BackupError::Damaged)?;
         let header = &file.header;
@@ -247,7 +209,7 @@ fn show(path: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     show_files(&files, out)
 }
 
-fn show_files(files: &[CheckpointFile], out: &mut dyn Write) -> Result<(), Failure> {
+fn show_files(files: &[CheckpointFile], out: &mut dyn Write) -> CommandResult {
     for file in files {
         let progress = file.progress::<Counters>().map_err(BackupError::Damaged)?;
         writeln!(
@@ -264,5 +226,6 @@ fn show_files(files: &[CheckpointFile], out: &mut dyn Write) -> Result<(), Failu
     }
     let settings: BTreeSet<_> = files.iter().filter_map(|file| Some(&file.header.origin.as_ref()?.semantics)).collect();
     settings.iter().try_for_each(|settings| writeln!(out, "settings: {settings}"))?;
-    Ok(writeln!(out, "all checksums and digests are correct")?)
+    writeln!(out, "all checksums and digests are correct")?;
+    Ok(Exit::Done)
 }

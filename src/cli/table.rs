@@ -1,6 +1,39 @@
-//! Short forms of counts and ages for table cells.
+//! Text output: tables, and short forms of counts and ages.
+
+use std::fmt::Display;
+use std::io::Write;
+
+use hotspare_api::Exit;
+use hotspare_api::client::{Format, Reply};
+use serde::de::DeserializeOwned;
+
+use crate::failure::CommandResult;
 
 pub(crate) const UNKNOWN: &str = "?";
+
+/// Prints a response as raw JSON or as rendered text, depending on `--output`.
+pub(crate) fn print_reply<T: DeserializeOwned>(
+    reply: &Reply,
+    format: Format,
+    out: &mut dyn Write,
+    render: impl FnOnce(&T) -> String,
+) -> CommandResult {
+    let document = reply.document()?;
+    match format {
+        Format::Json => writeln!(out, "{}", reply.body)?,
+        Format::Table => out.write_all(render(&document).as_bytes())?,
+    }
+    Ok(Exit::Done)
+}
+
+pub(crate) fn list(items: &[impl Display]) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// The name that an enum variant has in the JSON API.
+pub(crate) fn json_name(variant: impl serde::Serialize) -> String {
+    serde_json::json!(variant).as_str().unwrap_or(UNKNOWN).to_owned()
+}
 
 /// A count in at most five characters: `9999`, `912k`, `12M`.
 pub(crate) fn count(count: u64) -> String {

@@ -1,30 +1,22 @@
-//! `hotspare topics`: check, create, repair.
-
-mod amend;
+//! `hotspare topics` and `hotspare adopt-partitions`.
 
 use std::io::{self, Write};
 
-pub use amend::{AmendArgs, Place};
+use hotspare_api::Exit;
+use hotspare_api::operations::{AdoptPartitions, parse_partition};
 use hotspare_config::Config;
-use hotspare_kafka::{KafkaLog, Topic, Topics as _};
-use hotspare_node::topics::{
-    ClusterDescription, Role, Severity, TopicProblem, TopicsError, create, ensure, plan_repair, repair, wanted,
-};
-use hotspare_types::{Offset, PartitionId};
+use hotspare_kafka::{KafkaLog, Topics as _};
+use hotspare_node::maintenance::amend::{self, Goal};
+use hotspare_node::maintenance::{self, MaintenanceError};
+use hotspare_node::topics::{ClusterDescription, RepairPlan, Severity, TopicProblem, create, ensure, repair, wanted};
+use hotspare_types::{InputPosition, PartitionId};
 
-/// Exit code: done.
-pub const EXIT_DONE: u8 = 0;
-/// Exit code: an error that is none of the others.
-pub const EXIT_ERROR: u8 = 1;
-/// Exit code: wrong usage.
-pub const EXIT_USAGE: u8 = 2;
-/// Exit code: refused, reasons printed.
-pub const EXIT_REFUSED: u8 = 3;
-/// Exit code: Kafka cannot be reached.
-pub const EXIT_UNREACHABLE: u8 = 5;
+use crate::failure::{CommandResult, Failure};
+use crate::operate::OperationArgs;
+use crate::table::{Align, table};
 
 #[derive(Clone, Debug, clap::Subcommand)]
-pub enum TopicsCommand {
+pub(crate) enum TopicsCommand {
     /// Check the settings of all topics. Exits with 3 if a node would refuse them.
     Check,
     /// Create the missing changelog, output and dead-letter topics. Never creates the input topic.
@@ -45,7 +37,7 @@ pub enum TopicsCommand {
     RestartInput {
         /// Where the input resumes.
         #[arg(long, value_enum)]
-        from: Place,
+        from: ResumeFrom,
         #[command(flatten)]
         common: AmendArgs,
     },
@@ -56,61 +48,93 @@ pub enum TopicsCommand {
     },
 }
 
-pub fn run(
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct AmendArgs {
+    /// Only this partition. Can be repeated.
+    #[arg(long, value_name = "P", value_parser = parse_partition)]
+    partition: Vec<PartitionId>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum ResumeFrom {
+    /// At the oldest record of the topic.
+    Start,
+    /// After the newest record, skipping everything that is in the topic now.
+    End,
+    /// Where the last readable commit ended.
+    Last,
+}
+
+/// Asks the operator a yes-or-no question.
+type Confirm<'a> = &'a dyn Fn(&str) -> bool;
+
+const NOT_CONFIRMED: &str = "not confirmed; nothing was changed";
+
+pub(crate) fn run(
     command: &TopicsCommand,
     config: &Config,
     out: &mut dyn Write,
-    err: &mut dyn Write,
-    ask: &mut dyn FnMut(&str) -> bool,
-) -> io::Result<u8> {
-    let result = match command {
+    confirm: Confirm<'_>,
+) -> CommandResult {
+    match command {
+        TopicsCommand::Check => {
+            let ready = ensure(config, false)?;
+            Ok(report(config, &ready.found, &ready.problems, out)?)
+        }
+        TopicsCommand::Create { dry_run } => run_create(config, *dry_run, out),
+        TopicsCommand::Repair { name } => run_repair(config, name, out, confirm),
         TopicsCommand::TakeOver { cluster_id, common } => {
-            return amend::take_over(config, common, cluster_id, (out, err, ask));
+            run_amend(config, Goal::TakeOver { cluster_id }, common, out, confirm)
         }
         TopicsCommand::RestartInput { from, common } => {
-            return amend::restart_input(config, common, *from, (out, err, ask));
+            let from = match from {
+                ResumeFrom::Start => Some(InputPosition::Start),
+                ResumeFrom::End => Some(InputPosition::End),
+                ResumeFrom::Last => None,
+            };
+            run_amend(config, Goal::RestartInput(from), common, out, confirm)
         }
-        TopicsCommand::Check => check(config, out),
-        TopicsCommand::Create { dry_run } => run_create(config, *dry_run, out),
-        TopicsCommand::Repair { name } => run_repair(config, name, out, ask),
+    }
+}
+
+fn run_amend(
+    config: &Config,
+    goal: Goal<'_>,
+    args: &AmendArgs,
+    out: &mut dyn Write,
+    confirm: Confirm<'_>,
+) -> CommandResult {
+    let log = KafkaLog::new(config.kafka_options())?;
+    let amendments = amend::plan(&log, goal, &args.partition)?;
+    if amendments.is_empty() {
+        writeln!(out, "nothing to change: the changelog already matches")?;
+        return Ok(Exit::Done);
+    }
+    amendments.iter().try_for_each(|amendment| writeln!(out, "{}", amendment.description))?;
+    let question = match goal {
+        Goal::TakeOver { cluster_id } => {
+            &format!("Transfer them to cluster {cluster_id} and lock the old cluster out?")
+        }
+        Goal::RestartInput(_) => "Resume there, and keep the open windows?",
     };
-    match result {
-        Ok(code) => Ok(code),
-        Err(Failure::Output(error)) => Err(error),
-        Err(Failure::Topics(error)) => {
-            writeln!(err, "{error}")?;
-            Ok(match error {
-                TopicsError::Unreachable { .. } => EXIT_UNREACHABLE,
-                TopicsError::Refused(_) => EXIT_REFUSED,
-                TopicsError::Secret(_) => EXIT_USAGE,
-            })
+    if !args.yes && !confirm(question) {
+        return Err(Failure::Refused(NOT_CONFIRMED.to_owned()));
+    }
+    for amendment in &amendments {
+        let partition = amendment.partition;
+        match amendment.apply(&log) {
+            Ok(Some(commit)) => writeln!(out, "partition {partition}: done with commit {commit}")?,
+            Ok(None) => writeln!(out, "partition {partition}: the changelog no longer has a commit")?,
+            Err(error) => return Err(Failure::new(Exit::Error, format!("partition {partition}: {error}"))),
         }
     }
+    Ok(Exit::Done)
 }
 
-enum Failure {
-    Output(io::Error),
-    Topics(TopicsError),
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        Failure::Output(error)
-    }
-}
-
-impl From<TopicsError> for Failure {
-    fn from(error: TopicsError) -> Failure {
-        Failure::Topics(error)
-    }
-}
-
-fn check(config: &Config, out: &mut dyn Write) -> Result<u8, Failure> {
-    let ready = ensure(config, false)?;
-    Ok(report(config, &ready.found, &ready.problems, out)?)
-}
-
-fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> Result<u8, Failure> {
+fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> CommandResult {
     let (created, ready) = if dry_run {
         let ready = ensure(config, false)?;
         let all_wanted = wanted(config, ready.input_partitions(config));
@@ -131,68 +155,43 @@ fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> Result<u8,
     Ok(report(config, &ready.found, &left, out)?)
 }
 
-fn run_repair(
-    config: &Config,
-    name: &str,
-    out: &mut dyn Write,
-    ask: &mut dyn FnMut(&str) -> bool,
-) -> Result<u8, Failure> {
-    let ready = ensure(config, false)?;
-    let all_wanted = wanted(config, ready.input_partitions(config));
-    let Some(this) = all_wanted.iter().find(|wanted| wanted.name == name) else {
-        let names: Vec<&str> = all_wanted.iter().skip(1).map(|wanted| wanted.name.as_str()).collect();
-        writeln!(out, "refused: \"{name}\" is none of this cluster's topics, which are {}", names.join(", "))?;
-        return Ok(EXIT_REFUSED);
-    };
-    if this.role == Role::Input {
-        writeln!(out, "refused: \"{name}\" is the input topic; it is yours and never altered by hotspare")?;
-        return Ok(EXIT_REFUSED);
-    }
-    if !ready.found.topics.contains_key(name) {
-        writeln!(out, "refused: {} \"{name}\" does not exist. Repair: hotspare topics create", this.role)?;
-        return Ok(EXIT_REFUSED);
-    }
-    let plan = plan_repair(name, &ready.problems);
-    for (setting, before, after) in &plan.settings {
-        writeln!(out, "{name}: {setting}  {before} → {after}")?;
-    }
-    if let Some((before, after)) = plan.partitions {
-        writeln!(out, "{name}: partitions  {before} → {after}")?;
-    }
-    if let Some((before, _)) = plan.partitions
-        && is_written(config, before)?
-    {
-        writeln!(
-            out,
-            "refused: a cluster works with the {before} partitions of \"{name}\". Repair: hotspare adopt-partitions, which has it read \
-             the others too"
-        )?;
-        return Ok(EXIT_REFUSED);
-    }
+fn run_repair(config: &Config, name: &str, out: &mut dyn Write, confirm: Confirm<'_>) -> CommandResult {
+    let mut ready = ensure(config, false)?;
+    let (role, plan) = maintenance::repair::plan(config, &ready, name)?;
     if plan.settings.is_empty() && plan.partitions.is_none() {
-        let left: Vec<TopicProblem> = ready.problems.iter().filter(|problem| problem.topic == name).cloned().collect();
-        writeln!(out, "nothing that could be repaired here")?;
-        return Ok(report(config, &ready.found, &left, out)?);
+        ready.problems.retain(|problem| problem.topic == name);
+        writeln!(out, "this command has nothing to repair")?;
+        return Ok(report(config, &ready.found, &ready.problems, out)?);
     }
-    if !ask(&format!("Change {} \"{name}\" so?", this.role)) {
-        writeln!(out, "refused: not confirmed; nothing was changed")?;
-        return Ok(EXIT_REFUSED);
+    print_plan(&plan, out)?;
+    if !confirm(&format!("Apply these changes to {role} \"{name}\"?")) {
+        return Err(Failure::Refused(NOT_CONFIRMED.to_owned()));
     }
     repair(config, &plan)?;
-    writeln!(out, "repaired {} \"{name}\"", this.role)?;
-    Ok(EXIT_DONE)
+    writeln!(out, "repaired {role} \"{name}\"")?;
+    Ok(Exit::Done)
 }
 
-/// Whether any changelog partition has been written to.
-fn is_written(config: &Config, partitions: u32) -> Result<bool, Failure> {
-    let failed = |error| Failure::Topics(TopicsError::new(config, error));
-    let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
-    for partition in (0..partitions).map(PartitionId) {
-        if log.bounds(Topic::Changelog, partition).map_err(failed)?.1 > Offset(0) {
-            return Ok(true);
+/// Grows the cluster's topics to the partition count of the input, then asks the cluster to use the new partitions.
+pub(crate) fn adopt(config: &Config, args: &OperationArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let (count, plans) = maintenance::repair::plan_adoption(config).map_err(|error| match error {
+        MaintenanceError::Topics(error) => Failure::new(Exit::Unreachable, error),
+        other => other.into(),
+    })?;
+    for plan in &plans {
+        print_plan(plan, out)?;
+        if !args.dry_run {
+            repair(config, plan).map_err(|error| Failure::new(Exit::Refused, error))?;
         }
     }
-    Ok(false)
+    args.submit(&AdoptPartitions { count: Some(count) }, out, err)
+}
+
+fn print_plan(plan: &RepairPlan, out: &mut dyn Write) -> io::Result<()> {
+    for (setting, before, after) in &plan.settings {
+        writeln!(out, "{}: {setting}  {before} → {after}", plan.topic)?;
+    }
+    plan.partitions.map_or(Ok(()), |(before, after)| writeln!(out, "{}: partitions  {before} → {after}", plan.topic))
 }
 
 /// Prints a table of the topics, followed by their problems.
@@ -201,8 +200,9 @@ fn report(
     found: &ClusterDescription,
     problems: &[TopicProblem],
     out: &mut dyn Write,
-) -> io::Result<u8> {
-    let mut rows = vec![["TOPIC", "ROLE", "PARTITIONS", "REPLICAS", "STATE"].map(str::to_owned)];
+) -> io::Result<Exit> {
+    let columns = ["TOPIC", "ROLE", "PARTITIONS", "REPLICAS", "STATE"].map(|title| (title, Align::Left));
+    let mut rows = Vec::new();
     for wanted in wanted(config, None) {
         let (fatal, warnings) = count(problems, &wanted.name);
         let topic = found.topics.get(&wanted.name);
@@ -215,7 +215,7 @@ fn report(
             (_, fatal, _) => format!("{fatal} fatal"),
         };
         let role = wanted.role.to_string().trim_end_matches(" topic").to_owned();
-        rows.push([
+        rows.push(vec![
             wanted.name,
             role,
             number(topic.map(|topic| topic.partitions)),
@@ -223,12 +223,12 @@ fn report(
             state,
         ]);
     }
-    table(&rows, out)?;
+    out.write_all(table(&columns, &rows).as_bytes())?;
     for problem in problems {
         writeln!(out, "{}: {problem}", problem.severity)?;
     }
     let is_refused = problems.iter().any(|problem| problem.severity == Severity::Fatal);
-    Ok(if is_refused { EXIT_REFUSED } else { EXIT_DONE })
+    Ok(if is_refused { Exit::Refused } else { Exit::Done })
 }
 
 fn count(problems: &[TopicProblem], topic: &str) -> (usize, usize) {
@@ -239,16 +239,6 @@ fn count(problems: &[TopicProblem], topic: &str) -> (usize, usize) {
 
 fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
-}
-
-fn table<const N: usize>(rows: &[[String; N]], out: &mut dyn Write) -> io::Result<()> {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..N).map(width).collect();
-    for row in rows {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        writeln!(out, "{}", cells.join("  ").trim_end())?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
 //! `hotspare windows`.
 
-use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io::Write;
 
-use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, EXIT_ERROR, Format};
-use hotspare_node::http::windows::WindowsDoc;
+use hotspare_api::Exit;
+use hotspare_api::client::{ClientArgs, ClientError, Format, get_windows};
+use hotspare_api::responses::{WindowDoc, WindowsDoc};
+use hotspare_types::WallTime;
 use hotspare_types::units::Timespan;
-use hotspare_types::{PartitionId, WallTime};
-use serde::Deserialize;
 
-use crate::table::{Align, age, or_unknown, table};
+use crate::failure::{CommandResult, Failure};
+use crate::table::{Align, age, list, or_unknown, table};
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct WindowsArgs {
+pub(crate) struct WindowsArgs {
     #[command(flatten)]
     pub client: ClientArgs,
     /// The device name, as it appears in the outputs.
@@ -25,45 +25,23 @@ pub struct WindowsArgs {
     pub max_age: Timespan,
 }
 
-#[derive(Deserialize)]
-struct WindowRow {
-    metric: String,
-    #[serde(default)]
-    window: Option<String>,
-    window_start_ms: i64,
-    window_end_ms: i64,
-    count: u64,
-    mean: Option<f64>,
-    min: f64,
-    max: f64,
-    last: f64,
-    last_ms: i64,
-}
-
-pub fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
-    let found = match find(args) {
-        Ok(found) => found,
-        Err(error) => {
-            writeln!(err, "{error}")?;
-            return Ok(error.exit_code());
-        }
-    };
+pub(crate) fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let found = find(args)?;
     if args.client.format == Format::Json {
-        writeln!(out, "{}", serde_json::to_string(&found)?)?;
+        writeln!(out, "{}", serde_json::to_string(&found).map_err(Failure::other)?)?;
     } else {
-        out.write_all(render(&found)?.as_bytes())?;
+        out.write_all(render(&found).map_err(Failure::other)?.as_bytes())?;
     }
     if !found.complete {
         writeln!(err, "partition {} did not answer; `hotspare status` says why", list(&found.missing))?;
-        return Ok(EXIT_ERROR);
+        return Ok(Exit::Error);
     }
     if found.partitions.iter().all(|partition| partition.windows.is_empty()) {
         writeln!(err, "{:?} has no open window. `hotspare outputs` prints closed windows", args.device)?;
     }
-    Ok(EXIT_DONE)
+    Ok(Exit::Done)
 }
 
-/// Queries one node, then the nodes that hold the partitions missing from its response.
 fn find(args: &WindowsArgs) -> Result<WindowsDoc, ClientError> {
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.append_pair("device", &args.device).append_pair("max_age", &args.max_age.to_string());
@@ -71,32 +49,7 @@ fn find(args: &WindowsArgs) -> Result<WindowsDoc, ClientError> {
         query.append_pair("metric", metric);
     }
     let path = format!("/v1/windows?{}", query.finish());
-    let mut found: WindowsDoc = Client::new(&args.client).get(&path)?.document()?;
-    let (mut waiting, mut asked) = (found.elsewhere.clone(), BTreeSet::new());
-    while let Some(server) = waiting.pop().filter(|_| !found.missing.is_empty()) {
-        if !asked.insert(server.clone()) {
-            continue;
-        }
-        let client = ClientArgs { servers: vec![server], ..args.client.clone() };
-        // Ignore the error, because another node may hold the same partitions.
-        let Ok(more) = Client::new(&client).get(&path).and_then(|answer| answer.document::<WindowsDoc>()) else {
-            continue;
-        };
-        for partition in more.partitions {
-            if let Some(place) = found.missing.iter().position(|missing| *missing == partition.partition) {
-                found.missing.swap_remove(place);
-                found.partitions.push(partition);
-            }
-        }
-        waiting.extend(more.elsewhere);
-    }
-    found.complete = found.missing.is_empty();
-    found.partitions.sort_by_key(|partition| partition.partition);
-    Ok(found)
-}
-
-fn list(partitions: &[PartitionId]) -> String {
-    partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    get_windows(&args.client, &path)
 }
 
 /// Renders the windows sorted by metric and start time.
@@ -118,25 +71,25 @@ fn render(found: &WindowsDoc) -> serde_json::Result<String> {
     let mut rows = Vec::new();
     for partition in &found.partitions {
         for window in &partition.windows {
-            let shown: WindowRow = serde_json::from_str(window.get())?;
-            rows.push((shown, partition.as_of.age_ms));
+            let window: WindowDoc = serde_json::from_str(window.get())?;
+            rows.push((window, partition.as_of.age_ms));
         }
     }
     rows.sort_by(|(a, _), (b, _)| {
         (&a.metric, &a.window, a.window_start_ms).cmp(&(&b.metric, &b.window, b.window_start_ms))
     });
-    let row = |(shown, age_ms): &(WindowRow, u64)| {
+    let row = |(window, age_ms): &(WindowDoc, u64)| {
         vec![
-            shown.metric.clone(),
-            shown.window.clone().unwrap_or_else(|| "-".to_owned()),
-            WallTime(shown.window_start_ms).to_string(),
-            WallTime(shown.window_end_ms).to_string(),
-            shown.count.to_string(),
-            or_unknown(shown.mean, |mean| mean.to_string()),
-            shown.min.to_string(),
-            shown.max.to_string(),
-            shown.last.to_string(),
-            WallTime(shown.last_ms).to_string(),
+            window.metric.clone(),
+            window.window.clone().unwrap_or_else(|| "-".to_owned()),
+            WallTime(window.window_start_ms).to_string(),
+            WallTime(window.window_end_ms).to_string(),
+            window.count.to_string(),
+            or_unknown(window.mean, |mean| mean.to_string()),
+            window.min.to_string(),
+            window.max.to_string(),
+            window.last.to_string(),
+            WallTime(window.last_ms).to_string(),
             age(*age_ms),
         ]
     };

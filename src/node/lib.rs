@@ -8,6 +8,7 @@ mod faults;
 mod folder;
 pub mod http;
 mod kafka_watch;
+pub mod maintenance;
 mod memory;
 mod options;
 mod peers;

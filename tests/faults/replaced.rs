@@ -51,14 +51,14 @@ fn an_input_that_was_created_anew_is_read_only_once_an_operator_says_from_where(
     let (code, said) = run(&cluster, &["topics", "restart-input", "--from", "last", "--yes"]);
     assert!(code == Some(3) && said.contains("from start or end only"), "{code:?} {said}");
     let (code, said) = run(&cluster, &["topics", "restart-input", "--from", "start", "--yes"]);
-    assert!(code == Some(0) && said.contains("is read on at 0"), "{code:?} {said}");
+    assert!(code == Some(0) && said.contains("reading resumes at 0"), "{code:?} {said}");
     cluster.wait_until("all of the new topic is counted beside the old", WITHIN, |cluster| {
         let records = cluster.progress(0).last()?.counters.records;
         (records == before.counters.records + 900).then_some(())
     });
     wait_named(&mut cluster, "ok", &[]);
     let (code, said) = run(&cluster, &["topics", "restart-input", "--from", "start", "--yes"]);
-    assert!(code == Some(0) && said.contains("nothing is to be changed"), "{code:?} {said}");
+    assert!(code == Some(0) && said.contains("nothing to change"), "{code:?} {said}");
 }
 
 #[test]

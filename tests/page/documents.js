@@ -1,7 +1,7 @@
 // Documents that no small cluster gives, made from one that it gave.
 
 /**
- * @typedef {import("../../src/http/page/types").Status} Status
+ * @typedef {import("hotspare-api").StatusDoc} Status
  * @typedef {import("playwright-core").Page} Page
  */
 

@@ -89,7 +89,7 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
     };
     // It is not gone for good before it was silent for a while.
     let (code, said) = take_over(&cluster);
-    assert!(code == Some(3) && said.contains("it lives"), "{code:?} {said}");
+    assert!(code == Some(3) && said.contains("is still running"), "{code:?} {said}");
     cluster.wait_until("the lost cluster was silent for a while", WITHIN, |cluster| {
         std::thread::sleep(Duration::from_secs(1));
         (take_over(cluster).0 == Some(0)).then_some(())

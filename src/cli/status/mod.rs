@@ -9,21 +9,19 @@ use std::io::{self, IsTerminal, Write};
 use std::thread;
 use std::time::Duration;
 
-use hotspare_api::client::{Client, ClientArgs, ClientError, EXIT_DONE, EXIT_USAGE, Format};
+use hotspare_api::Exit;
+use hotspare_api::client::{Client, ClientArgs, Format};
 use hotspare_api::document::{HealthState, StatusDoc};
 use hotspare_types::PartitionId;
-pub use render::{headline, render};
+use render::{headline, render};
 
-/// Exit code of `--check`: degraded.
-pub const EXIT_DEGRADED: u8 = 10;
-/// Exit code of `--check`: outage.
-pub const EXIT_OUTAGE: u8 = 11;
+use crate::failure::{CommandResult, Failure};
 
 /// The ANSI sequence that moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct StatusArgs {
+pub(crate) struct StatusArgs {
     #[command(flatten)]
     pub client: ClientArgs,
     /// Refresh at this interval until Ctrl-C.
@@ -37,22 +35,22 @@ pub struct StatusArgs {
     pub check: bool,
 }
 
-pub fn run(args: &StatusArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
+pub(crate) fn run(args: &StatusArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     let client = Client::new(&args.client);
     let Some(seconds) = args.watch else {
-        return once(args, &client, out, err);
+        return once(args, &client, out);
     };
     let Some(pause) = Duration::try_from_secs_f64(seconds).ok().filter(|pause| *pause >= Duration::from_millis(100))
     else {
-        writeln!(err, "--watch is {seconds}; write seconds, 0.1 or more")?;
-        return Ok(EXIT_USAGE);
+        let message = format!("--watch is {seconds}; it must be at least 0.1 seconds");
+        return Err(Failure::new(Exit::Usage, message));
     };
     let clears = io::stdout().is_terminal() && args.client.format == Format::Table;
     loop {
         let mut page = Vec::new();
         let mut errors = Vec::new();
-        let code = once(args, &client, &mut page, &mut errors)?;
-        if code == EXIT_USAGE {
+        let code = once(args, &client, &mut page).unwrap_or_else(|failure| failure.print(&mut page, &mut errors));
+        if code == Exit::Usage {
             err.write_all(&errors)?;
             return Ok(code);
         }
@@ -68,23 +66,20 @@ pub fn run(args: &StatusArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::R
     }
 }
 
-fn once(args: &StatusArgs, client: &Client, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<u8> {
-    let answer = client.get("/v1/status").and_then(|answer| Ok((answer.document::<StatusDoc>()?, answer)));
-    let (mut status, answer) = match answer {
-        Ok(answer) => answer,
-        Err(error) => return fail(&error, err),
-    };
+fn once(args: &StatusArgs, client: &Client, out: &mut dyn Write) -> CommandResult {
+    let reply = client.get("/v1/status")?;
+    let mut status: StatusDoc = reply.document()?;
     if let Some(partition) = args.partition.map(PartitionId) {
         if !status.partitions.iter().any(|known| known.partition == partition) {
-            writeln!(err, "there is no partition {partition}; {} are known", status.partitions.len())?;
-            return Ok(EXIT_USAGE);
+            let message = format!("there is no partition {partition}; {} are known", status.partitions.len());
+            return Err(Failure::new(Exit::Usage, message));
         }
         status.partitions.retain(|known| known.partition == partition);
         status.local.retain(|known| known.partition == partition);
     }
     match args.client.format {
-        Format::Json if args.partition.is_none() => writeln!(out, "{}", answer.body)?,
-        Format::Json => writeln!(out, "{}", serde_json::to_string(&status)?)?,
+        Format::Json if args.partition.is_none() => writeln!(out, "{}", reply.body)?,
+        Format::Json => writeln!(out, "{}", serde_json::to_string(&status).map_err(Failure::other)?)?,
         Format::Table if args.check => {
             out.write_all(headline(&status).as_bytes())?;
             for problem in &status.problems {
@@ -93,18 +88,13 @@ fn once(args: &StatusArgs, client: &Client, out: &mut dyn Write, err: &mut dyn W
         }
         Format::Table => out.write_all(render(&status).as_bytes())?,
     }
-    Ok(if args.check { check(status.health) } else { EXIT_DONE })
+    Ok(if args.check { check(status.health) } else { Exit::Done })
 }
 
-fn fail(error: &ClientError, err: &mut dyn Write) -> io::Result<u8> {
-    writeln!(err, "{error}")?;
-    Ok(error.exit_code())
-}
-
-fn check(health: HealthState) -> u8 {
+fn check(health: HealthState) -> Exit {
     match health {
-        HealthState::Ok => EXIT_DONE,
-        HealthState::Degraded => EXIT_DEGRADED,
-        HealthState::Outage => EXIT_OUTAGE,
+        HealthState::Ok => Exit::Done,
+        HealthState::Degraded => Exit::Degraded,
+        HealthState::Outage => Exit::Outage,
     }
 }

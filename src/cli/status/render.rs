@@ -6,13 +6,13 @@ use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState,
 use hotspare_cluster::Liveness;
 use hotspare_types::{NodeId, Role, WallTime};
 
-use crate::table::{Align, UNKNOWN, age, count, or_unknown, table};
+use crate::table::{Align, UNKNOWN, age, count, json_name, or_unknown, table};
 
 /// The headline shows this many characters of the cluster id.
 const ID_CHARS: usize = 4;
 
 #[must_use]
-pub fn render(status: &StatusDoc) -> String {
+pub(crate) fn render(status: &StatusDoc) -> String {
     let mut text = headline(status);
     if !status.nodes.is_empty() {
         text.push_str(&nodes(status));
@@ -30,7 +30,7 @@ pub fn render(status: &StatusDoc) -> String {
 
 /// For example `plant-a 7f3c  DEGRADED: no promotable standby for 1; survives 0 failures`.
 #[must_use]
-pub fn headline(status: &StatusDoc) -> String {
+pub(crate) fn headline(status: &StatusDoc) -> String {
     let id: String = status.cluster_id.chars().take(ID_CHARS).collect();
     let id = if id.is_empty() { UNKNOWN.to_owned() } else { id };
     let health = match status.health {
@@ -152,20 +152,9 @@ fn standby(standby: &StandbyDoc) -> String {
     let note = match (&standby.reason, standby.role) {
         (Some(reason), _) => format!(", {reason}"),
         (None, Some(Role::Standby) | None) => String::new(),
-        (None, Some(role)) => format!(", {}", role_name(role)),
+        (None, Some(role)) => format!(", {}", json_name(role)),
     };
     format!("{} ({lag}{note})", standby.slot)
-}
-
-fn role_name(role: Role) -> &'static str {
-    match role {
-        Role::Restoring => "restoring",
-        Role::Standby => "standby",
-        Role::Promoting => "promoting",
-        Role::Active => "active",
-        Role::Fenced => "fenced",
-        Role::Divergent => "divergent",
-    }
 }
 
 fn footer(status: &StatusDoc) -> String {

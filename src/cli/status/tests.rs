@@ -1,14 +1,15 @@
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-use hotspare_api::client::{ClientArgs, EXIT_UNREACHABLE, EXIT_USAGE, Format};
+use hotspare_api::Exit;
+use hotspare_api::client::{ClientArgs, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::fixture::{healthy_view, snapshot, view};
 use hotspare_api::status::{Snapshot, status};
 use hotspare_cluster::Liveness;
 use hotspare_types::units::Timespan;
 
-use super::{EXIT_DEGRADED, EXIT_DONE, EXIT_OUTAGE, StatusArgs, render, run};
+use super::{StatusArgs, render, run};
 
 fn document(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
     let mut snapshot = snapshot(view());
@@ -64,7 +65,7 @@ fn a_node_that_knows_nothing_yet_can_be_shown() {
 }
 
 /// Serves a document to one client and runs the command against it.
-fn command(document: &StatusDoc, change: impl FnOnce(&mut StatusArgs)) -> (u8, String, String) {
+fn command(document: &StatusDoc, change: impl FnOnce(&mut StatusArgs)) -> (Exit, String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let body = serde_json::to_string(document).unwrap();
     let mut args = StatusArgs {
@@ -86,20 +87,18 @@ fn command(document: &StatusDoc, change: impl FnOnce(&mut StatusArgs)) -> (u8, S
         let length = body.len();
         write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}").unwrap();
     });
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let code = run(&args, &mut out, &mut err).unwrap();
-    (code, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
+    crate::failure::capture(|out| run(&args, out, &mut std::io::sink()))
 }
 
 #[test]
 fn check_reports_health_in_its_exit_code() {
     let healthy = status(&snapshot(healthy_view()));
     let outage = document(|snapshot| snapshot.view.partitions[0].active = None);
-    for (document, code) in [(healthy, EXIT_DONE), (document(|_| {}), EXIT_DEGRADED), (outage, EXIT_OUTAGE)] {
+    for (document, code) in [(healthy, Exit::Done), (document(|_| {}), Exit::Degraded), (outage, Exit::Outage)] {
         let (found, out, _) = command(&document, |args| args.check = true);
         assert_eq!(found, code, "{out}");
         assert!(!out.contains("NODE"), "{out}");
-        assert_eq!(command(&document, |_| {}).0, EXIT_DONE, "only --check judges");
+        assert_eq!(command(&document, |_| {}).0, Exit::Done, "only --check judges");
     }
 }
 
@@ -107,16 +106,16 @@ fn check_reports_health_in_its_exit_code() {
 fn json_is_the_answer_of_the_node() {
     let document = document(|_| {});
     let (code, out, _) = command(&document, |args| args.client.format = Format::Json);
-    assert_eq!(code, EXIT_DONE);
+    assert_eq!(code, Exit::Done);
     assert_eq!(serde_json::from_str::<StatusDoc>(&out).unwrap(), document);
 }
 
 #[test]
 fn one_partition_can_be_asked_for() {
     let (code, out, _) = command(&document(|_| {}), |args| args.partition = Some(1));
-    assert!(code == EXIT_DONE && !out.contains("3d04h") && out.contains("912k, restoring"), "{out}");
+    assert!(code == Exit::Done && !out.contains("3d04h") && out.contains("912k, restoring"), "{out}");
     let (code, _, err) = command(&document(|_| {}), |args| args.partition = Some(9));
-    assert_eq!((code, err.as_str()), (EXIT_USAGE, "there is no partition 9; 2 are known\n"));
+    assert_eq!((code, err.as_str()), (Exit::Usage, "there is no partition 9; 2 are known\n"));
 }
 
 #[test]
@@ -124,6 +123,6 @@ fn an_unreachable_node_is_exit_code_5() {
     let (code, out, err) = command(&document(|_| {}), |args| {
         args.client.servers = vec!["127.0.0.1:1".to_owned()];
     });
-    assert_eq!((code, out.as_str()), (EXIT_UNREACHABLE, ""));
+    assert_eq!((code, out.as_str()), (Exit::Unreachable, ""));
     assert!(err.starts_with("no node answered:\n  127.0.0.1:1: "), "{err}");
 }

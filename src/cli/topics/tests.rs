@@ -1,3 +1,5 @@
+use hotspare_api::Exit;
+
 use super::*;
 
 fn config(servers: &str, sets: &[&str]) -> Config {
@@ -11,17 +13,15 @@ fn config(servers: &str, sets: &[&str]) -> Config {
 }
 
 /// Returns the exit code, stdout and stderr.
-fn run_command(command: TopicsCommand, config: &Config, answer: bool) -> (u8, String, String) {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let code = run(&command, config, &mut out, &mut err, &mut |_| answer).unwrap();
-    (code, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
+fn run_command(command: TopicsCommand, config: &Config, answer: bool) -> (Exit, String, String) {
+    crate::failure::capture(|out| run(&command, config, out, &|_| answer))
 }
 
 #[test]
 fn a_broker_that_does_not_answer_gives_exit_code_5_and_its_address() {
     let sets = ["cluster.name=plant", "input.topic=iot", "kafka.operation_timeout=300ms"];
     let (code, out, err) = run_command(TopicsCommand::Check, &config("127.0.0.1:1", &sets), false);
-    assert_eq!((code, out.as_str()), (EXIT_UNREACHABLE, ""));
+    assert_eq!((code, out.as_str()), (Exit::Unreachable, ""));
     assert!(err.starts_with("Kafka at 127.0.0.1:1 does not answer within 300 ms: "), "{err}");
     assert!(err.ends_with(". Check kafka.properties \"bootstrap.servers\", the network and the brokers\n"), "{err}");
 }
@@ -79,22 +79,22 @@ mod with_a_broker {
         let config = cluster_config(&servers, &name, &ONE_BROKER);
 
         let (code, out, _) = run_command(TopicsCommand::Create { dry_run: false }, &config, false);
-        assert_eq!(code, EXIT_REFUSED, "{out}");
+        assert_eq!(code, Exit::Refused, "{out}");
         assert!(out.contains(&format!("fatal: input topic \"{name}-in\" does not exist")), "{out}");
 
         create_topic(&config, &format!("{name}-in"), 4, &[]);
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: true }, &config, false);
-        assert_eq!(code, EXIT_DONE, "{out}{err}");
+        assert_eq!(code, Exit::Done, "{out}{err}");
         assert!(out.contains(&format!("would create changelog topic \"{name}-changelog\" with 4 partitions")), "{out}");
         assert!(out.contains("to be created"), "{out}");
         let (code, out, _) = run_command(TopicsCommand::Check, &config, false);
-        assert_eq!(code, EXIT_REFUSED, "{out}");
+        assert_eq!(code, Exit::Refused, "{out}");
         assert!(out.contains(&format!("changelog topic \"{name}-changelog\" does not exist")), "{out}");
 
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: false }, &config, false);
-        assert_eq!(code, EXIT_DONE, "{out}{err}");
+        assert_eq!(code, Exit::Done, "{out}{err}");
         let (code, out, _) = run_command(TopicsCommand::Check, &config, false);
-        assert_eq!(code, EXIT_DONE, "{out}");
+        assert_eq!(code, Exit::Done, "{out}");
         assert_eq!(out.matches(" ok").count(), 4, "{out}");
         let ready = ensure(&config, true).unwrap();
         assert!(ready.is_usable() && ready.created.is_empty());
@@ -113,7 +113,7 @@ mod with_a_broker {
 
         for command in [TopicsCommand::Create { dry_run: false }, TopicsCommand::Check] {
             let (code, out, _) = run_command(command, &config, false);
-            assert_eq!(code, EXIT_REFUSED, "{out}");
+            assert_eq!(code, Exit::Refused, "{out}");
             let text = format!(
                 "fatal: changelog topic \"{changelog}\" has cleanup.policy=delete; it must be compact. \
                  Repair: hotspare topics repair {changelog}"
@@ -123,18 +123,18 @@ mod with_a_broker {
         }
         let repair = || TopicsCommand::Repair { name: changelog.clone() };
         let (code, out, _) = run_command(repair(), &config, false);
-        assert_eq!(code, EXIT_REFUSED, "{out}");
+        assert_eq!(code, Exit::Refused, "{out}");
         assert!(out.ends_with("refused: not confirmed; nothing was changed\n"), "{out}");
         let (code, out, err) = run_command(repair(), &config, true);
-        assert_eq!(code, EXIT_DONE, "{out}{err}");
+        assert_eq!(code, Exit::Done, "{out}{err}");
         let (code, out, _) = run_command(TopicsCommand::Check, &config, false);
-        assert_eq!(code, EXIT_DONE, "{out}");
+        assert_eq!(code, Exit::Done, "{out}");
         let found = ensure(&config, false).unwrap().found;
         let settings = &found.topics[&changelog].settings;
         assert_eq!(settings["retention.ms"], "123456789", "what is the topic's own is kept");
         assert_eq!(settings["segment.ms"], "60000");
         let (code, out, _) = run_command(TopicsCommand::Repair { name: format!("{name}-in") }, &config, true);
-        assert_eq!(code, EXIT_REFUSED, "{out}");
+        assert_eq!(code, Exit::Refused, "{out}");
     }
 
     #[test]
@@ -144,7 +144,7 @@ mod with_a_broker {
         let config = cluster_config(&servers, &name, &[]);
         create_topic(&config, &format!("{name}-in"), 1, &[]);
         let (code, out, err) = run_command(TopicsCommand::Create { dry_run: false }, &config, false);
-        assert_eq!(code, EXIT_REFUSED, "{out}");
+        assert_eq!(code, Exit::Refused, "{out}");
         assert!(err.starts_with(&format!("the broker refused CreateTopics for \"{name}-changelog\": ")), "{err}");
         assert!(
             err.ends_with(

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode, header};
+use hotspare_api::operations::{self, Inject, TokenRole};
+use hotspare_cluster::TokenHash;
 use hotspare_system::sync::Mutex;
 use hotspare_types::text_file;
 use jiff::civil::Date;
@@ -13,7 +15,6 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 use sha2::{Digest, Sha256};
 
-use super::TokenHash;
 use super::error::HttpError;
 
 const TOKEN_CHARS_MIN: usize = 32;
@@ -23,45 +24,6 @@ const ADDRESSES_MAX: usize = 4096;
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
 /// The minimum interval between expiry warnings for one token.
 const WARN_EVERY: Duration = Duration::from_secs(24 * 3600);
-
-/// What a token allows; each includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
-    /// To look.
-    Read,
-    /// To switch over, drain and pause.
-    Operate,
-    /// To change who belongs to the cluster.
-    Admin,
-}
-
-impl Role {
-    /// The role that an act needs. Who belongs to the cluster is more than who is in charge.
-    pub(super) fn needed_for(act: &str) -> Self {
-        if matches!(act, "remove" | "finalize" | "configure" | "adopt-partitions") {
-            Self::Admin
-        } else {
-            Self::Operate
-        }
-    }
-
-    fn of(name: &str) -> Option<Self> {
-        match name {
-            "read" => Some(Self::Read),
-            "operate" => Some(Self::Operate),
-            "admin" => Some(Self::Admin),
-            _ => None,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Operate => "operate",
-            Self::Admin => "admin",
-        }
-    }
-}
 
 /// Checks tokens against the tokens file and rate-limits failed attempts per address.
 #[derive(Debug)]
@@ -77,7 +39,7 @@ pub(crate) struct Auth {
 
 struct Token {
     name: String,
-    role: Role,
+    role: TokenRole,
     hash: [u8; 32],
     expires_at: Option<Timestamp>,
 }
@@ -94,26 +56,39 @@ impl Auth {
     }
 
     /// Returns the name of the request's token if the token is valid and has at least the wanted role.
-    pub(super) fn check(&self, headers: &HeaderMap, from: Option<IpAddr>, wanted: Role) -> Result<String, HttpError> {
+    pub(super) fn check(
+        &self,
+        headers: &HeaderMap,
+        from: Option<IpAddr>,
+        wanted: TokenRole,
+    ) -> Result<String, HttpError> {
         self.check_hash(token_hash(headers), from, wanted)
     }
 
     /// Checks the token of an operation that another node has forwarded.
-    pub(crate) fn check_forwarded(&self, token: TokenHash, act: &str) -> Result<String, String> {
-        let known = self.check_hash(Some(token), None, Role::needed_for(act));
-        known.map_err(|problem| format!("{}. Repair: give all nodes the same auth.tokens_file", problem.detail))
+    pub(crate) fn check_forwarded(&self, token: TokenHash, operation: &str) -> Result<String, String> {
+        // Fault injection is the only forwarded request that is not an operation.
+        let role = operations::route(operation).map_or(Inject::ROLE, |route| route.role);
+        let known = self.check_hash(Some(token), None, role);
+        known.map_err(|error| format!("{}. Repair: give all nodes the same auth.tokens_file", error.0.detail))
     }
 
-    fn check_hash(&self, given: Option<TokenHash>, from: Option<IpAddr>, wanted: Role) -> Result<String, HttpError> {
+    fn check_hash(
+        &self,
+        given: Option<TokenHash>,
+        from: Option<IpAddr>,
+        wanted: TokenRole,
+    ) -> Result<String, HttpError> {
         if self.tokens_file.as_os_str().is_empty() {
-            let detail = "no token is configured, so nobody may do this; set auth.tokens_file to a file with lines \
+            let detail = "this request needs a token, but none is configured; set auth.tokens_file to a file with lines \
                           \"name role token\"";
             return Err(HttpError::new("auth_not_configured", StatusCode::FORBIDDEN, detail));
         }
         if let Some(from) = from
             && self.is_blocked(from)
         {
-            let detail = format!("more than {} wrong tokens a second from {from}; wait", self.failures_per_s_max);
+            let detail =
+                format!("more than {} wrong tokens a second from {from}; retry in a second", self.failures_per_s_max);
             return Err(HttpError::new("too_many_failures", StatusCode::TOO_MANY_REQUESTS, detail));
         }
         let tokens = self.tokens()?;
@@ -129,18 +104,17 @@ impl Auth {
             return Err(HttpError::new("unauthorized", StatusCode::UNAUTHORIZED, detail));
         };
         if let Some(end) = found.expires_at {
-            let rest = end.duration_since(Timestamp::now());
-            if !rest.is_positive() {
-                let detail = format!("token \"{}\" ended at {end}; ask for a new one", found.name);
+            let remaining = end.duration_since(Timestamp::now());
+            if !remaining.is_positive() {
+                let detail = format!("token \"{}\" expired at {end}; ask for a new one", found.name);
                 return Err(HttpError::new("unauthorized", StatusCode::UNAUTHORIZED, detail));
             }
-            if rest.unsigned_abs() <= EXPIRY_WARNING && self.should_warn(&found.name) {
-                tracing::warn!(token = found.name, %end, "a token that is in use ends soon; write a new one to auth.tokens_file");
+            if remaining.unsigned_abs() <= EXPIRY_WARNING && self.should_warn(&found.name) {
+                tracing::warn!(token = found.name, %end, "a token in use expires soon; write a new one to auth.tokens_file");
             }
         }
         if found.role < wanted {
-            let detail =
-                format!("token \"{}\" has the role {}, this needs {}", found.name, found.role.name(), wanted.name());
+            let detail = format!("token \"{}\" has the role {}, this needs {}", found.name, found.role, wanted);
             return Err(HttpError::new("forbidden", StatusCode::FORBIDDEN, detail));
         }
         Ok(found.name.clone())
@@ -149,26 +123,26 @@ impl Auth {
     /// Returns true at most once a day for each token.
     fn should_warn(&self, name: &str) -> bool {
         let mut warned = self.warned.lock();
-        let is_old = warned.get(name).is_none_or(|at| at.elapsed() >= WARN_EVERY);
-        if is_old {
+        let is_due = warned.get(name).is_none_or(|at| at.elapsed() >= WARN_EVERY);
+        if is_due {
             warned.insert(name.to_owned(), Instant::now());
         }
-        is_old
+        is_due
     }
 
     /// Reads the tokens file on every call, so that changes apply immediately.
     fn tokens(&self) -> Result<Vec<Token>, HttpError> {
         // Only the log gets the details. Never quote the file, because any word in it may be a token.
-        let wrong = |why: String| {
-            let mut told = self.last_file_error.lock();
-            if *told != why {
+        let invalid = |why: String| {
+            let mut last = self.last_file_error.lock();
+            if *last != why {
                 tracing::warn!(file = %self.tokens_file.display(), why, "auth.tokens_file cannot be used");
-                *told = why;
+                *last = why;
             }
             let detail = "auth.tokens_file of this node cannot be used; its log says why";
             HttpError::new("auth_not_configured", StatusCode::FORBIDDEN, detail)
         };
-        let text = text_file::read(&self.tokens_file).map_err(|error| wrong(error.to_string()))?;
+        let text = text_file::read(&self.tokens_file).map_err(|error| invalid(error.to_string()))?;
         let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let found: Result<Vec<_>, _> = lines
@@ -177,18 +151,17 @@ impl Auth {
                 let (name, role, token, end) = match parts[..] {
                     [name, role, token] => (name, role, token, None),
                     [name, role, token, end] => (name, role, token, Some(end)),
-                    _ => return Err(wrong(format!("line {number} is not \"name role token\", perhaps with an end"))),
+                    _ => return Err(invalid(format!("line {number} is not \"name role token [expiry]\""))),
                 };
-                let role = Role::of(role)
-                    .ok_or_else(|| wrong(format!("line {number}: the second word is not read, operate or admin")))?;
+                let role = role.parse().map_err(|_| invalid(format!("line {number}: the second column is not read, operate or admin")))?;
                 if token.chars().count() < TOKEN_CHARS_MIN {
-                    return Err(wrong(format!(
+                    return Err(invalid(format!(
                         "line {number}: the token is shorter than {TOKEN_CHARS_MIN} characters"
                     )));
                 }
                 let end = end.map(|end| {
-                    let why = "the fourth word is no end; write a date such as 2027-06-30, or a time such as 2027-06-30T18:00:00Z";
-                    parse_expiry(end).ok_or_else(|| wrong(format!("line {number}: {why}")))
+                    let why = "the fourth column is not an expiry; write a date such as 2027-06-30, or a time such as 2027-06-30T18:00:00Z";
+                    parse_expiry(end).ok_or_else(|| invalid(format!("line {number}: {why}")))
                 });
                 Ok(Token { name: name.to_owned(), role, hash: Sha256::digest(token).into(), expires_at: end.transpose()? })
             })
@@ -250,8 +223,6 @@ pub(super) fn token_hash(headers: &HeaderMap) -> Option<TokenHash> {
 mod tests {
     use std::io::Write as _;
 
-    use serde_json::Value;
-
     use super::*;
 
     const ALICE: &str = "alice-0123456789-0123456789-0123456789";
@@ -266,21 +237,21 @@ mod tests {
         file
     }
 
-    fn kind(result: Result<String, HttpError>) -> Value {
-        serde_json::to_value(result.unwrap_err()).unwrap()["type"].clone()
+    fn kind(result: Result<String, HttpError>) -> String {
+        result.unwrap_err().0.kind
     }
 
     #[test]
     fn a_token_names_its_owner_and_its_role_must_be_enough() {
         let file = file(&format!("# who may what\nalice operate {ALICE}\nbob read bob-{ALICE}\n"));
         let auth = Auth::new(file.path(), 10);
-        assert_eq!(auth.check(&headers(ALICE), None, Role::Operate).unwrap(), "alice");
-        assert_eq!(kind(auth.check(&headers(ALICE), None, Role::Admin)), "forbidden");
-        assert_eq!(kind(auth.check(&headers(&format!("bob-{ALICE}")), None, Role::Operate)), "forbidden");
-        assert_eq!(kind(auth.check(&headers(&ALICE[1..]), None, Role::Read)), "unauthorized");
-        assert_eq!(kind(auth.check(&HeaderMap::new(), None, Role::Read)), "unauthorized");
+        assert_eq!(auth.check(&headers(ALICE), None, TokenRole::Operate).unwrap(), "alice");
+        assert_eq!(kind(auth.check(&headers(ALICE), None, TokenRole::Admin)), "forbidden");
+        assert_eq!(kind(auth.check(&headers(&format!("bob-{ALICE}")), None, TokenRole::Operate)), "forbidden");
+        assert_eq!(kind(auth.check(&headers(&ALICE[1..]), None, TokenRole::Read)), "unauthorized");
+        assert_eq!(kind(auth.check(&HeaderMap::new(), None, TokenRole::Read)), "unauthorized");
         std::fs::write(file.path(), format!("carol admin {ALICE}")).unwrap();
-        assert_eq!(auth.check(&headers(ALICE), None, Role::Admin).unwrap(), "carol", "the file is read again");
+        assert_eq!(auth.check(&headers(ALICE), None, TokenRole::Admin).unwrap(), "carol", "the file is read again");
     }
 
     #[test]
@@ -288,16 +259,16 @@ mod tests {
         for (end, ended_at) in [
             ("2099-06-30", None),
             ("2099-06-30T18:00:00+02:00", None),
-            ("2024-02-29", Some("ended at 2024-03-01T00:00:00Z")),
-            ("2024-02-29T18:00:00+02:00", Some("ended at 2024-02-29T16:00:00Z")),
+            ("2024-02-29", Some("expired at 2024-03-01T00:00:00Z")),
+            ("2024-02-29T18:00:00+02:00", Some("expired at 2024-02-29T16:00:00Z")),
         ] {
             let file = file(&format!("alice operate {ALICE} {end}"));
-            let found = Auth::new(file.path(), 10).check(&headers(ALICE), None, Role::Read);
+            let found = Auth::new(file.path(), 10).check(&headers(ALICE), None, TokenRole::Read);
             match ended_at {
                 None => assert_eq!(found.unwrap(), "alice"),
                 Some(ended_at) => {
-                    let told = serde_json::to_string(&found.unwrap_err()).unwrap();
-                    assert!(told.contains(ended_at) && told.contains("401"), "{told}");
+                    let body = serde_json::to_string(&found.unwrap_err().0).unwrap();
+                    assert!(body.contains(ended_at) && body.contains("401"), "{body}");
                 }
             }
         }
@@ -311,14 +282,17 @@ mod tests {
 
     #[test]
     fn a_missing_or_invalid_tokens_file_denies_everyone() {
-        assert_eq!(kind(Auth::new(Path::new(""), 10).check(&headers(ALICE), None, Role::Read)), "auth_not_configured");
+        assert_eq!(
+            kind(Auth::new(Path::new(""), 10).check(&headers(ALICE), None, TokenRole::Read)),
+            "auth_not_configured"
+        );
         let unclear = ["2027", "2027-06-31", "2027-06-30T18:00:00", "soon", "2027-06-30 x"];
         let unclear = unclear.map(|end| format!("alice operate {ALICE} {end}"));
         let short = ["alice operate short", "alice boss 0123456789-0123456789-0123456789", "alice operate"];
         for text in short.map(str::to_owned).iter().chain(&unclear) {
             let file = file(text);
             assert_eq!(
-                kind(Auth::new(file.path(), 10).check(&headers(ALICE), None, Role::Read)),
+                kind(Auth::new(file.path(), 10).check(&headers(ALICE), None, TokenRole::Read)),
                 "auth_not_configured"
             );
         }
@@ -327,9 +301,9 @@ mod tests {
     #[test]
     fn a_file_with_swapped_columns_leaks_no_token() {
         let file = file(&format!("alice {ALICE} operate"));
-        let refused = Auth::new(file.path(), 10).check(&HeaderMap::new(), None, Role::Read).unwrap_err();
-        let told = serde_json::to_string(&refused).unwrap();
-        assert!(!told.contains(ALICE) && told.contains("its log says why"), "{told}");
+        let refused = Auth::new(file.path(), 10).check(&HeaderMap::new(), None, TokenRole::Read).unwrap_err();
+        let body = serde_json::to_string(&refused.0).unwrap();
+        assert!(!body.contains(ALICE) && body.contains("its log says why"), "{body}");
     }
 
     #[test]
@@ -338,22 +312,26 @@ mod tests {
         let auth = Auth::new(file.path(), 2);
         let from = Some(IpAddr::from([10, 0, 0, 1]));
         for _ in 0..2 {
-            assert_eq!(kind(auth.check(&headers("wrong"), from, Role::Read)), "unauthorized");
+            assert_eq!(kind(auth.check(&headers("wrong"), from, TokenRole::Read)), "unauthorized");
         }
-        assert_eq!(kind(auth.check(&headers(ALICE), from, Role::Read)), "too_many_failures");
+        assert_eq!(kind(auth.check(&headers(ALICE), from, TokenRole::Read)), "too_many_failures");
         let other = Some(IpAddr::from([10, 0, 0, 2]));
-        assert_eq!(auth.check(&headers(ALICE), other, Role::Read).unwrap(), "alice");
+        assert_eq!(auth.check(&headers(ALICE), other, TokenRole::Read).unwrap(), "alice");
     }
 
     #[test]
     fn a_forwarded_token_is_checked_like_a_direct_one() {
         let file = file(&format!("alice operate {ALICE}"));
-        let shown = |token| token_hash(&headers(token)).unwrap();
+        let hash = |token| token_hash(&headers(token)).unwrap();
         let auth = Auth::new(file.path(), 10);
-        assert_eq!(auth.check_forwarded(shown(ALICE), "drain").unwrap(), "alice");
-        for (token, act, why) in [(ALICE, "remove", "this needs admin"), ("other", "drain", "is not known here")] {
-            let said = auth.check_forwarded(shown(token), act).unwrap_err();
-            assert!(said.contains(why) && said.contains("Repair: give all nodes the same auth.tokens_file"), "{said}");
+        assert_eq!(auth.check_forwarded(hash(ALICE), "drain").unwrap(), "alice");
+        for (token, operation, why) in [(ALICE, "remove", "this needs admin"), ("other", "drain", "is not known here")]
+        {
+            let error = auth.check_forwarded(hash(token), operation).unwrap_err();
+            assert!(
+                error.contains(why) && error.contains("Repair: give all nodes the same auth.tokens_file"),
+                "{error}"
+            );
         }
     }
 }

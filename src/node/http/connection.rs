@@ -138,9 +138,9 @@ impl Connection {
         if self.bytes <= self.bounds.head_bytes_max.saturating_mul(4).saturating_add(READ_BYTES) {
             return Ok(());
         }
-        let answer = HttpError::head_too_large(self.bounds.head_bytes_max).into_bytes();
+        let response = HttpError::head_too_large(self.bounds.head_bytes_max).into_bytes();
         // Nothing was written since the last response, so the socket buffer has space for this one.
-        let _ = Pin::new(&mut self.stream).poll_write(cx, &answer);
+        let _ = Pin::new(&mut self.stream).poll_write(cx, &response);
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
         Err(io::Error::new(io::ErrorKind::InvalidData, "the head of the request is too large"))
     }
@@ -153,7 +153,7 @@ fn replace_hyper_error(bytes: &[u8], bounds: &HeaderLimits) -> Option<HttpError>
         return None;
     }
     match text.split(' ').nth(1)? {
-        "400" => Some(HttpError::bad_request("this is no request of HTTP/1.1: a line of its head is malformed")),
+        "400" => Some(HttpError::bad_request("the request line or a header is not valid HTTP/1.1")),
         "414" => Some(HttpError::new("uri_too_long", StatusCode::URI_TOO_LONG, "the path of the request is too long")),
         "431" => Some(HttpError::head_too_large(bounds.head_bytes_max)),
         _ => None,
@@ -176,15 +176,16 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let answer = replace_hyper_error(bytes, &self.bounds).map(HttpError::into_bytes);
-        let Poll::Ready(result) = Pin::new(&mut self.stream).poll_write(cx, answer.as_deref().unwrap_or(bytes)) else {
+        let response = replace_hyper_error(bytes, &self.bounds).map(HttpError::into_bytes);
+        let Poll::Ready(result) = Pin::new(&mut self.stream).poll_write(cx, response.as_deref().unwrap_or(bytes))
+        else {
             self.wait_for(WaitingFor::ClientRead);
             return self.poll_deadline(cx);
         };
         self.bytes = 0;
         self.awaited = WaitingFor::Request;
         self.deadline.as_mut().reset(Instant::now() + IDLE_TIME);
-        Poll::Ready(result.map(|sent| if answer.is_some() { bytes.len() } else { sent }))
+        Poll::Ready(result.map(|sent| if response.is_some() { bytes.len() } else { sent }))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -2,75 +2,54 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use hotspare_cluster::{PartitionPreflight, Preflight};
-use serde::Serialize;
+use hotspare_api::responses::ErrorDoc;
+use hotspare_cluster::OperationError;
 
-/// An error response (RFC 9457).
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct HttpError {
-    /// A stable name for the kind of error, such as `refused` or `no_leader`.
-    #[serde(rename = "type")]
-    kind: &'static str,
-    /// The HTTP status.
-    status: u16,
-    /// What went wrong and how to fix it.
-    pub(super) detail: String,
-    /// The failed checks of a health probe.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    checks: Vec<hotspare_api::document::Check>,
-    /// For a refused operation, the candidates of each partition.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    partitions: Vec<PartitionPreflight>,
-}
+#[derive(Debug)]
+pub(super) struct HttpError(pub(super) ErrorDoc);
 
 impl HttpError {
-    #[must_use]
     pub(super) fn new(kind: &'static str, status: StatusCode, detail: impl Into<String>) -> Self {
-        Self { kind, status: status.as_u16(), detail: detail.into(), checks: Vec::new(), partitions: Vec::new() }
+        Self(ErrorDoc { kind: kind.to_owned(), status: status.as_u16(), detail: detail.into(), ..ErrorDoc::default() })
     }
 
-    #[must_use]
+    pub(super) fn refused(detail: impl Into<String>) -> Self {
+        Self::new("refused", StatusCode::CONFLICT, detail)
+    }
+
+    pub(super) fn internal(detail: impl Into<String>) -> Self {
+        Self::new("internal", StatusCode::INTERNAL_SERVER_ERROR, detail)
+    }
+
     pub(super) fn bad_request(detail: impl Into<String>) -> Self {
         Self::new("bad_request", StatusCode::BAD_REQUEST, detail)
     }
 
-    #[must_use]
     pub(super) fn not_found(detail: impl Into<String>) -> Self {
         Self::new("not_found", StatusCode::NOT_FOUND, detail)
     }
 
-    #[must_use]
     pub(super) fn head_too_large(bytes_max: u64) -> Self {
-        let detail = format!("the head of the request is over {bytes_max} bytes (http.header_bytes_max) or 100 lines");
+        let detail = format!("the request headers exceed {bytes_max} bytes (http.header_bytes_max) or 100 lines");
         Self::new("header_too_large", StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, detail)
     }
 
-    #[must_use]
     pub(super) fn unavailable(kind: &'static str, detail: impl Into<String>) -> Self {
         Self::new(kind, StatusCode::SERVICE_UNAVAILABLE, detail)
     }
 
-    #[must_use]
-    pub(super) fn with_preflight(mut self, preflight: Preflight) -> Self {
-        self.partitions = preflight.partitions;
-        self
-    }
-
-    #[must_use]
     pub(super) fn with_checks(mut self, checks: Vec<hotspare_api::document::Check>) -> Self {
-        self.checks = checks;
+        self.0.checks = checks;
         self
     }
-}
 
-impl HttpError {
     fn code(&self) -> StatusCode {
-        StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+        StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
     fn json(&self) -> String {
         // Serializing strings and numbers cannot fail.
-        serde_json::to_string(self).unwrap_or_default()
+        serde_json::to_string(&self.0).unwrap_or_default()
     }
 
     /// Renders a raw HTTP response that closes the connection, for a request that could not be parsed.
@@ -81,13 +60,27 @@ impl HttpError {
     }
 }
 
+impl From<OperationError> for HttpError {
+    fn from(error: OperationError) -> Self {
+        let detail = error.to_string();
+        match error {
+            OperationError::NoLeader => Self::unavailable("no_leader", detail),
+            OperationError::Unknown(_) => Self::unavailable("unknown", detail),
+            OperationError::NotFound(_) => Self::not_found(detail),
+            OperationError::Refused(preflight) => {
+                Self(ErrorDoc { partitions: preflight.partitions, ..Self::refused(detail).0 })
+            }
+        }
+    }
+}
+
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let (status, body) = (self.code(), self.json());
         let mut response = (status, body).into_response();
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if matches!(self.kind, "overloaded" | "timeout" | "no_leader" | "too_many_failures") {
+        if matches!(self.0.kind.as_str(), "overloaded" | "timeout" | "no_leader" | "too_many_failures") {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         if status == StatusCode::UNAUTHORIZED {

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use hotspare_api::document::StatusDoc;
+use hotspare_api::responses::HistoryEntry;
 use hotspare_cluster::{EventResult, HistoryEvent, Operation, Phases, phases_by_name};
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Epoch, OperationId, PartitionId};
@@ -20,9 +21,7 @@ use tokio::sync::{broadcast, watch};
 
 use super::Shared;
 use super::error::HttpError;
-use super::history::HistoryEntry;
 use super::query::Parameters;
-use super::routes::document;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The status is resent at least this often, to keep ages and lags current.
@@ -53,10 +52,10 @@ pub(super) async fn publish(shared: &Shared) {
         if events.subscribers.receiver_count() == 0 {
             continue;
         }
-        let status = document(shared);
-        let mut teller = events.tracker.lock();
-        let told = teller.changes(&status, || ReplicatedLog::read(shared), Instant::now());
-        for event in told {
+        let status = shared.status();
+        let mut tracker = events.tracker.lock();
+        let encoded = tracker.changes(&status, || ReplicatedLog::read(shared), Instant::now());
+        for event in encoded {
             // Sending fails only if the last subscriber has just disconnected.
             events.subscribers.send(event).ok();
         }
@@ -72,18 +71,18 @@ pub(super) async fn events(
     Parameters::of(&uri)?.only(&[])?;
     let last = headers.get("last-event-id").map(|id| {
         let id = id.to_str().ok().and_then(|id| id.trim().parse::<u64>().ok());
-        id.ok_or_else(|| HttpError::bad_request("Last-Event-ID is the number of an event of the history, such as 118"))
+        id.ok_or_else(|| HttpError::bad_request("Last-Event-ID must be the number of a history event, such as 118"))
     });
     let last = last.transpose()?;
     let (first, rest) = {
-        let mut teller = shared.events.tracker.lock();
-        let status = document(&shared);
+        let mut tracker = shared.events.tracker.lock();
+        let status = shared.status();
         if shared.events.subscribers.receiver_count() == 0 {
-            *teller = ChangeTracker::default();
-            teller.changes(&status, || ReplicatedLog::read(&shared), Instant::now());
+            *tracker = ChangeTracker::default();
+            tracker.changes(&status, || ReplicatedLog::read(&shared), Instant::now());
         }
         // The next poll may repeat changes that this snapshot already includes.
-        let mut first = vec![encode("status", Some(teller.ended_up_to), &status)];
+        let mut first = vec![encode("status", Some(tracker.ended_up_to), &status)];
         first.extend(last.map(|last| ReplicatedLog::read(&shared).since(last)).unwrap_or_default());
         (first, shared.events.subscribers.subscribe())
     };
@@ -160,25 +159,25 @@ struct ProblemChange<'a> {
 impl ChangeTracker {
     /// Returns the events to send. Calls `replicated` only if the Raft index has moved.
     fn changes(&mut self, status: &StatusDoc, replicated: impl FnOnce() -> ReplicatedLog, now: Instant) -> Vec<Bytes> {
-        let mut told = Vec::new();
+        let mut encoded = Vec::new();
         if self.applied_index != status.applied_index || status.applied_index.is_none() {
             let replicated = replicated();
             self.ended_up_to = replicated.ended_up_to();
-            self.history_changes(replicated.history, &mut told);
-            self.drill_changes(replicated.operations, &mut told);
+            self.history_changes(replicated.history, &mut encoded);
+            self.drill_changes(replicated.operations, &mut encoded);
             self.applied_index = status.applied_index;
         }
-        self.problem_changes(status, &mut told);
-        let gist = fingerprint(status);
-        let is_due = |(at, before): &(Instant, String)| now.duration_since(*at) >= STATUS_EVERY || *before != gist;
+        self.problem_changes(status, &mut encoded);
+        let summary = fingerprint(status);
+        let is_due = |(at, before): &(Instant, String)| now.duration_since(*at) >= STATUS_EVERY || *before != summary;
         if self.status.as_ref().is_none_or(is_due) {
-            told.push(encode("status", Some(self.ended_up_to), status));
-            self.status = Some((now, gist));
+            encoded.push(encode("status", Some(self.ended_up_to), status));
+            self.status = Some((now, summary));
         }
-        told
+        encoded
     }
 
-    fn history_changes(&mut self, history: Vec<HistoryEvent>, told: &mut Vec<Bytes>) {
+    fn history_changes(&mut self, history: Vec<HistoryEvent>, encoded: &mut Vec<Bytes>) {
         let newest = history.len().saturating_sub(EVENTS_TRACKED);
         let mut known = BTreeMap::new();
         for event in history.into_iter().skip(newest) {
@@ -190,21 +189,21 @@ impl ChangeTracker {
                 {
                     if ms > 0.0 && ms.to_bits() != before.to_bits() {
                         let HistoryEvent { seq, partition, epoch, .. } = event;
-                        told.push(encode("phase", None, &Phase { seq, partition, epoch, phase, ms }));
+                        encoded.push(encode("phase", None, &Phase { seq, partition, epoch, phase, ms }));
                     }
                 }
-                told.push(encode("history", Some(self.ended_up_to), &HistoryEntry::from(event.clone())));
+                encoded.push(encode("history", Some(self.ended_up_to), &HistoryEntry::from(event.clone())));
             }
             known.insert(event.seq, event);
         }
         self.events = known;
     }
 
-    fn drill_changes(&mut self, operations: Vec<Operation>, told: &mut Vec<Bytes>) {
+    fn drill_changes(&mut self, operations: Vec<Operation>, encoded: &mut Vec<Bytes>) {
         let drills = operations.into_iter().filter(|operation| operation.act.name() == "drill");
         let drills: BTreeMap<_, _> = drills.map(|drill| (drill.id, drill)).collect();
         let changed = drills.iter().filter(|(id, drill)| self.drills.get(id) != Some(drill));
-        told.extend(changed.map(|(_, drill)| encode("drill", None, drill)));
+        encoded.extend(changed.map(|(_, drill)| encode("drill", None, drill)));
         self.drills = drills;
     }
 
@@ -227,15 +226,16 @@ fn without_digits(text: &str) -> String {
 
 /// Summarizes the status without ages and lags. A change in this summary is sent immediately.
 fn fingerprint(status: &StatusDoc) -> String {
-    let mut gist = format!("{:?} {:?} {:?} {:?}", status.health, status.tolerance, status.leader, status.operations);
+    let mut summary = format!("{:?} {:?} {:?} {:?}", status.health, status.tolerance, status.leader, status.operations);
     for node in &status.nodes {
-        write!(gist, " {} {:?} {} {} {:?}", node.node_id, node.state, node.draining, node.stopping, node.kafka_ok).ok();
+        write!(summary, " {} {:?} {} {} {:?}", node.node_id, node.state, node.draining, node.stopping, node.kafka_ok)
+            .ok();
     }
     for partition in &status.partitions {
         let active = partition.active.as_ref().map(|active| active.node_id);
-        write!(gist, " {} {:?} {active:?} {}", partition.epoch, partition.state, partition.promotable).ok();
+        write!(summary, " {} {:?} {active:?} {}", partition.epoch, partition.state, partition.promotable).ok();
     }
-    gist
+    summary
 }
 
 /// Encodes a server-sent event. Compact JSON has no line breaks, so one `data` line is enough.

@@ -24,7 +24,9 @@ use hotspare_windows::store::{Query, StaleCursor, Store};
 use serde_json::value::RawValue;
 
 use super::rules::ReportedSettings;
-use super::{Acting, Health, Injecting, Joining, Querying, Reading, ReadyLimits, ServerOptions, Source};
+use super::{
+    ClosedFuture, Health, InjectFuture, QueryFuture, ReadyLimits, RejoinFuture, ServerOptions, Source, SubmitFuture,
+};
 use crate::devices::SplitDevice;
 use crate::replication::{DatedResponse, ReplicaStatus};
 
@@ -211,7 +213,7 @@ impl Source for Fake {
     }
 
     /// Refuses partition 1, reports no leader for partition 2, and accepts everything else.
-    fn submit(&self, request: OperationRequest, _: Option<TokenHash>) -> Acting<'_> {
+    fn submit(&self, request: OperationRequest, _: Option<TokenHash>) -> SubmitFuture<'_> {
         let about = |p| matches!(&request.act, OperationKind::Switchover { which: PartitionSelector::Partitions(all), .. } if all.contains(&PartitionId(p)));
         let preflight = Preflight { allowed: !about(1), detail: "why".to_owned(), partitions: Vec::new() };
         let answer = match (about(1), about(2), request.dry_run) {
@@ -225,13 +227,13 @@ impl Source for Fake {
     }
 
     /// Refuses to do anything to `hotspare-1`.
-    fn inject(&self, slot: Slot, _drill: OperationId, _fault: Fault, _: Option<TokenHash>) -> Injecting<'_> {
+    fn inject(&self, slot: Slot, _drill: OperationId, _fault: Fault, _: Option<TokenHash>) -> InjectFuture<'_> {
         let answer = if slot.0 == "hotspare-1" { Err("why".to_owned()) } else { Ok(100) };
         Box::pin(async { answer })
     }
 
     /// Only partition 1 has a local replica.
-    fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> Querying<'_> {
+    fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_> {
         let age = Duration::from_millis(12);
         let answer = match partition.0 {
             1 if max_age < age => Err(QueryError::Stale(Some(age))),
@@ -244,13 +246,13 @@ impl Source for Fake {
         Box::pin(async { answer })
     }
 
-    fn closed(&self, _: PartitionId, device: String, metric: Option<String>, count: usize) -> Reading<'_> {
+    fn closed(&self, _: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_> {
         let metric = metric.unwrap_or_else(|| "temp".to_owned());
         let text = format!("{{\"device\":\"{device}\",\"metric\":\"{metric}\",\"count\":{count},\"final\":true}}");
         Box::pin(async { RawValue::from_string(text).into_iter().collect() })
     }
 
-    fn rejoin(&self) -> Joining<'_> {
+    fn rejoin(&self) -> RejoinFuture<'_> {
         Box::pin(async { Err(JoinError::Refused("this node was not removed".to_owned())) })
     }
 }

@@ -10,10 +10,10 @@ use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use hotspare_api::operations::TokenRole;
 use hotspare_types::metrics::catalogue::{HTTP_REQUEST_SECONDS, HTTP_REQUESTS};
 use tokio::time::timeout_at;
 
-use super::auth::Role;
 use super::connection::Caller;
 use super::error::HttpError;
 use super::idle::InFlightRequest;
@@ -29,7 +29,7 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
     let route = request.extensions().get::<MatchedPath>().map_or("other", MatchedPath::as_str).to_owned();
     let class = RequestClass::of(request.method(), &route);
     let mut response = match refusal(&request, class, &shared) {
-        Some(problem) => problem.into_response(),
+        Some(error) => error.into_response(),
         None => run(&shared, class, request, next).await.unwrap_or_else(HttpError::into_response),
     };
     let (meters, code) = (shared.source.meters(), response.status().as_str().to_owned());
@@ -43,22 +43,22 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
 
 async fn run(shared: &Shared, class: RequestClass, request: Request, next: Next) -> Result<Response, HttpError> {
     let rules = &shared.rules;
-    let until = tokio::time::Instant::now() + rules.request_timeout;
+    let deadline = tokio::time::Instant::now() + rules.request_timeout;
     let seconds = rules.request_timeout.as_secs_f64();
     let caller = request.extensions().get::<ConnectInfo<Caller>>();
-    let asked = caller.map(|ConnectInfo(caller)| InFlightRequest::new(Arc::clone(&caller.activity)));
+    let in_flight = caller.map(|ConnectInfo(caller)| InFlightRequest::new(Arc::clone(&caller.activity)));
     // Read the body before taking a permit, so that a slow sender blocks no other request.
-    let request = timeout_at(until, buffer_body(request, rules.body_bytes_max)).await.map_err(|_| {
-        let detail = format!("the body of the request did not come within {seconds} s");
+    let request = timeout_at(deadline, buffer_body(request, rules.body_bytes_max)).await.map_err(|_| {
+        let detail = format!("the request body did not arrive within {seconds} s");
         HttpError::new("timeout", StatusCode::REQUEST_TIMEOUT, detail)
     })??;
-    let place = shared.places.try_acquire(class, rules)?;
-    asked.iter().for_each(InFlightRequest::mark_busy);
-    let response = timeout_at(until, next.run(request))
+    let permit = shared.permits.try_acquire(class, rules)?;
+    in_flight.iter().for_each(InFlightRequest::mark_busy);
+    let response = timeout_at(deadline, next.run(request))
         .await
-        .map_err(|_| HttpError::unavailable("timeout", format!("no answer within {seconds} s")))?;
+        .map_err(|_| HttpError::unavailable("timeout", format!("the request did not finish within {seconds} s")))?;
     let response = if class == RequestClass::Health { response } else { normalize_error(response).await };
-    Ok(response.map(|body| Body::new(BodyWithPermit { body, _permit: place, _asked: asked })))
+    Ok(response.map(|body| Body::new(BodyWithPermit { body, _permit: permit, _in_flight: in_flight })))
 }
 
 async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpError> {
@@ -70,7 +70,8 @@ async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpEr
     if size <= DRAINED_BYTES_MAX {
         size = 0;
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-            let frame = frame.map_err(|error| HttpError::bad_request(format!("the body of the request: {error}")))?;
+            let frame =
+                frame.map_err(|error| HttpError::bad_request(format!("cannot read the request body: {error}")))?;
             let Ok(data) = frame.into_data() else { continue };
             size = size.saturating_add(u64::try_from(data.len()).unwrap_or(u64::MAX));
             if size <= bytes_max {
@@ -81,7 +82,7 @@ async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpEr
         }
     }
     if size > bytes_max {
-        let detail = format!("the body of the request is over {bytes_max} bytes (http.body_bytes_max)");
+        let detail = format!("the request body exceeds {bytes_max} bytes (http.body_bytes_max)");
         return Err(HttpError::new("body_too_large", StatusCode::PAYLOAD_TOO_LARGE, detail));
     }
     Ok(Request::from_parts(parts, Body::from(bytes)))
@@ -127,7 +128,7 @@ fn refusal(request: &Request, class: RequestClass, shared: &Shared) -> Option<Ht
         return None;
     }
     let from = request.extensions().get::<ConnectInfo<Caller>>().map(|ConnectInfo(caller)| caller.from);
-    shared.auth.check(request.headers(), from, Role::Read).err()
+    shared.auth.check(request.headers(), from, TokenRole::Read).err()
 }
 
 /// Turns `[::1]:7401` into `[::1]`.

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
-use hotspare_cluster::{EventKind, HistoryEvent, Incident};
+use hotspare_api::openapi;
+use hotspare_api::responses::{HistoryDoc, HistoryEntry};
+use hotspare_cluster::EventKind;
 use hotspare_types::PartitionId;
-use serde::Serialize;
 
 use super::Shared;
 use super::error::HttpError;
@@ -16,30 +17,11 @@ use super::query::Parameters;
 const EVENTS_DEFAULT: usize = 100;
 const EVENTS_MAX: usize = 1000;
 
-/// `/v1/history`.
-#[derive(Serialize)]
-pub(super) struct History {
-    events: Vec<HistoryEntry>,
-    incidents: Vec<Incident>,
-}
-
-/// An event as clients get it.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct HistoryEntry {
-    #[serde(flatten)]
-    event: HistoryEvent,
-    /// See [`HistoryEvent::cause`].
-    cause: &'static str,
-}
-
-impl From<HistoryEvent> for HistoryEntry {
-    fn from(event: HistoryEvent) -> Self {
-        Self { cause: event.cause(), event }
-    }
-}
-
-pub(super) async fn history(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<History>, HttpError> {
-    let parameters = Parameters::of(&uri)?.only(&["partition", "kind", "limit", "before"])?;
+pub(super) async fn history(
+    State(shared): State<Arc<Shared>>,
+    uri: Uri,
+) -> Result<Json<HistoryDoc<HistoryEntry>>, HttpError> {
+    let parameters = Parameters::of(&uri)?.only(openapi::HISTORY)?;
     let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
     let before: Option<u64> = parameters.parse("before", "the number of an event")?;
     let limit = parameters.parse("limit", "a number from 1 to 1000")?.unwrap_or(EVENTS_DEFAULT);
@@ -61,7 +43,7 @@ pub(super) async fn history(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
             && before.is_none_or(|before| event.seq < before)
     });
     let newest = events.into_iter().rev().take(limit);
-    Ok(Json(History { events: newest.map(HistoryEntry::from).collect(), incidents }))
+    Ok(Json(HistoryDoc { events: newest.map(HistoryEntry::from).collect(), incidents }))
 }
 
 fn parse_kind(name: &str) -> Result<EventKind, HttpError> {

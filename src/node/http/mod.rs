@@ -21,7 +21,7 @@ mod rules;
 mod runbooks;
 mod snapshot;
 mod tls;
-pub mod windows;
+mod windows;
 
 #[cfg(test)]
 mod fixture;
@@ -32,11 +32,11 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) use auth::Auth;
+use futures_util::future::BoxFuture;
 pub use health::Health;
 use hotspare_cluster::{
     Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationRequest, OperationResponse,
@@ -49,7 +49,6 @@ use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
 use hotspare_windows::store::{Query, Store};
-pub use operations::{ActBody, InjectBody, Injected, Joins};
 pub use readiness::ReadyLimits;
 pub use rules::ServerOptions;
 pub(crate) use rules::advertised_url;
@@ -62,21 +61,19 @@ use crate::closed_windows::closed_windows;
 use crate::devices::{Devices, SplitDevice};
 use crate::replication::{DatedResponse, ReplicaStatus, Statuses};
 
+/// The commit of this build, for the metric `build_info`. The binary sets it at startup.
+pub static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
+
 /// How often the health state is refreshed when no request arrives.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for open requests.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// An act that is being asked for.
-pub type Acting<'a> = Pin<Box<dyn Future<Output = Result<OperationResponse, OperationError>> + Send + 'a>>;
-/// A node that is asked to do something to itself: the milliseconds until it happens, or why it does not.
-pub type Injecting<'a> = Pin<Box<dyn Future<Output = Result<u64, String>> + Send + 'a>>;
-/// A replica that is asked for open windows.
-pub type Querying<'a> = Pin<Box<dyn Future<Output = Result<DatedResponse, QueryError>> + Send + 'a>>;
-/// Outputs that are read.
-pub type Reading<'a> = Pin<Box<dyn Future<Output = Vec<Box<RawValue>>> + Send + 'a>>;
-/// A node that is joining anew: the folder with its old state.
-pub type Joining<'a> = Pin<Box<dyn Future<Output = Result<PathBuf, JoinError>> + Send + 'a>>;
+pub type SubmitFuture<'a> = BoxFuture<'a, Result<OperationResponse, OperationError>>;
+pub type InjectFuture<'a> = BoxFuture<'a, Result<u64, String>>;
+pub type QueryFuture<'a> = BoxFuture<'a, Result<DatedResponse, QueryError>>;
+pub type ClosedFuture<'a> = BoxFuture<'a, Vec<Box<RawValue>>>;
+pub type RejoinFuture<'a> = BoxFuture<'a, Result<PathBuf, JoinError>>;
 
 /// The server's access to the node. Tests replace it with a fake.
 pub trait Source: Send + Sync + 'static {
@@ -94,15 +91,15 @@ pub trait Source: Send + Sync + 'static {
     /// The retained operations, oldest first.
     fn operations(&self) -> Vec<Operation>;
     /// Submits an operation to the Raft leader, which checks the caller's token again.
-    fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> Acting<'_>;
+    fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> SubmitFuture<'_>;
     /// Makes a node inject a drill fault into itself. Returns the delay until the fault in milliseconds.
-    fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> Injecting<'_>;
+    fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> InjectFuture<'_>;
     /// Queries a local replica for open windows that are at most `max_age` old.
-    fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> Querying<'_>;
+    fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_>;
     /// The last `count` closed windows of each series of a device. Empty if the output topic cannot be read.
-    fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> Reading<'_>;
+    fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_>;
     /// Rejoins the cluster after this node was removed. Returns the folder that its old state was moved to.
-    fn rejoin(&self) -> Joining<'_>;
+    fn rejoin(&self) -> RejoinFuture<'_>;
 }
 
 /// The [`Source`] of a running node.
@@ -149,20 +146,20 @@ impl Source for App {
         self.cluster.operations()
     }
 
-    fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> Acting<'_> {
+    fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> SubmitFuture<'_> {
         Box::pin(self.cluster.submit(request, token))
     }
 
-    fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> Injecting<'_> {
+    fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> InjectFuture<'_> {
         Box::pin(async move { self.cluster.inject(&slot, drill, fault, token).await })
     }
 
-    fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> Querying<'_> {
+    fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_> {
         let read = move |store: &Store| store.find_open(&query).map_err(|_| QueryError::OtherState);
         Box::pin(self.statuses.query(Arc::clone(&self.log), partition, read, max_age))
     }
 
-    fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> Reading<'_> {
+    fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_> {
         let log = Arc::clone(&self.log);
         let read = move || closed_windows(&*log, partition, &device, metric.as_deref(), count);
         Box::pin(async {
@@ -177,7 +174,7 @@ impl Source for App {
         })
     }
 
-    fn rejoin(&self) -> Joining<'_> {
+    fn rejoin(&self) -> RejoinFuture<'_> {
         Box::pin(self.cluster.rejoin())
     }
 }
@@ -187,7 +184,7 @@ struct Shared {
     source: Arc<dyn Source>,
     rules: ServerOptions,
     auth: auth::Auth,
-    places: permits::Permits,
+    permits: permits::Permits,
     events: events::Events,
 }
 
@@ -224,11 +221,11 @@ pub async fn bind(http: &HttpSection) -> Result<Listeners, BindError> {
         TcpListener::bind(address).await.map_err(error)
     };
     let all = bind("http.listen", &http.listen).await?;
-    let watched = match http.metrics_listen == http.listen {
+    let monitoring = match http.metrics_listen == http.listen {
         true => None,
         false => Some(bind("http.metrics_listen", &http.metrics_listen).await?),
     };
-    Ok(Listeners { all, monitoring: watched })
+    Ok(Listeners { all, monitoring })
 }
 
 /// Serves requests until `shutdown` completes, then waits briefly for open requests.
@@ -251,29 +248,31 @@ pub async fn run_source(
 ) {
     let bounded = connection::BoundedListener::new(listeners.all, &rules, tls);
     // The monitoring listener has its own connection limit and no TLS.
-    let watched = listeners.monitoring.map(|listener| connection::BoundedListener::new(listener, &rules, None));
-    let places = permits::Permits::new(&rules);
+    let monitoring = listeners.monitoring.map(|listener| connection::BoundedListener::new(listener, &rules, None));
+    let permits = permits::Permits::new(&rules);
     let auth = auth::Auth::new(&rules.tokens_file, rules.failures_per_s_max);
     let (ending, mut ended) = watch::channel(false);
     let events = events::Events::new(ended.clone());
-    let shared = Arc::new(Shared { source, rules, auth, places, events });
-    let mut watched_ended = ending.subscribe();
-    let watched_router = routes::monitoring_router(&shared).into_make_service_with_connect_info::<connection::Caller>();
-    let router = routes::router(&shared).into_make_service_with_connect_info::<connection::Caller>();
+    let shared = Arc::new(Shared { source, rules, auth, permits, events });
+    let mut monitoring_ended = ending.subscribe();
+    let monitoring_router =
+        routes::router(routes::monitoring(), &shared).into_make_service_with_connect_info::<connection::Caller>();
+    let router = routes::router(routes::all(shared.rules.page), &shared)
+        .into_make_service_with_connect_info::<connection::Caller>();
     let server = axum::serve(bounded, router).with_graceful_shutdown(async move {
         shutdown.await;
         ending.send_replace(true);
     });
-    let watched = watched.map(|bounded| {
-        axum::serve(bounded, watched_router).with_graceful_shutdown(async move {
+    let monitoring = monitoring.map(|bounded| {
+        axum::serve(bounded, monitoring_router).with_graceful_shutdown(async move {
             // The sender is only dropped when the server has ended.
-            watched_ended.wait_for(|ending| *ending).await.ok();
+            monitoring_ended.wait_for(|ending| *ending).await.ok();
         })
     });
     let servers = async {
-        match watched {
+        match monitoring {
             None => server.into_future().await,
-            Some(watched) => tokio::try_join!(server.into_future(), watched.into_future()).map(|_| ()),
+            Some(monitoring) => tokio::try_join!(server.into_future(), monitoring.into_future()).map(|_| ()),
         }
     };
     let observer = async {
@@ -290,7 +289,7 @@ pub async fn run_source(
     tokio::select! {
         result = servers => {
             if let Err(error) = result {
-                tracing::error!(%error, "http server ended badly");
+                tracing::error!(%error, "the http server failed");
             }
         }
         () = observer => {}

@@ -69,7 +69,7 @@ impl Permits {
     ) -> Result<OwnedSemaphorePermit, HttpError> {
         Arc::clone(&self.0[class as usize]).try_acquire_owned().map_err(|_| {
             let (name, key, max) = class.limit(rules);
-            let detail = format!("{max} {name} are being answered, the most that http.{key}_max permits; try again");
+            let detail = format!("{max} {name} are in progress, which is the limit of http.{key}_max; try again");
             HttpError::unavailable("overloaded", detail)
         })
     }
@@ -79,7 +79,7 @@ impl Permits {
 pub(super) struct BodyWithPermit {
     pub(super) body: Body,
     pub(super) _permit: OwnedSemaphorePermit,
-    pub(super) _asked: Option<InFlightRequest>,
+    pub(super) _in_flight: Option<InFlightRequest>,
 }
 
 impl HttpBody for BodyWithPermit {

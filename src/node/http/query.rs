@@ -4,10 +4,11 @@ use std::str::FromStr;
 
 use axum::extract::Query;
 use axum::http::Uri;
+use hotspare_api::openapi::Parameter;
 
 use super::error::HttpError;
 
-pub(super) struct Parameters(Vec<(String, String)>);
+pub(super) struct Parameters(pub(super) Vec<(String, String)>);
 
 impl Parameters {
     pub(super) fn of(uri: &Uri) -> Result<Self, HttpError> {
@@ -17,11 +18,12 @@ impl Parameters {
     }
 
     /// Rejects unknown and repeated parameters.
-    pub(super) fn only(self, known: &[&str]) -> Result<Self, HttpError> {
+    pub(super) fn only(self, known: &[Parameter]) -> Result<Self, HttpError> {
+        let known: Vec<_> = known.iter().map(|(name, ..)| *name).collect();
         for (index, (name, _)) in self.0.iter().enumerate() {
             if !known.contains(&name.as_str()) {
                 return Err(HttpError::bad_request(format!(
-                    "parameter \"{name}\" is not known here; known: {}",
+                    "unknown parameter \"{name}\"; this route accepts: {}",
                     known.join(", ")
                 )));
             }

@@ -1,78 +1,70 @@
-//! The paths, and what they answer.
+//! The route table, and the handlers for status and metrics.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
-use hotspare_api::document::{NodeDoc, PartitionDoc, StatusDoc};
+use hotspare_api::document::{PartitionDoc, StatusDoc};
+use hotspare_api::operations::{Inject, Join, ROUTES};
+use hotspare_api::responses::{NodeList, PartitionList};
 use hotspare_api::status::status;
 use hotspare_types::PartitionId;
-use serde::Serialize;
 
 use super::error::HttpError;
 use super::guard::guard;
 use super::snapshot::snapshot;
 use super::{Shared, events, history, metrics, operations, page, probes, runbooks, windows};
 
-/// What operators may ask for.
-const ACTS: [&str; 14] = [
-    "/v1/switchover",
-    "/v1/failover",
-    "/v1/drain",
-    "/v1/undrain",
-    "/v1/pause",
-    "/v1/resume",
-    "/v1/replace",
-    "/v1/remove",
-    "/v1/upgrade/finalize",
-    "/v1/configure",
-    "/v1/restart-input",
-    "/v1/adopt-partitions",
-    "/v1/drill",
-    "/v1/drill/finish",
-];
+static OPENAPI: LazyLock<serde_json::Value> = LazyLock::new(hotspare_api::openapi::document);
 
-/// All paths.
-pub(super) fn router(shared: &Arc<Shared>) -> Router {
-    let acts = ACTS.iter().fold(Router::new(), |router, path| router.route(path, post(operations::act)));
-    let api = Router::new()
-        .route(runbooks::PATH, get(runbooks::serve))
-        .route("/v1/status", get(whole))
-        .route("/v1/nodes", get(nodes))
-        .route("/v1/partitions", get(partitions))
-        .route("/v1/partitions/{partition}", get(partition))
-        .route("/v1/history", get(history::history))
-        .route("/v1/events", get(events::events))
-        .route("/v1/windows", get(windows::windows))
-        .route("/v1/operations", get(operations::operations))
-        .route("/v1/operations/{id}", get(operations::operation))
-        .route("/v1/join", post(operations::join))
-        .route("/v1/drill/inject", post(operations::inject))
-        .route("/v1/can-stop/{slot}", get(operations::may_stop))
-        .route("/v1/preflight/{action}", get(operations::preflight))
-        .merge(acts);
-    complete(watched().merge(api).merge(page::router(shared.rules.page)), shared)
+type Routes = Vec<(&'static str, MethodRouter<Arc<Shared>>)>;
+
+/// Metrics and health, which can also have a listener of their own.
+pub(super) fn monitoring() -> Routes {
+    vec![
+        ("/livez", get(probes::livez)),
+        ("/readyz", get(probes::readyz)),
+        ("/startupz", get(probes::startupz)),
+        ("/active", get(probes::active)),
+        ("/standby", get(probes::standby)),
+        ("/metrics", get(scrape)),
+    ]
 }
 
-/// Metrics and health alone, for a listener of their own.
-pub(super) fn monitoring_router(shared: &Arc<Shared>) -> Router {
-    complete(watched(), shared)
+pub(super) fn all(with_page: bool) -> Routes {
+    let mut routes = monitoring();
+    routes.extend([
+        (runbooks::PATH, get(runbooks::serve)),
+        ("/v1/openapi.json", get(async || Json(&*OPENAPI))),
+        ("/v1/status", get(cluster_status)),
+        ("/v1/nodes", get(nodes)),
+        ("/v1/partitions", get(partitions)),
+        ("/v1/partitions/{partition}", get(partition)),
+        ("/v1/history", get(history::history)),
+        ("/v1/events", get(events::events)),
+        ("/v1/windows", get(windows::windows)),
+        ("/v1/operations", get(operations::list)),
+        ("/v1/operations/{id}", get(operations::show)),
+        ("/v1/can-stop/{slot}", get(operations::can_stop)),
+        ("/v1/preflight/{action}", get(operations::preflight)),
+        (Join::PATH, post(operations::join)),
+        (Inject::PATH, post(operations::inject)),
+    ]);
+    for route in ROUTES {
+        let handler = move |shared, caller, headers, body| operations::start(route, shared, caller, headers, body);
+        routes.push((route.path, post(handler)));
+    }
+    if with_page {
+        routes.extend([("/", get(page::page)), ("/assets/{name}", get(page::asset))]);
+    }
+    routes
 }
 
-fn watched() -> Router<Arc<Shared>> {
-    Router::new()
-        .route("/livez", get(probes::livez))
-        .route("/readyz", get(probes::readyz))
-        .route("/startupz", get(probes::startupz))
-        .route("/active", get(probes::active))
-        .route("/standby", get(probes::standby))
-        .route("/metrics", get(scrape))
-}
-
-fn complete(router: Router<Arc<Shared>>, shared: &Arc<Shared>) -> Router {
+pub(super) fn router(routes: Routes, shared: &Arc<Shared>) -> Router {
+    let router = routes.into_iter().fold(Router::new(), |router, (path, handler)| router.route(path, handler));
     let bytes_max = usize::try_from(shared.rules.body_bytes_max).unwrap_or(usize::MAX);
     router
         .fallback(not_found)
@@ -87,44 +79,29 @@ async fn not_found(uri: Uri) -> HttpError {
 }
 
 async fn not_allowed(uri: Uri) -> HttpError {
-    let detail = format!("{} does not take this method; the header Allow names those that it takes", uri.path());
+    let detail = format!("{} does not support this method; see the Allow header", uri.path());
     HttpError::new("method_not_allowed", StatusCode::METHOD_NOT_ALLOWED, detail)
 }
 
-pub(super) fn document(shared: &Shared) -> StatusDoc {
-    let (view, replicas, now) = shared.observe();
-    status(&snapshot(shared, view, &replicas, now))
+async fn cluster_status(State(shared): State<Arc<Shared>>) -> Json<StatusDoc> {
+    Json(shared.status())
 }
 
-async fn whole(State(shared): State<Arc<Shared>>) -> Json<StatusDoc> {
-    Json(document(&shared))
+async fn nodes(State(shared): State<Arc<Shared>>) -> Json<NodeList> {
+    Json(NodeList { nodes: shared.status().nodes })
 }
 
-#[derive(Serialize)]
-struct Nodes {
-    nodes: Vec<NodeDoc>,
-}
-
-async fn nodes(State(shared): State<Arc<Shared>>) -> Json<Nodes> {
-    Json(Nodes { nodes: document(&shared).nodes })
-}
-
-#[derive(Serialize)]
-struct Partitions {
-    partitions: Vec<PartitionDoc>,
-}
-
-async fn partitions(State(shared): State<Arc<Shared>>) -> Json<Partitions> {
-    Json(Partitions { partitions: document(&shared).partitions })
+async fn partitions(State(shared): State<Arc<Shared>>) -> Json<PartitionList> {
+    Json(PartitionList { partitions: shared.status().partitions })
 }
 
 async fn partition(
     State(shared): State<Arc<Shared>>,
     Path(name): Path<String>,
 ) -> Result<Json<PartitionDoc>, HttpError> {
-    let mut partitions = document(&shared).partitions;
-    let asked = name.parse().ok().map(PartitionId);
-    match partitions.iter().position(|partition| Some(partition.partition) == asked) {
+    let mut partitions = shared.status().partitions;
+    let requested = name.parse().ok().map(PartitionId);
+    match partitions.iter().position(|partition| Some(partition.partition) == requested) {
         Some(index) => Ok(Json(partitions.swap_remove(index))),
         None => Err(HttpError::not_found(format!("there is no partition \"{name}\"; {} are known", partitions.len()))),
     }
@@ -154,6 +131,6 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
     };
     match metrics::text(&facts) {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
-        Err(error) => HttpError::new("internal", StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+        Err(error) => HttpError::internal(error.to_string()).into_response(),
     }
 }

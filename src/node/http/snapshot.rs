@@ -37,6 +37,13 @@ pub(super) fn snapshot(
     }
 }
 
+impl Shared {
+    pub(super) fn status(&self) -> hotspare_api::document::StatusDoc {
+        let (view, replicas, now) = self.observe();
+        hotspare_api::status::status(&snapshot(self, view, &replicas, now))
+    }
+}
+
 fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

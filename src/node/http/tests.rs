@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ impl Server {
         source.health.set_started();
         source.health.record_kafka_response();
         let (end, ended) = oneshot::channel::<()>();
-        let (tell, told) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let served = Arc::clone(&source);
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -52,14 +53,14 @@ impl Server {
                 let one = bind(&section("127.0.0.1:0", "127.0.0.1:0")).await.unwrap();
                 assert!(one.monitoring.is_none());
                 let address = |listener: &TcpListener| listener.local_addr().unwrap();
-                tell.send((address(&listeners.all), listeners.monitoring.as_ref().map(address))).unwrap();
+                sender.send((address(&listeners.all), listeners.monitoring.as_ref().map(address))).unwrap();
                 run_source(listeners, served, rules, tls, async {
                     ended.await.ok();
                 })
                 .await;
             });
         });
-        let (address, watched) = told.recv().unwrap();
+        let (address, watched) = receiver.recv().unwrap();
         Self { address, monitoring: watched.unwrap(), source, end: Some(end), thread: Some(thread) }
     }
 
@@ -72,9 +73,9 @@ impl Server {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).ok();
-        String::from_utf8_lossy(&answer).into_owned()
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).ok();
+        String::from_utf8_lossy(&response).into_owned()
     }
 
     fn request(&self, method: &str, path: &str) -> TestResponse {
@@ -168,13 +169,13 @@ const RESPONSES: [(&str, &str, u16, &str); 30] = [
 fn responses_have_the_right_status_and_type_and_are_not_cached() {
     let server = Server::start(fixture::rules());
     for (method, path, status, kind) in RESPONSES {
-        let answer = server.request(method, path);
-        assert_eq!(answer.status, status, "{method} {path}: {}", answer.body);
-        assert!(answer.head.contains(&format!("content-type: {kind}")), "{method} {path}: {}", answer.head);
-        assert!(answer.head.contains("cache-control: no-store"), "{method} {path}");
-        assert_eq!(method == "HEAD", answer.body.is_empty(), "{method} {path}");
+        let response = server.request(method, path);
+        assert_eq!(response.status, status, "{method} {path}: {}", response.body);
+        assert!(response.head.contains(&format!("content-type: {kind}")), "{method} {path}: {}", response.head);
+        assert!(response.head.contains("cache-control: no-store"), "{method} {path}");
+        assert_eq!(method == "HEAD", response.body.is_empty(), "{method} {path}");
         if kind == PROBLEM {
-            let problem = answer.json();
+            let problem = response.json();
             assert_eq!(problem["status"], status, "{path}");
             assert!(problem["type"].is_string() && problem["detail"].is_string(), "{path}");
         }
@@ -221,24 +222,24 @@ fn the_first_page_of_the_history_has_the_incidents() {
 fn readiness_names_what_is_wrong_and_can_leave_it_out() {
     let server = Server::start(fixture::rules());
     server.source.health.set_topic_problem(Some("topic \"x\" has cleanup.policy=delete".to_owned()));
-    let answer = server.get("/readyz");
-    assert_eq!(answer.status, 503);
-    assert_eq!(answer.json()["type"], "not_ready");
-    assert_eq!(answer.json()["checks"][0]["name"], "topics");
-    let answer = server.get("/readyz?verbose");
-    assert_eq!(answer.status, 503);
+    let response = server.get("/readyz");
+    assert_eq!(response.status, 503);
+    assert_eq!(response.json()["type"], "not_ready");
+    assert_eq!(response.json()["checks"][0]["name"], "topics");
+    let response = server.get("/readyz?verbose");
+    assert_eq!(response.status, 503);
     assert_eq!(
-        answer.body,
+        response.body,
         "[+]identity ok\n[+]leader_seen ok\n[+]raft ok\n[+]not_stopping ok\n[+]not_removed ok\n[+]kafka_client ok\n\
          [-]topics topic \"x\" has cleanup.policy=delete\n[+]replicas ok\n[+]state_bytes ok\n"
     );
     assert_eq!(server.get("/readyz?exclude=topics").status, 200);
-    let answer = server.get("/readyz?verbose&exclude=topics&exclude=other");
-    assert_eq!(answer.status, 200);
+    let response = server.get("/readyz?verbose&exclude=topics&exclude=other");
+    assert_eq!(response.status, 200);
     assert!(
-        answer.body.contains("[+]topics excluded\n") && answer.body.contains("no check \"other\""),
+        response.body.contains("[+]topics excluded\n") && response.body.contains("no check \"other\""),
         "{}",
-        answer.body
+        response.body
     );
     server.source.health.set_stopping();
     assert_eq!(server.get("/readyz?exclude=topics").json()["checks"][0]["name"], "not_stopping");
@@ -297,14 +298,15 @@ fn a_request_too_large_or_too_slow_is_cut_off() {
     };
     let server = Server::start(rules);
     let long = "x".repeat(2000);
-    let answer = server.raw(&format!("GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nLong: {long}\r\n\r\n"));
-    assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
+    let response = server.raw(&format!("GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nLong: {long}\r\n\r\n"));
+    assert!(response.starts_with("HTTP/1.1 431"), "{response}");
     let longer = "x".repeat(9000);
-    let answer = server.raw(&format!("GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nLong: {longer}\r\n\r\n"));
-    assert!(!answer.contains("200 OK"), "{answer}");
+    let response =
+        server.raw(&format!("GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nLong: {longer}\r\n\r\n"));
+    assert!(!response.contains("200 OK"), "{response}");
     let started = std::time::Instant::now();
-    let answer = server.raw("GET /livez HTTP/1.1\r\nHost: a\r\n");
-    assert!(answer.is_empty() && started.elapsed() < Duration::from_secs(10), "{answer}");
+    let response = server.raw("GET /livez HTTP/1.1\r\nHost: a\r\n");
+    assert!(response.is_empty() && started.elapsed() < Duration::from_secs(10), "{response}");
 }
 
 #[test]
@@ -343,5 +345,21 @@ fn requests_are_counted_by_route_and_code() {
         let line = format!("route=\"{route}\",code=\"{code}\"}} {count}");
         let has = |name: &str| text.lines().any(|found| found.starts_with(name) && found.ends_with(&line));
         assert!(has("hotspare_http_requests_total") && has("hotspare_http_request_seconds_count"), "{line}\n{text}");
+    }
+}
+
+#[test]
+fn the_openapi_document_has_exactly_the_paths_and_methods_of_the_router() {
+    let server = Server::start(fixture::rules());
+    let document = server.get("/v1/openapi.json").json();
+    assert_eq!(document, hotspare_api::openapi::document());
+    let paths = document["paths"].as_object().unwrap();
+    let routed: BTreeSet<_> = super::routes::all(true).into_iter().map(|(path, _)| path).collect();
+    assert_eq!(paths.keys().map(String::as_str).collect::<BTreeSet<_>>(), routed);
+    for (path, methods) in paths {
+        let head = server.request("DELETE", &path.replace(['{', '}'], "")).head;
+        let allowed = head.lines().find_map(|line| line.strip_prefix("allow: ")).unwrap();
+        let allowed: Vec<_> = allowed.split(',').filter(|method| *method != "head").collect();
+        assert_eq!(methods.as_object().unwrap().keys().collect::<Vec<_>>(), allowed, "{path}");
     }
 }

@@ -60,7 +60,7 @@ fn build_acceptor(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result
             key: cert.0.key,
             path: cert.0.path.clone(),
             why: format!("it cannot be used: {error}"),
-            repair: "write certificate and key anew".to_owned(),
+            repair: "create a new certificate and key".to_owned(),
         })?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));

@@ -8,12 +8,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use futures_util::{StreamExt as _, stream};
+use hotspare_api::openapi;
+use hotspare_api::responses::{AsOf, PartitionWindows, WindowsDoc};
 use hotspare_cluster::{Liveness, PartitionView, View};
 use hotspare_replica::queries::QueryError;
 use hotspare_types::units::Timespan;
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Role, Slot};
+use hotspare_types::{NodeId, PartitionId, Slot};
 use hotspare_windows::store::{Cursor, Query};
-use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Shared;
@@ -25,52 +26,6 @@ const MAX_AGE_DEFAULT: Duration = Duration::from_secs(1);
 /// The maximum number of closed windows returned per series.
 const CLOSED_MAX: usize = 100;
 const CONCURRENT_PARTITIONS: usize = 64;
-
-/// The response of `/v1/windows`.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct WindowsDoc {
-    /// Whether all requested partitions are included.
-    pub complete: bool,
-    /// The requested partitions that this node could not serve.
-    pub missing: Vec<PartitionId>,
-    /// HTTP addresses of nodes that hold the missing partitions.
-    pub elsewhere: Vec<String>,
-    /// The `cursor` of the next page, or null on the last page.
-    pub next: Option<String>,
-    /// The windows, by partition.
-    pub partitions: Vec<PartitionWindows>,
-}
-
-/// The open windows of a partition.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct PartitionWindows {
-    pub partition: PartitionId,
-    /// Open windows in the JSON output format, with `"final":false`.
-    pub windows: Vec<Box<RawValue>>,
-    /// The last closed windows of the same series, if requested.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub closed: Vec<Box<RawValue>>,
-    pub as_of: AsOf,
-}
-
-/// The commit that a query result reflects.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AsOf {
-    /// The responding node.
-    pub slot: Slot,
-    /// The role of the queried replica.
-    pub role: Role,
-    /// The epoch of the last included commit, or 0 before the first commit.
-    pub epoch: Epoch,
-    /// The number of the last included commit.
-    pub commit: u64,
-    /// The offset of the first input record that is not included.
-    pub offset: Offset,
-    /// The number of committed changelog records known to be missing from the result.
-    pub lag_records: u64,
-    /// The result includes everything that was committed at least this many milliseconds ago.
-    pub age_ms: u64,
-}
 
 struct WindowsRequest {
     query: Query,
@@ -86,8 +41,7 @@ struct WindowsRequest {
 
 impl WindowsRequest {
     fn parse(uri: &Uri, windows_max: usize) -> Result<Self, HttpError> {
-        let names = ["device", "metric", "partition", "from_ms", "to_ms", "max_age", "role", "cursor", "closed"];
-        let parameters = Parameters::of(uri)?.only(&names)?;
+        let parameters = Parameters::of(uri)?.only(openapi::WINDOWS)?;
         let text = |name| parameters.text(name).map(str::to_owned);
         let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
         let cursor = parameters.text("cursor").map(read_cursor).transpose()?;
@@ -150,34 +104,34 @@ fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), HttpError> {
         Some((PartitionId(partition.parse().ok()?), from))
     };
     read().ok_or_else(|| {
-        HttpError::bad_request(format!("parameter \"cursor\" is \"{text}\"; give back the \"next\" of an answer"))
+        HttpError::bad_request(format!("parameter \"cursor\" is \"{text}\"; pass the \"next\" of the previous page"))
     })
 }
 
 pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<WindowsDoc>, HttpError> {
-    let wanted = WindowsRequest::parse(&uri, shared.rules.query_windows_max)?;
+    let request = WindowsRequest::parse(&uri, shared.rules.query_windows_max)?;
     let view = shared.source.view();
-    let asked: Vec<PartitionId> = match wanted.partition {
+    let requested: Vec<PartitionId> = match request.partition {
         Some(partition) if view.partitions.iter().all(|known| known.partition != partition) => {
             let known = view.partitions.len();
             return Err(HttpError::not_found(format!("there is no partition {partition}; {known} are known")));
         }
         Some(partition) => vec![partition],
-        None => view.partitions.iter().map(|known| known.partition).filter(|known| *known >= wanted.first).collect(),
+        None => view.partitions.iter().map(|known| known.partition).filter(|known| *known >= request.first).collect(),
     };
     // A device can be on any partition, so search them concurrently. A full listing pages through them in order.
-    let at_once = if wanted.query.device.is_some() { CONCURRENT_PARTITIONS } else { 1 };
+    let concurrency = if request.query.device.is_some() { CONCURRENT_PARTITIONS } else { 1 };
     let is_active =
         |id| view.partitions.iter().any(|known| known.partition == id && known.active == Some(view.node_id));
     let ask = |partition| {
-        let may_answer = !wanted.only_active || is_active(partition);
-        let asking = may_answer.then(|| shared.source.windows(partition, wanted.query(partition), wanted.max_age));
-        async move { (partition, if let Some(asking) = asking { asking.await } else { Err(QueryError::NotHere) }) }
+        let may_answer = !request.only_active || is_active(partition);
+        let pending = may_answer.then(|| shared.source.windows(partition, request.query(partition), request.max_age));
+        async move { (partition, if let Some(pending) = pending { pending.await } else { Err(QueryError::NotHere) }) }
     };
-    let mut answers = stream::iter(asked.iter().copied()).map(ask).buffered(at_once);
+    let mut results = stream::iter(requested.iter().copied()).map(ask).buffered(concurrency);
     let mut document = WindowsDoc::default();
     let (mut missing, mut windows) = (Vec::new(), 0);
-    while let Some((partition, answer)) = answers.next().await {
+    while let Some((partition, answer)) = results.next().await {
         let dated = match answer {
             Ok(dated) => dated,
             Err(QueryError::OtherState) => return Err(lost_cursor(partition)),
@@ -187,29 +141,29 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
             }
         };
         document.next = dated.answer.found.next.map(|next| write_cursor(partition, Some(next)));
-        let mut found = partition_windows(&shared, &wanted, partition, dated);
-        if let (Some(device), 1.., false) = (&wanted.query.device, wanted.closed, found.windows.is_empty()) {
-            let metric = wanted.query.metric.clone();
-            found.closed = shared.source.closed(partition, device.clone(), metric, wanted.closed).await;
+        let mut found = partition_windows(&shared, &request, partition, dated);
+        if let (Some(device), 1.., false) = (&request.query.device, request.closed, found.windows.is_empty()) {
+            let metric = request.query.metric.clone();
+            found.closed = shared.source.closed(partition, device.clone(), metric, request.closed).await;
         }
         windows += found.windows.len();
         document.partitions.push(found);
         if document.next.is_some() {
             break;
         }
-        if windows >= wanted.query.windows_max {
-            let following = asked.iter().find(|asked| **asked > partition);
+        if windows >= request.query.windows_max {
+            let following = requested.iter().find(|requested| **requested > partition);
             document.next = following.map(|following| write_cursor(*following, None));
             break;
         }
     }
-    drop(answers);
+    drop(results);
     document.complete = missing.is_empty();
     document.missing = missing.iter().map(|(partition, _)| *partition).collect();
-    document.elsewhere = elsewhere(&view, &missing, wanted.only_active);
+    document.elsewhere = elsewhere(&view, &missing, request.only_active);
     match missing.first() {
         Some((partition, why)) if document.partitions.is_empty() => {
-            Err(unanswered(*partition, *why, &document.elsewhere, wanted.max_age))
+            Err(query_error(*partition, *why, &document.elsewhere, request.max_age))
         }
         _ => Ok(Json(document)),
     }
@@ -217,13 +171,13 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
 
 fn partition_windows(
     shared: &Shared,
-    wanted: &WindowsRequest,
+    request: &WindowsRequest,
     partition: PartitionId,
     dated: DatedResponse,
 ) -> PartitionWindows {
     let DatedResponse { answer, role, lag_records, age } = dated;
     let windows = answer.found.windows();
-    let windows = windows.filter(|window| wanted.is_in_range(window.start_ms, window.end_ms));
+    let windows = windows.filter(|window| request.is_in_range(window.start_ms, window.end_ms));
     PartitionWindows {
         partition,
         // The store renders valid JSON, so no window is dropped here.
@@ -256,12 +210,13 @@ fn elsewhere(view: &View, missing: &[(PartitionId, QueryError)], only_active: bo
 }
 
 fn lost_cursor(partition: PartitionId) -> HttpError {
-    let detail =
-        format!("the state of partition {partition} was built anew, or another node answers: begin without \"cursor\"");
+    let detail = format!(
+        "the state of partition {partition} was rebuilt, or the cursor is from another node; restart without \"cursor\""
+    );
     HttpError::new("cursor_lost", StatusCode::GONE, detail)
 }
 
-fn unanswered(partition: PartitionId, why: QueryError, elsewhere: &[String], max_age: Duration) -> HttpError {
+fn query_error(partition: PartitionId, why: QueryError, elsewhere: &[String], max_age: Duration) -> HttpError {
     let ask = if elsewhere.is_empty() { "try again".to_owned() } else { format!("ask {}", elsewhere.join(" or ")) };
     let (kind, what) = match why {
         QueryError::Stale(Some(age)) => {
@@ -269,7 +224,7 @@ fn unanswered(partition: PartitionId, why: QueryError, elsewhere: &[String], max
         }
         QueryError::Stale(None) => ("stale", "was never up to date".to_owned()),
         QueryError::Busy => ("overloaded", "is busy".to_owned()),
-        QueryError::NotHere | QueryError::OtherState => ("not_here", "is not here, or cannot answer".to_owned()),
+        QueryError::NotHere | QueryError::OtherState => ("not_here", "is not available on this node".to_owned()),
     };
     HttpError::unavailable(kind, format!("the state of partition {partition} {what}: {ask}"))
 }

@@ -17,8 +17,8 @@ use hotspare_windows::payload_file::first_line;
 use hotspare_windows::record_file::{Line, has_records};
 use hotspare_windows::settings::{OutputFormat, Semantics, SemanticsError};
 use hotspare_windows::store::Store;
+use hotspare_windows::text::{as_string, write_string};
 use hotspare_windows::window::is_final;
-use hotspare_windows::window::text::{as_string, write_string};
 
 use self::spool::Spool;
 
@@ -335,9 +335,9 @@ mod tests {
         let reading = |value: f64| format!(r#"{{"device_id":"a","ts":1704067200,"value":{value}}}"#);
         let (one, two) = (reading(1.0), reading(2.5));
         for (file, how) in [
-            (format!("{one}\r\n{two}"), "payloads, one a line"),
+            (format!("{one}\r\n{two}"), "payloads, one per line"),
             (format!("[{one},\n {two}]"), "the elements of one JSON array"),
-            (format!("\u{feff}{one}\n{two}\n"), "payloads, one a line"),
+            (format!("\u{feff}{one}\n{two}\n"), "payloads, one per line"),
         ] {
             let (text, note) = try_with_note(CONFIG, &file).expect("a result");
             assert!(text.contains("\"counted\":2,") && text.contains("\"sum\":3.5"), "{text}");

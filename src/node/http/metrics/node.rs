@@ -41,7 +41,7 @@ pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
 
 fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
     let (view, settings) = (facts.view, facts.settings);
-    let commit = option_env!("HOTSPARE_COMMIT").unwrap_or("unknown");
+    let commit = crate::http::COMMIT.get().copied().unwrap_or("unknown");
     page.fill(&all::BUILD_INFO, |series| series.add(&[env!("CARGO_PKG_VERSION"), commit], 1.0));
     page.fill(&all::NODE_INFO, |series| {
         series.add(&[&view.node_id.to_string(), &view.store_uuid, &settings.zone], 1.0);

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{Uri, header};
 use axum::response::{Html, IntoResponse, Response};
-use axum::routing::get;
 
 use super::Shared;
 use super::error::HttpError;
@@ -32,20 +30,12 @@ const ASSETS: [(&str, &str); 15] = [
     ("text.js", include_str!("assets/text.js")),
 ];
 
-/// The paths of the page; none if it is not wanted.
-pub(super) fn router(is_wanted: bool) -> Router<Arc<Shared>> {
-    if !is_wanted {
-        return Router::new();
-    }
-    Router::new().route("/", get(page)).route("/assets/{name}", get(asset))
-}
-
 /// Whether a path belongs to the static page, which needs no token.
 pub(super) fn is_page_path(path: &str) -> bool {
     path == "/" || path.starts_with("/assets/")
 }
 
-async fn page(State(shared): State<Arc<Shared>>) -> Response {
+pub(super) async fn page(State(shared): State<Arc<Shared>>) -> Response {
     let view = shared.source.view();
     let addresses = view.nodes.iter().filter_map(|node| node.report.as_ref()?.http_address.as_deref());
     let headers =
@@ -73,7 +63,7 @@ fn origin(address: &str) -> Option<String> {
     fits.then(|| format!("{scheme}://{authority}"))
 }
 
-async fn asset(Path(name): Path<String>) -> Result<Response, HttpError> {
+pub(super) async fn asset(Path(name): Path<String>) -> Result<Response, HttpError> {
     let found = ASSETS.iter().find(|(known, _)| *known == name);
     let (_, text) = found.ok_or_else(|| HttpError::not_found(format!("there is nothing at /assets/{name}")))?;
     let kind = match name.rsplit('.').next() {

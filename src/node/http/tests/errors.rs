@@ -2,20 +2,23 @@ use super::operations::{alice, server_with};
 use super::*;
 
 /// Asserts that the response is a problem document whose status matches the status line.
-fn assert_problem(answer: &str, status: u16, request: &str) {
+fn assert_problem(response: &str, status: u16, request: &str) {
     let request = &request[..request.len().min(80)];
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{request}: {answer:?}"));
-    assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {answer}");
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{request}: {response:?}"));
+    assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {response}");
     let head = head.to_lowercase();
-    assert!(head.contains("content-type: application/problem+json"), "{request}: {answer}");
-    assert!(head.contains("cache-control: no-store"), "{request}: {answer}");
+    assert!(head.contains("content-type: application/problem+json"), "{request}: {response}");
+    assert!(head.contains("cache-control: no-store"), "{request}: {response}");
     if request.starts_with("HEAD") {
         assert_eq!(body, "", "{request}");
         return;
     }
-    let problem: Value = serde_json::from_str(body).unwrap_or_else(|_| panic!("{request}: {answer}"));
-    assert_eq!(problem["status"], status, "{request}: {answer}");
-    assert!(problem["type"].is_string() && problem["detail"].as_str().is_some_and(|text| !text.is_empty()), "{answer}");
+    let problem: Value = serde_json::from_str(body).unwrap_or_else(|_| panic!("{request}: {response}"));
+    assert_eq!(problem["status"], status, "{request}: {response}");
+    assert!(
+        problem["type"].is_string() && problem["detail"].as_str().is_some_and(|text| !text.is_empty()),
+        "{response}"
+    );
 }
 
 #[test]
@@ -68,17 +71,17 @@ fn a_wrong_method_gets_an_allow_header() {
         ("HEAD", "/v1/upgrade/finalize", "post"),
         ("OPTIONS", "/v1/join", "post"),
     ] {
-        let answer = server.raw(&format!("{method} {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"));
-        assert_problem(&answer, 405, method);
-        assert!(answer.to_lowercase().contains(&format!("allow: {allowed}\r\n")), "{method} {path}: {answer}");
+        let response = server.raw(&format!("{method} {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"));
+        assert_problem(&response, 405, method);
+        assert!(response.to_lowercase().contains(&format!("allow: {allowed}\r\n")), "{method} {path}: {response}");
     }
 }
 
 #[test]
 fn a_missing_token_gets_a_www_authenticate_header() {
     let (server, _tokens) = server_with(ServerOptions { read_open: false, ..fixture::rules() });
-    for answer in [server.get("/v1/status"), server.post("/v1/switchover", "", "{}")] {
-        assert_eq!(answer.status, 401);
-        assert!(answer.head.contains("www-authenticate: bearer"), "{}", answer.head);
+    for response in [server.get("/v1/status"), server.post("/v1/switchover", "", "{}")] {
+        assert_eq!(response.status, 401);
+        assert!(response.head.contains("www-authenticate: bearer"), "{}", response.head);
     }
 }

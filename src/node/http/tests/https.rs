@@ -33,7 +33,7 @@ fn ask(server: String, ca: Option<&Path>) -> Result<String, String> {
         ca: ca.map(Path::to_owned),
         format: Format::Table,
     });
-    client.get("/livez").map(|answer| answer.body).map_err(|error| error.to_string())
+    client.get("/livez").map(|response| response.body).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn https_works_only_with_the_right_ca() {
     assert!(refused.contains("certificate"), "{refused}");
     assert!(ask(https.clone(), None).unwrap_err().contains("--ca FILE"));
     let no_pem = ask(https.clone(), Some(&folder.path().join("key.pem"))).unwrap_err();
-    assert!(no_pem.contains("there is no certificate in it"), "{no_pem}");
+    assert!(no_pem.contains("contains no certificate"), "{no_pem}");
     assert!(!Server::raw_at(server.address, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n").starts_with("HTTP/1.1 200"));
     // The monitoring listener has no TLS.
     assert_eq!(Server::request_at(server.monitoring, "GET", "/livez").status, 200);

@@ -34,9 +34,9 @@ fn headers(token: &str) -> String {
 fn an_operation_reaches_the_leader_with_name_reason_and_request_id() {
     let (server, _tokens) = server();
     let body = r#"{"partitions":[0],"to":"hotspare-1","reason":"rack 4"}"#;
-    let answer = server.post("/v1/switchover", &headers(ALICE), body);
-    assert_eq!((answer.status, answer.json()["operation"].as_str()), (202, Some("op-812")), "{}", answer.body);
-    assert!(answer.head.contains("location: /v1/operations/op-812"), "{}", answer.head);
+    let response = server.post("/v1/switchover", &headers(ALICE), body);
+    assert_eq!((response.status, response.json()["operation"].as_str()), (202, Some("op-812")), "{}", response.body);
+    assert!(response.head.contains("location: /v1/operations/op-812"), "{}", response.head);
     let asked = server.source.asked.lock()[0].clone();
     assert_eq!(
         (asked.by.as_str(), asked.reason.as_str(), asked.request_id.as_deref()),
@@ -56,13 +56,13 @@ fn an_unauthorized_request_changes_nothing() {
         (headers(&ALICE[1..]), 401, "unauthorized"),
         (headers(BOB), 403, "forbidden"),
     ] {
-        let answer = server.post("/v1/switchover", &headers, body);
-        assert_eq!((answer.status, answer.json()["type"].as_str()), (status, Some(kind)), "{headers}");
+        let response = server.post("/v1/switchover", &headers, body);
+        assert_eq!((response.status, response.json()["type"].as_str()), (status, Some(kind)), "{headers}");
     }
     assert!(server.source.asked.lock().is_empty());
     let open = Server::start(fixture::rules());
-    let answer = open.post("/v1/switchover", &headers(ALICE), body);
-    assert_eq!((answer.status, answer.json()["type"].as_str()), (403, Some("auth_not_configured")));
+    let response = open.post("/v1/switchover", &headers(ALICE), body);
+    assert_eq!((response.status, response.json()["type"].as_str()), (403, Some("auth_not_configured")));
 }
 
 #[test]
@@ -109,15 +109,16 @@ fn an_invalid_request_never_reaches_the_leader() {
         ("switchover", r#"{"all":true,"slot":"x"}"#),
         ("switchover", r#"{"al":true}"#),
         ("failover", r#"{"partitions":[0]}"#),
-        ("failover", r#"{"all":true,"reason":"x"}"#),
+        ("restart-input", r#"{"all":true}"#),
+        ("configure", r#"{"settings":{"window":{"size":"soon"}},"dry_run":true}"#),
         ("drain", r#"{"reason":"x"}"#),
         ("drain", r#"{"slot":"x"}"#),
         ("replace", r#"{"slot":"x"}"#),
         ("pause", r#"{"reason":"x"}"#),
         ("pause", r#"{"reason":"x","for":"soon"}"#),
     ] {
-        let answer = server.post(&format!("/v1/{path}"), &headers(ALICE), body);
-        assert_eq!((answer.status, answer.json()["type"].as_str()), (400, Some("bad_request")), "{path} {body}");
+        let response = server.post(&format!("/v1/{path}"), &headers(ALICE), body);
+        assert_eq!((response.status, response.json()["type"].as_str()), (400, Some("bad_request")), "{path} {body}");
     }
     let headers = format!("Authorization: Bearer {ALICE}\r\nContent-Type: text/plain\r\n");
     assert_eq!(server.post("/v1/switchover", &headers, r#"{"all":true}"#).status, 415);
@@ -198,16 +199,16 @@ fn a_drill_runs_only_if_the_settings_allow_it() {
     let (server, tokens) = server();
     let begin = |server: &Server| server.post("/v1/drill", &headers(ALICE), r#"{"scenarios":["kill"],"for":"30s"}"#);
     assert_eq!(begin(&server).status, 202);
-    let hurt = |token, slot| {
+    let inject = |token, slot| {
         let body = format!(r#"{{"drill":"op-812","slot":"{slot}","fault":{{"kind":"freeze","for_ms":5000}}}}"#);
         server.post("/v1/drill/inject", &headers(token), &body)
     };
     assert_eq!(
-        (hurt(ALICE, "hotspare-0").status, hurt(ALICE, "hotspare-0").json()["in_ms"].as_u64()),
+        (inject(ALICE, "hotspare-0").status, inject(ALICE, "hotspare-0").json()["in_ms"].as_u64()),
         (202, Some(100))
     );
-    assert_eq!(hurt(BOB, "hotspare-0").status, 403);
-    let refused = hurt(ALICE, "hotspare-1");
+    assert_eq!(inject(BOB, "hotspare-0").status, 403);
+    let refused = inject(ALICE, "hotspare-1");
     assert!(refused.status == 409 && refused.body.contains("hotspare-1: why"), "{}", refused.body);
     let body = r#"{"drill":"op-812","verdicts":{"kill":"pass"},"detail":"all well"}"#;
     assert_eq!(server.post("/v1/drill/finish", &headers(ALICE), body).status, 202);
@@ -221,4 +222,15 @@ fn a_drill_runs_only_if_the_settings_allow_it() {
         ServerOptions { tokens_file: tokens.path().to_owned(), drill_refusal: drill.refusal(), ..fixture::rules() };
     let refused = begin(&Server::start(rules));
     assert!(refused.status == 409 && refused.body.contains("drill.protected is true"), "{}", refused.body);
+}
+
+#[test]
+fn every_partition_selection_reaches_the_leader() {
+    let (server, _tokens) = server();
+    assert_eq!(server.post("/v1/restart-input", &alice(), r#"{"node":"a","from":"end"}"#).status, 202);
+    assert_eq!(server.get("/v1/preflight/restart-input?node=a&from=end").status, 200);
+    assert_eq!(server.post("/v1/failover", &alice(), r#"{"all":true,"reason":"x"}"#).status, 202);
+    let requests = server.source.asked.lock();
+    let selections: Vec<_> = requests.iter().map(|request| serde_json::json!(request)["which"].to_string()).collect();
+    assert_eq!(selections, [r#"{"node":"a"}"#, r#"{"node":"a"}"#, r#""all""#]);
 }

@@ -9,8 +9,8 @@ fn the_page_needs_no_token_and_may_load_nothing_but_its_own_files() {
     assert!(page.head.contains("default-src 'none'; script-src 'self';"), "{}", page.head);
     assert!(page.head.contains(" http://hotspare-0:7401"), "another node may take over: {}", page.head);
     for (asset, kind) in [("page.js", "text/javascript"), ("style.css", "text/css"), ("icon.svg", "image/svg+xml")] {
-        let answer = server.get(&format!("/assets/{asset}"));
-        assert!(answer.status == 200 && answer.head.contains(kind), "{asset}: {}", answer.head);
+        let response = server.get(&format!("/assets/{asset}"));
+        assert!(response.status == 200 && response.head.contains(kind), "{asset}: {}", response.head);
     }
     assert_eq!(server.get("/assets/other").status, 404);
     assert_eq!(server.get("/v1/status").status, 403, "without a file of tokens nobody may");

@@ -13,11 +13,11 @@ fn open(address: SocketAddr, request: &str) -> TcpStream {
 
 /// Polls until the response is as expected, because requests on other connections arrive asynchronously.
 fn poll_until(address: SocketAddr, path: &str, is_expected: impl Fn(&TestResponse) -> bool) {
-    let answers = std::iter::repeat_with(|| {
+    let responses = std::iter::repeat_with(|| {
         std::thread::sleep(Duration::from_millis(10));
         Server::request_at(address, "GET", path)
     });
-    assert!(answers.take(1000).any(|answer| is_expected(&answer)), "{path}");
+    assert!(responses.take(1000).any(|response| is_expected(&response)), "{path}");
 }
 
 #[test]
@@ -28,9 +28,9 @@ fn the_longest_idle_connection_is_evicted() {
     assert_eq!(idle[0].read(&mut [0; 9]).unwrap(), 0, "it was closed");
     // The newest idle connection is still served.
     idle[2].write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    idle[2].read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut response = String::new();
+    idle[2].read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[test]
@@ -41,22 +41,22 @@ fn long_polls_block_only_other_long_polls() {
     server.source.operations.lock().push(serde_json::from_value(operation).unwrap());
     let wait = "GET /v1/operations/op-7?wait=5s HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let waits = [(); 3].map(|()| open(server.address, wait));
-    let is_refused = |answer: &TestResponse| answer.body.contains("route=\"/v1/operations/{id}\",code=\"503\"} 1");
+    let is_refused = |response: &TestResponse| response.body.contains("route=\"/v1/operations/{id}\",code=\"503\"} 1");
     poll_until(server.address, "/metrics", is_refused);
     for path in ["/livez", "/v1/status"] {
         assert_eq!(server.get(path).status, 200, "{path}");
     }
     assert_eq!(server.post("/v1/switchover", &alice(), r#"{"all":true}"#).status, 202);
     server.source.operations.lock()[0].state = hotspare_cluster::OperationState::Done;
-    let mut answers = waits.map(|mut wait| {
-        let mut answer = String::new();
-        wait.read_to_string(&mut answer).unwrap();
-        answer
+    let mut responses = waits.map(|mut wait| {
+        let mut response = String::new();
+        wait.read_to_string(&mut response).unwrap();
+        response
     });
-    answers.sort();
-    assert!(answers[..2].iter().all(|answer| answer.starts_with("HTTP/1.1 200")), "{answers:?}");
-    assert!(answers[2].contains(r#""type":"overloaded""#), "{answers:?}");
-    assert!(answers[2].contains("2 waits for operations are being answered"), "{answers:?}");
+    responses.sort();
+    assert!(responses[..2].iter().all(|response| response.starts_with("HTTP/1.1 200")), "{responses:?}");
+    assert!(responses[2].contains(r#""type":"overloaded""#), "{responses:?}");
+    assert!(responses[2].contains("2 waits for operations are in progress"), "{responses:?}");
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn an_event_stream_outlives_the_request_timeout_and_frees_its_permit() {
     wait_for_status();
     wait_for_status();
     let refused = server.get("/v1/events");
-    assert!(refused.body.contains("1 event streams are being answered"), "{}", refused.body);
+    assert!(refused.body.contains("1 event streams are in progress"), "{}", refused.body);
     assert_eq!(server.get("/livez").status, 200);
     wait_for_status();
     stream.get_ref().shutdown(Shutdown::Both).unwrap();

@@ -53,13 +53,13 @@ fn a_failed_query_names_the_cause_and_another_node() {
         ("partition=0", 503, "not_here", "ask http://hotspare-0:7401"),
         ("partition=9", 404, "not_found", "2 are known"),
         ("role=passive", 400, "bad_request", "any or active"),
-        ("cursor=x", 400, "bad_request", "\"next\" of an answer"),
-        ("partition=1&cursor=1-ab-0", 410, "cursor_lost", "begin without"),
+        ("cursor=x", 400, "bad_request", "\"next\" of the previous page"),
+        ("partition=1&cursor=1-ab-0", 410, "cursor_lost", "restart without"),
         ("devcie=b", 400, "bad_request", "devcie"),
     ] {
-        let answer = server.get(&format!("/v1/windows?{query}"));
-        let problem = answer.json();
-        assert_eq!((answer.status, problem["type"].as_str()), (status, Some(kind)), "{query}: {problem}");
+        let response = server.get(&format!("/v1/windows?{query}"));
+        let problem = response.json();
+        assert_eq!((response.status, problem["type"].as_str()), (status, Some(kind)), "{query}: {problem}");
         assert!(problem["detail"].as_str().unwrap().contains(word), "{query}: {problem}");
     }
 }

@@ -6,8 +6,8 @@ import { byId, draw, h, row, table } from "./dom.js";
 import { shown, took, words } from "./text.js";
 
 /**
- * @typedef {import("../types").Preflight} Preflight
- * @typedef {import("../types").Operation} Operation
+ * @typedef {import("hotspare-api").Preflight} Preflight
+ * @typedef {import("hotspare-api").Operation} Operation
  * @typedef {"switchover" | "drain" | "undrain" | "pause" | "resume"} Name
  */
 

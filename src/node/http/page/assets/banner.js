@@ -5,8 +5,8 @@ import { pageAt, silentFor } from "./feed.js";
 import { counted, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
- * @typedef {import("../types").State} State
- * @typedef {import("../types").Status} Status
+ * @typedef {import("./feed.js").State} State
+ * @typedef {import("hotspare-api").StatusDoc} Status
  * @typedef {import("./dom.js").Drawn} Drawn
  */
 
@@ -113,7 +113,7 @@ export function banner(state) {
   );
 }
 
-/** @param {import("../types").Finding} finding */
+/** @param {import("hotspare-api").Finding} finding */
 function runbook({ text, runbook_url: url }) {
   // Keep this page's origin: behind a proxy, the browser may not reach the node's own address.
   return url === null
@@ -144,7 +144,7 @@ export function origin(state, from) {
   const { status } = state;
   if (!status) return [];
   const others = status.nodes.filter((node) => node.node_id !== status.self.node_id);
-  const link = (/** @type {import("../types").Node} */ node) => {
+  const link = (/** @type {import("hotspare-api").NodeDoc} */ node) => {
     const page = pageAt(node.http_address);
     return page ? [" ", h("a", { href: page + location.hash }, shown(node.slot))] : [];
   };

@@ -5,8 +5,8 @@ import { h, row, table } from "./dom.js";
 import { clock, counted, quantile, shown, span, took, words } from "./text.js";
 
 /**
- * @typedef {import("../types").State} State
- * @typedef {import("../types").Change} Change
+ * @typedef {import("./feed.js").State} State
+ * @typedef {import("hotspare-api").HistoryEntry} Change
  */
 
 /** In order of time. Those of planned changes are `prepare` and `last_commit`. */

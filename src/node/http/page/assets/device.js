@@ -7,8 +7,8 @@ import { placeWith } from "./place.js";
 import { clock, counted, listed, shown, span, whole } from "./text.js";
 
 /**
- * @typedef {import("../types").Window} Window
- * @typedef {import("../types").Windows} Windows
+ * @typedef {import("hotspare-api").WindowDoc} Window
+ * @typedef {import("hotspare-api").WindowsDoc} Windows
  * @typedef {import("./dom.js").Drawn} Drawn
  */
 
@@ -83,7 +83,7 @@ function remember(window) {
 }
 
 /**
- * @param {import("../types").Status | null} status
+ * @param {import("hotspare-api").StatusDoc | null} status
  * @returns {Drawn[]}
  */
 export function device(status) {
@@ -102,7 +102,7 @@ export function device(status) {
 
 /**
  * @param {Windows} answer
- * @param {import("../types").Status | null} status
+ * @param {import("hotspare-api").StatusDoc | null} status
  */
 function notFound({ complete, missing, elsewhere }, status) {
   const links = elsewhere.flatMap((address) => {

@@ -3,7 +3,17 @@
 import { Problem, Refused, events, get } from "./api.js";
 import { placeWith } from "./place.js";
 
-/** @typedef {import("../types").State} State */
+/**
+ * @typedef {object} State Everything that the page has received.
+ * @property {import("hotspare-api").StatusDoc | null} status
+ * @property {number} statusAt When the status arrived, by `performance.now()`.
+ * @property {number} heardAt When the node last responded.
+ * @property {string | null} refused Why the node demands a token.
+ * @property {Map<number, import("hotspare-api").HistoryEntry>} changes The history by sequence number.
+ * @property {import("hotspare-api").Incident[]} incidents Newest first.
+ * @property {Map<number, Record<string, number>>} phases The completed phases of pending changes.
+ * @property {Map<number, number>} begun When the page first saw each pending change.
+ */
 
 /** A node sends its status every second; one that is silent for so long has died or is frozen. */
 const SILENCE_MS = 4000;
@@ -100,7 +110,7 @@ export function askAgain() {
 
 /**
  * @param {State} state
- * @param {import("../types").Change} change
+ * @param {import("hotspare-api").HistoryEntry} change
  */
 function keep(state, change) {
   state.changes.set(change.seq, change);

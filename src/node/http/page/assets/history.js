@@ -5,8 +5,8 @@ import { h, row, table } from "./dom.js";
 import { clock, counted, quantile, shown, took, whole, words } from "./text.js";
 
 /**
- * @typedef {import("../types").State} State
- * @typedef {import("../types").Change} Change
+ * @typedef {import("./feed.js").State} State
+ * @typedef {import("hotspare-api").HistoryEntry} Change
  */
 
 const HEADS = ["Time", "What", "Partition", "From", "To", "Cause", "Result", "Took", ""];
@@ -51,7 +51,7 @@ function matchingIncidents(state, filter) {
 }
 
 /**
- * @param {import("../types").Incident} incident
+ * @param {import("hotspare-api").Incident} incident
  * @param {number} index
  */
 function incidentRow({ at, kind, partition, node, detail }, index) {

@@ -7,9 +7,9 @@ import { pageAt } from "./feed.js";
 import { counted, listed, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
- * @typedef {import("../types").State} State
- * @typedef {import("../types").Status} Status
- * @typedef {import("../types").Node} Node
+ * @typedef {import("./feed.js").State} State
+ * @typedef {import("hotspare-api").StatusDoc} Status
+ * @typedef {import("hotspare-api").NodeDoc} Node
  */
 
 const HEADS = ["Node", "State", "May I stop it?", "Active of", "Standby of", "Behind", "Version", ""];

@@ -79,7 +79,7 @@ function show() {
   before.scrolled = 0;
 }
 
-/** @param {import("../types").Status} status */
+/** @param {import("hotspare-api").StatusDoc} status */
 function pause(status) {
   const name = status.pause ? "resume" : "pause";
   return [
@@ -91,7 +91,7 @@ function pause(status) {
   ];
 }
 
-/** @param {import("../types").Status} status */
+/** @param {import("hotspare-api").StatusDoc} status */
 function about({ self, settings, format_level: level, term, nodes: all, at }) {
   const own = all.find((node) => node.node_id === self.node_id);
   const limits = all.flatMap((node) =>

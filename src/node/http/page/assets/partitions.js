@@ -6,9 +6,9 @@ import { h, row, table } from "./dom.js";
 import { counted, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
- * @typedef {import("../types").State} State
- * @typedef {import("../types").Partition} Partition
- * @typedef {import("../types").Standby} Standby
+ * @typedef {import("./feed.js").State} State
+ * @typedef {import("hotspare-api").PartitionDoc} Partition
+ * @typedef {import("hotspare-api").StandbyDoc} Standby
  */
 
 const HEADS = ["Partition", "Active", "Standbys", "Input waiting", "Last commit", "Epoch", ""];

@@ -1,0 +1,171 @@
+//! The OpenAPI 3.1 document. Its schemas and POST routes are generated from the Rust types.
+
+use hotspare_cluster::{Operation, Preflight};
+use schemars::generate::SchemaSettings;
+use schemars::{JsonSchema, SchemaGenerator};
+use serde_json::{Map, Value, json};
+
+use crate::document::{PartitionDoc, StatusDoc};
+use crate::operations::{Accepted, Inject, Injected, Join, Joined, ROUTES, Route, TokenRole};
+use crate::request::inline_schema;
+use crate::responses::{
+    CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, WindowsDoc,
+};
+
+/// The name, JSON type and description of a query parameter.
+pub type Parameter = (&'static str, &'static str, &'static str);
+
+const PARTITION: Parameter = ("partition", "integer", "Only this partition.");
+const MAX_AGE: Parameter = ("max_age", "string", "Maximum age of the replica's data, such as `1s`.");
+const PROBE: &[Parameter] = &[
+    ("verbose", "boolean", "List every check as text."),
+    ("exclude", "string", "Ignore this check. Can be repeated."),
+];
+pub const WAIT: &[Parameter] = &[("wait", "string", "Wait up to this long for the next change, such as `10s`.")];
+pub const HISTORY: &[Parameter] = &[
+    PARTITION,
+    ("kind", "string", "`initial`, `failover`, `switchover` or `incident`."),
+    ("limit", "integer", "Page size from 1 to 1000. Default: 100."),
+    ("before", "integer", "Only events with a lower `seq`."),
+];
+pub const WINDOWS: &[Parameter] = &[
+    ("device", "string", "Only this device."),
+    ("metric", "string", "Only this metric."),
+    PARTITION,
+    ("from_ms", "integer", "Only windows that end after this Unix time in milliseconds."),
+    ("to_ms", "integer", "Only windows that start before this Unix time in milliseconds."),
+    MAX_AGE,
+    ("role", "string", "The replicas that may respond: `any` (default) or `active`."),
+    ("cursor", "string", "The `next` value of the previous page."),
+    ("closed", "integer", "Also return this many closed windows per series, at most 100. Needs `device`."),
+];
+
+const PREFLIGHT_PATH: &str = "/v1/preflight/{action}";
+
+fn content<T: JsonSchema>(schemas: &mut SchemaGenerator) -> Value {
+    json!({"application/json": {"schema": schemas.subschema_for::<T>()}})
+}
+
+/// The path, query parameters, response content and summary of each GET route.
+fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Parameter], Value, &'static str)> {
+    let media = |media_type: &str| json!({media_type: {}});
+    vec![
+        ("/", &[], media("text/html"), "The status page."),
+        ("/assets/{name}", &[], media("*/*"), "A static file of the status page."),
+        ("/runbooks", &[], media("text/html"), "The runbooks that alerts and problems link to."),
+        ("/livez", PROBE, media("text/plain"), "Liveness probe."),
+        ("/readyz", PROBE, media("text/plain"), "Readiness probe."),
+        ("/startupz", PROBE, media("text/plain"), "Startup probe."),
+        ("/active", &[PARTITION], media("text/plain"), "Succeeds if this node runs an active."),
+        ("/standby", &[PARTITION, MAX_AGE], media("text/plain"), "Succeeds on a standby. Needs `partition`."),
+        ("/metrics", &[], media("text/plain"), "Prometheus metrics."),
+        ("/v1/openapi.json", &[], media("application/json"), "This document."),
+        ("/v1/status", &[], content::<StatusDoc>(schemas), "The cluster as this node sees it."),
+        ("/v1/nodes", &[], content::<NodeList>(schemas), "All nodes."),
+        ("/v1/partitions", &[], content::<PartitionList>(schemas), "All partitions."),
+        ("/v1/partitions/{partition}", &[], content::<PartitionDoc>(schemas), "One partition."),
+        ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Failovers, switchovers and incidents."),
+        ("/v1/events", &[], media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
+        ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "Open windows from this node's replicas."),
+        ("/v1/operations", &[], content::<OperationList>(schemas), "Recent operations, newest first."),
+        ("/v1/operations/{id}", WAIT, content::<Operation>(schemas), "One operation."),
+        ("/v1/can-stop/{slot}", &[], content::<CanStopDoc>(schemas), "Whether these comma-separated nodes can stop."),
+        (PREFLIGHT_PATH, &[], content::<Preflight>(schemas), "A dry run. Takes the operation's fields as parameters."),
+    ]
+}
+
+fn responses(status: &str, description: &str, content: &Value) -> Value {
+    json!({status: {"description": description, "content": content}, "default": {"$ref": "#/components/responses/Error"}})
+}
+
+fn get(path: &str, query: &[Parameter], content: &Value, summary: &str) -> Value {
+    let mut parameters = Vec::new();
+    for name in path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}')) {
+        parameters.push(json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}));
+    }
+    for (name, kind, description) in query {
+        parameters.push(json!({"name": name, "in": "query", "description": description, "schema": {"type": kind}}));
+    }
+    if path == PREFLIGHT_PATH {
+        parameters[0]["schema"]["enum"] = ROUTES.iter().map(Route::name).collect();
+        parameters.push(json!({"name": "fields", "in": "query", "explode": true, "schema": {"type": "object"}}));
+    }
+    json!({"summary": summary, "parameters": parameters, "responses": responses("200", "Success.", content)})
+}
+
+fn post(role: TokenRole, body: &Value, content: &Value) -> Value {
+    json!({
+        "summary": body["description"].as_str().and_then(|text| text.lines().next()),
+        "security": [{"token": [role.to_string()]}],
+        "requestBody": {"required": true, "content": {"application/json": {"schema": body}}},
+        "responses": responses("202", "Accepted.", content),
+    })
+}
+
+fn post_operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
+    let mut body = (route.body_schema)();
+    body["description"] = (route.schema)()["description"].take();
+    body["additionalProperties"] = json!(false);
+    let mut post = post(route.role, &body, &content::<Accepted>(schemas));
+    post["parameters"] = json!([{"$ref": "#/components/parameters/IdempotencyKey"}]);
+    post["responses"]["200"] =
+        json!({"description": "The dry run succeeded.", "content": content::<Preflight>(schemas)});
+    if route.needs_reason {
+        post["description"] = json!("`reason` is required, except in a dry run.");
+    }
+    post
+}
+
+#[must_use]
+pub fn document() -> Value {
+    let settings = SchemaSettings::draft2020_12().for_serialize();
+    let schemas =
+        &mut settings.with(|settings| settings.definitions_path = "/components/schemas".into()).into_generator();
+    let mut paths = Value::Object(Map::new());
+    for (path, query, content, summary) in get_routes(schemas) {
+        paths[path]["get"] = get(path, query, &content, summary);
+    }
+    for route in ROUTES {
+        paths[route.path]["post"] = post_operation(route, schemas);
+    }
+    paths[Inject::PATH]["post"] = post(Inject::ROLE, &inline_schema::<Inject>(), &content::<Injected>(schemas));
+    paths[Join::PATH]["post"] = post(Join::ROLE, &inline_schema::<Join>(), &content::<Joined>(schemas));
+    let error = json!({"application/problem+json": {"schema": schemas.subschema_for::<ErrorDoc>()}});
+    json!({
+        "openapi": "3.1.0",
+        "info": {"title": "hotspare", "version": "1", "description": "Releases add fields, but never rename or remove one."},
+        "security": [{}, {"token": ["read"]}],
+        "paths": paths,
+        "components": {
+            "schemas": schemas.take_definitions(true),
+            "responses": {"Error": {"description": "An error or a refusal.", "content": error}},
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+            "parameters": {"IdempotencyKey": {
+                "name": "Idempotency-Key",
+                "in": "header",
+                "description": "Requests with the same key start only one operation.",
+                "schema": {"type": "string", "minLength": 1, "maxLength": 200},
+            }},
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Renders each route and each schema on one line.
+    fn render(value: &Value, depth: usize) -> String {
+        let Some(object) = value.as_object().filter(|_| depth < 3) else { return value.to_string() };
+        let indent = "  ".repeat(depth);
+        let line = |(key, value)| format!("{indent}  \"{key}\": {}", render(value, depth + 1));
+        format!("{{\n{}\n{indent}}}", object.iter().map(line).collect::<Vec<_>>().join(",\n"))
+    }
+
+    #[test]
+    fn the_openapi_document_is_up_to_date() {
+        let mut document = document();
+        document.sort_all_objects();
+        hotspare_types::testing::assert_up_to_date("docs/reference/openapi.json", &(render(&document, 0) + "\n"));
+    }
+}

@@ -1,0 +1,142 @@
+//! The response bodies other than the status document.
+
+use hotspare_cluster::{HistoryEvent, Incident, Operation, PartitionPreflight};
+use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::document::{Check, NodeDoc, PartitionDoc};
+
+/// An error response (RFC 9457).
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ErrorDoc {
+    /// A stable name for the kind of error, such as `refused` or `no_leader`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The HTTP status.
+    pub status: u16,
+    /// What went wrong and how to fix it.
+    pub detail: String,
+    /// The failed checks of a health probe.
+    #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
+    pub checks: Vec<Check>,
+    /// For a refused operation, the candidates of each partition.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<PartitionPreflight>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct NodeList {
+    pub nodes: Vec<NodeDoc>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct PartitionList {
+    pub partitions: Vec<PartitionDoc>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct OperationList {
+    pub operations: Vec<Operation>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CanStopDoc {
+    pub can_stop: bool,
+    pub slots: Vec<Slot>,
+}
+
+/// A page of the history, newest first.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryDoc<E = HistoryEvent> {
+    pub events: Vec<E>,
+    /// Only the first page has incidents.
+    #[serde(default)]
+    pub incidents: Vec<Incident>,
+}
+
+/// A failover, a switchover or the first promotion of a partition.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct HistoryEntry {
+    #[serde(flatten)]
+    event: HistoryEvent,
+    /// The `reason`, made more specific where the evidence allows.
+    cause: &'static str,
+}
+
+impl From<HistoryEvent> for HistoryEntry {
+    fn from(event: HistoryEvent) -> Self {
+        Self { cause: event.cause(), event }
+    }
+}
+
+/// The fields that every window has in the JSON output format. Configured aggregates add further fields.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct WindowDoc {
+    pub device: String,
+    pub metric: String,
+    /// The name of the window definition, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<String>,
+    pub partition: PartitionId,
+    pub window_start_ms: i64,
+    pub window_end_ms: i64,
+    pub count: u64,
+    pub mean: Option<f64>,
+    pub min: f64,
+    pub max: f64,
+    pub last: f64,
+    pub last_ms: i64,
+    #[serde(rename = "final")]
+    pub is_final: bool,
+}
+
+/// The response of `/v1/windows`.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct WindowsDoc {
+    /// Whether all requested partitions are included.
+    pub complete: bool,
+    /// The requested partitions that this node could not serve.
+    pub missing: Vec<PartitionId>,
+    /// HTTP addresses of nodes that hold the missing partitions.
+    pub elsewhere: Vec<String>,
+    /// The `cursor` of the next page, or null on the last page.
+    pub next: Option<String>,
+    /// The windows, by partition.
+    pub partitions: Vec<PartitionWindows>,
+}
+
+/// The open windows of a partition.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PartitionWindows {
+    pub partition: PartitionId,
+    /// Open windows in the JSON output format, with `"final":false`.
+    #[schemars(with = "Vec<WindowDoc>")]
+    pub windows: Vec<Box<RawValue>>,
+    /// The last closed windows of the same series, if requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<WindowDoc>")]
+    pub closed: Vec<Box<RawValue>>,
+    pub as_of: AsOf,
+}
+
+/// The commit that a query result reflects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AsOf {
+    /// The responding node.
+    pub slot: Slot,
+    /// The role of the queried replica.
+    pub role: Role,
+    /// The epoch of the last included commit, or 0 before the first commit.
+    pub epoch: Epoch,
+    /// The number of the last included commit.
+    pub commit: u64,
+    /// The offset of the first input record that is not included.
+    pub offset: Offset,
+    /// The number of committed changelog records known to be missing from the result.
+    pub lag_records: u64,
+    /// The result includes everything that was committed at least this many milliseconds ago.
+    pub age_ms: u64,
+}

@@ -1,0 +1,190 @@
+//! The command tree. The doc comments are the `--help` text.
+
+use std::path::PathBuf;
+
+use clap::{Parser, Subcommand};
+use hotspare_api::client::ClientArgs;
+use hotspare_api::operations;
+
+use crate::operate::OperationArgs;
+use crate::state::StateCommand;
+
+/// Hot-standby replication cluster for windowed sensor aggregation on Kafka.
+#[derive(Parser)]
+#[command(name = "hotspare", arg_required_else_help = true)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct ConfigArguments {
+    /// The configuration file.
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH, global = true)]
+    pub config: PathBuf,
+    /// Override a setting of the file and the environment, for example `failover.suspect_after=400ms`.
+    #[arg(long = "set", value_name = "KEY=VALUE", global = true)]
+    pub sets: Vec<String>,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Run a node.
+    Node(ConfigArguments),
+    /// Compute the windows of a sample file, without Kafka.
+    Try {
+        /// The configuration file. Only [input], [window] and [output] are used.
+        #[arg(long)]
+        config: PathBuf,
+        /// Show the outcome of each reading and the reason for it.
+        ///
+        /// One line for each reading, in the order of the file:
+        ///
+        /// `p0 o17 body 2: device "a1" from /device_id; metric "temp" from /value; time 1577898000300 from
+        /// "2020-01-01T17:00:00.3Z" at /ts; rejected not_numeric: "n/a" is not a numeric string`
+        ///
+        /// p is the partition, o the offset, and body the position in the record. Next come the decoded values and their
+        /// sources. The last part is the outcome with its reason: `counted: in [START, END)`, `late`, `missing`, `duplicate`,
+        /// `null_record` or `rejected REASON`. Times are milliseconds since 1970. Long texts are cut after 120 characters.
+        #[arg(long, verbatim_doc_comment)]
+        explain: bool,
+        /// Sample records: one payload per line, one JSON array, or the output of `kcat -J`.
+        records: PathBuf,
+    },
+    /// Suggest or check a configuration.
+    Config {
+        #[command(subcommand)]
+        command: ConfigCommand,
+    },
+    /// Start three nodes on a real Kafka, kill them under load, and verify every window.
+    Demo(crate::demo::DemoArgs),
+    /// Inject faults and check that the cluster survives them.
+    Drill {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(subcommand)]
+        command: crate::drill::DrillCommand,
+    },
+    /// Send synthetic readings, or readings from a file, to the input topic.
+    Generate(crate::generate::GenerateArgs),
+    /// Print the published windows, one per line.
+    Outputs {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::outputs::OutputsArgs,
+    },
+    /// Show the open windows of a device.
+    Windows(crate::windows::WindowsArgs),
+    /// Show the state of the cluster.
+    Status(crate::status::StatusArgs),
+    /// List the members of the Raft group.
+    Members(crate::members::MembersArgs),
+    /// Plan and finalize a rolling upgrade.
+    Upgrade {
+        #[command(subcommand)]
+        command: crate::upgrade::UpgradeCommand,
+    },
+    #[command(flatten)]
+    Operate(operations::Command<OperationArgs>),
+    #[group(skip)]
+    Join {
+        #[command(flatten)]
+        request: operations::Join,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Check whether nodes can be stopped safely. If not, prints the reason and exits with 3.
+    CanStop {
+        /// Names of the nodes.
+        #[arg(required = true)]
+        slots: Vec<String>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Start consuming partitions that were added to the input topic.
+    AdoptPartitions {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        common: OperationArgs,
+    },
+    /// Rebuild the cluster from one stopped node after a majority of the disks is lost.
+    UnsafeRecover {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::recover::RecoverArgs,
+    },
+    /// Show failovers, switchovers and incidents, newest first.
+    History(crate::history::HistoryArgs),
+    /// Recompute all windows from the input and compare them with the published windows.
+    Verify(crate::verify::VerifyArgs),
+    /// Print completions for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write manual pages.
+    #[command(hide = true)]
+    Man {
+        /// The folder to write the pages to.
+        folder: PathBuf,
+    },
+    /// Back up the state, import a backup, or recover from a lost changelog.
+    State {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(subcommand)]
+        command: StateCommand,
+    },
+    /// Check, create and repair topics.
+    Topics {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(subcommand)]
+        command: crate::topics::TopicsCommand,
+    },
+}
+
+#[derive(Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Suggest an [input] section from sample records, with a confidence for each line.
+    Init(crate::config_init::InitArgs),
+    /// Validate a configuration and predict how long a failover will take.
+    Check {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::config_check::CheckArgs,
+    },
+    /// Compare [input], [window] and [output] with the settings of the running cluster. Exits with 3 if they differ.
+    Diff(ConfigArguments),
+    /// Apply [input], [window] and [output] to the running cluster. Refuses changes that are incompatible with its
+    /// state.
+    Apply {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        common: OperationArgs,
+    },
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use clap::CommandFactory as _;
+
+    /// A doc comment on shared flags would replace the description of every operation.
+    #[test]
+    fn every_command_has_its_own_description() {
+        let root = super::Arguments::command();
+        let (mut pending, mut seen) = (vec![&root], BTreeSet::new());
+        while let Some(command) = pending.pop() {
+            assert!(command.get_about().is_some_and(|about| seen.insert(about.to_string())), "{command}");
+            pending.extend(command.get_subcommands());
+        }
+        root.debug_assert();
+    }
+}

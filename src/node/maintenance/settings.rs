@@ -1,0 +1,130 @@
+//! Compares the configuration with the settings in the changelog, for `hotspare config diff` and `config apply`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hotspare_api::operations::Configure;
+use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_replica::last_commit::effective_settings;
+use hotspare_types::PartitionId;
+use hotspare_windows::settings::{Difference, Semantics};
+use hotspare_windows::store::Store;
+
+use super::{MaintenanceError, refuse};
+use crate::topics::{Role, Severity, TopicProblem, ensure};
+
+/// How the settings in a partition's latest commit compare with the configuration.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub enum Comparison {
+    NoCommit,
+    Same,
+    /// Holds the rows of [`differences`].
+    Different(Vec<Vec<String>>),
+    /// The hashes differ, but the commit does not record its settings.
+    Unrecorded,
+}
+
+pub struct ClusterSettings {
+    pub partitions: BTreeMap<Comparison, Vec<PartitionId>>,
+    /// The settings of one partition that differs from the configuration.
+    other: Option<Arc<Semantics>>,
+    /// A line for each partition whose rules have changed, or are older than those of this program.
+    pub rules: Vec<String>,
+}
+
+impl ClusterSettings {
+    /// The settings that `config apply` would replace, or `None` if the cluster already matches the configuration.
+    pub fn outdated(self) -> Result<Option<Arc<Semantics>>, MaintenanceError> {
+        if self.partitions.contains_key(&Comparison::Unrecorded) {
+            return refuse(
+                "an older version wrote the last commit without its settings. Repair: upgrade all nodes first",
+            );
+        }
+        Ok(self.other)
+    }
+}
+
+/// Builds the request that replaces the settings `cluster` with those of the configuration, if they are compatible.
+pub fn plan_apply(config: &Config, cluster: &Semantics) -> Result<Configure, MaintenanceError> {
+    if !cluster.incompatible_changes(config.semantics()).is_empty() {
+        return refuse(
+            "some changes are incompatible with the cluster's state. Repair: leave them out, or start a second cluster \
+             (docs/guide/changing-settings.md)",
+        );
+    }
+    if let Some(why) = input_topic_problem(config) {
+        return refuse(why);
+    }
+    let before = Some(format!("{:016x}", cluster.settings_hash()));
+    Ok(Configure { settings: config.semantics().settings_json(), before })
+}
+
+/// Why the input topic is unsuitable for these settings. Ignores Kafka errors, because the caller has just reached
+/// Kafka.
+fn input_topic_problem(config: &Config) -> Option<String> {
+    let ready = ensure(config, false).ok()?;
+    let is_fatal = |problem: &&TopicProblem| problem.role == Role::Input && problem.severity == Severity::Fatal;
+    ready.problems.iter().find(is_fatal).map(ToString::to_string)
+}
+
+pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
+    let log = KafkaLog::new(config.kafka_options())?;
+    let own = config.semantics();
+    let mut result = ClusterSettings { partitions: BTreeMap::new(), other: None, rules: Vec::new() };
+    for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
+        let (newest, settings) = effective_settings::<Store>(&log, own, partition)?;
+        result.rules.extend(rules(&settings).map(|rules| format!("partition {partition}: {rules}")));
+        let comparison = match newest.map(|newest| newest.progress.semantics_hash) {
+            None => Comparison::NoCommit,
+            Some(hash) if hash != settings.hash() => Comparison::Unrecorded,
+            Some(_) if settings.settings_hash() == own.settings_hash() => Comparison::Same,
+            Some(_) => {
+                let differences = differences(&settings, own);
+                result.other = Some(settings);
+                Comparison::Different(differences)
+            }
+        };
+        result.partitions.entry(comparison).or_default().push(partition);
+    }
+    Ok(result)
+}
+
+/// Describes the computation rules in force, if they have changed or an upgrade will change them.
+fn rules(settings: &Arc<Semantics>) -> Option<String> {
+    let rules = settings.describe_rules();
+    if settings.has_rules_upgrade() {
+        return Some(format!("{rules}; this program has newer rules, see hotspare upgrade status"));
+    }
+    let mut changes = settings.lineage().filter_map(|settings| settings.predecessor());
+    let before = changes.find(|before| before.settings.describe_rules() != rules)?;
+    Some(format!("{rules}, from input offset {} on", before.change.offset))
+}
+
+/// One row for each setting that differs: its key, the cluster's value, the new value and the effect of the change.
+pub fn differences(cluster: &Semantics, own: &Semantics) -> Vec<Vec<String>> {
+    let refused = cluster.incompatible_changes(own);
+    let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
+    let row = |difference: &Difference| {
+        let is_refused = refused.iter().any(|refused| refused.key == difference.key);
+        vec![
+            difference.key.clone(),
+            value(&difference.one),
+            value(&difference.other),
+            effect(difference, is_refused).to_owned(),
+        ]
+    };
+    cluster.differences(own).iter().map(row).collect()
+}
+
+fn effect(difference: &Difference, is_refused: bool) -> &'static str {
+    let is_new = difference.one.is_none();
+    match difference.key.rsplit('.').next() {
+        _ if is_refused => "needs a second cluster",
+        _ if is_new && difference.key != "window.name" => "counts from its first whole window on",
+        _ if difference.key == "input.value" => "new metrics count from their first whole window on",
+        Some("grace") => "for windows that have not begun",
+        Some("idle_close" | "retention") => "at once, for open windows too",
+        _ => "from then on",
+    }
+}
