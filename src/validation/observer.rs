@@ -82,10 +82,12 @@ impl Topics for Observer {
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        let (mut times, place) = (TopicPartitionList::new(), (self.topics.of(topic), number(partition)));
-        times.add_partition_offset(place.0, place.1, rdkafka::Offset::Offset(time_ms.max(0))).map_err(log_error)?;
+        let (mut times, position) = (TopicPartitionList::new(), (self.topics.of(topic), number(partition)));
+        times
+            .add_partition_offset(position.0, position.1, rdkafka::Offset::Offset(time_ms.max(0)))
+            .map_err(log_error)?;
         let found = self.queries.offsets_for_times(times, self.timeout).map_err(log_error)?;
-        match found.find_partition(place.0, place.1).map(|found| found.offset()) {
+        match found.find_partition(position.0, position.1).map(|found| found.offset()) {
             Some(rdkafka::Offset::Offset(offset)) => Ok(Offset(offset)),
             // No record is newer than the requested time.
             _ => Ok(self.bounds(topic, partition)?.1),
@@ -135,16 +137,16 @@ impl Reader for TopicReader {
         self.unassign(partition)?;
         // Query with the same client so that it caches the leader. Otherwise the first fetch can take a second.
         let (_, end) = self.bounds(partition)?;
-        let place = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
-        self.client.incremental_assign(&place).map_err(log_error)?;
+        let position = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
+        self.client.incremental_assign(&position).map_err(log_error)?;
         self.ends.insert(partition, end);
         Ok(())
     }
 
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {
         if self.ends.remove(&partition).is_some() {
-            let place = self.partition_list(partition, rdkafka::Offset::Invalid)?;
-            self.client.incremental_unassign(&place).map_err(log_error)?;
+            let position = self.partition_list(partition, rdkafka::Offset::Invalid)?;
+            self.client.incremental_unassign(&position).map_err(log_error)?;
         }
         Ok(())
     }
@@ -176,8 +178,7 @@ fn deliver(message: &BorrowedMessage<'_>, sink: &mut dyn FnMut(Event<'_>)) {
             sink(Event::Record(partition, record));
         }
         None => {
-            let error =
-                format!("the record at offset {offset} has a header whose name is no text, which cannot be read");
+            let error = format!("the record at offset {offset} has a header name that is not UTF-8");
             sink(Event::Error(partition, LogError::Configuration(error)));
         }
     }
@@ -197,9 +198,9 @@ fn bounds(
     partition: PartitionId,
     timeout: Duration,
 ) -> Result<(Offset, Offset), LogError> {
-    let ask = || client.fetch_watermarks(topic, number(partition), timeout);
+    let fetch = || client.fetch_watermarks(topic, number(partition), timeout);
     // librdkafka caches a missing leader for minutes, so refresh the metadata before retrying.
-    let found = match ask() {
+    let found = match fetch() {
         Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::UnknownPartition) => {
             let metadata = client.fetch_metadata(Some(topic), timeout).map_err(log_error)?;
             // An authorization failure also appears as an unknown partition.
@@ -207,7 +208,7 @@ fn bounds(
             if let Some(error) = codes.find_map(|code| forbidden("Fetch", topic, code as i32)) {
                 return Err(error);
             }
-            ask()
+            fetch()
         }
         found => found,
     };

@@ -155,11 +155,11 @@ impl Source for Replay {
     fn next(&mut self, record: &mut Record) -> bool {
         let (index, copy, pass) = self.position;
         let Some(reading) = self.readings.0.get(index) else { return false };
-        let moved_ms = self.pass_ms.saturating_mul(pass);
+        let shift_ms = self.pass_ms.saturating_mul(pass);
         record.due = match self.pace {
             Pace::Rate(rate) => Duration::from_secs_f64(self.sent as f64 / rate.max(1e-6)),
             Pace::Speed(speed) => {
-                let after_ms = (reading.at_ms - self.begin_ms).saturating_add(moved_ms).max(0);
+                let after_ms = (reading.at_ms - self.begin_ms).saturating_add(shift_ms).max(0);
                 Duration::from_secs_f64(after_ms as f64 / 1000.0 / speed.max(1e-6))
             }
         };
@@ -168,28 +168,28 @@ impl Source for Replay {
         if self.copies > 1 {
             record.device.push_str(&format!("-{copy:03}"));
         }
-        write(reading, (self.copies > 1).then_some(record.device.as_str()), moved_ms, &mut record.value);
+        write(reading, (self.copies > 1).then_some(record.device.as_str()), shift_ms, &mut record.value);
         self.step();
         true
     }
 }
 
 /// Writes the reading with a replaced device name and a shifted time.
-fn write(reading: &Reading, device: Option<&str>, moved_ms: i64, out: &mut Vec<u8>) {
+fn write(reading: &Reading, device: Option<&str>, shift_ms: i64, out: &mut Vec<u8>) {
     out.clear();
     let device = match (device, &reading.device) {
-        (Some(device), Some(place)) => Some((place, serde_json::Value::from(device).to_string())),
+        (Some(device), Some(range)) => Some((range, serde_json::Value::from(device).to_string())),
         _ => None,
     };
-    let time = (moved_ms != 0).then(|| (&reading.time, reading.at.shifted(moved_ms)));
-    let mut places: Vec<_> = device.into_iter().chain(time).collect();
-    places.sort_unstable_by_key(|(place, _)| place.start);
+    let time = (shift_ms != 0).then(|| (&reading.time, reading.at.shifted(shift_ms)));
+    let mut replacements: Vec<_> = device.into_iter().chain(time).collect();
+    replacements.sort_unstable_by_key(|(range, _)| range.start);
     let text = reading.text.as_bytes();
     let mut at = 0;
-    for (place, new) in places {
-        out.extend_from_slice(text.get(at..place.start).unwrap_or_default());
+    for (range, new) in replacements {
+        out.extend_from_slice(text.get(at..range.start).unwrap_or_default());
         out.extend_from_slice(new.as_bytes());
-        at = place.end;
+        at = range.end;
     }
     out.extend_from_slice(text.get(at..).unwrap_or_default());
 }
@@ -199,11 +199,11 @@ fn parse(path: &Path, text: &str, mapping: &Mapping) -> Result<Vec<Reading>, Rep
     let broken = |number, what| ReplayError::InvalidRecord { path: path.to_owned(), number, what };
     let begin = text.trim_start_matches('\u{feff}').trim_start();
     let of = |(number, record): (usize, &str)| {
-        reading(record, &stem, mapping)
-            .ok_or_else(|| broken(number, "it has no time that can be read where one should be"))
+        reading(record, &stem, mapping).ok_or_else(|| broken(number, "the timestamp is missing or invalid"))
     };
     if begin.starts_with('[') {
-        let array: Vec<&RawValue> = serde_json::from_str(begin).map_err(|_| broken(1, "the file is no JSON array"))?;
+        let array: Vec<&RawValue> =
+            serde_json::from_str(begin).map_err(|_| broken(1, "the file is not a JSON array"))?;
         return (1..).zip(array.into_iter().map(RawValue::get)).map(of).collect();
     }
     let lines = || (1..).zip(begin.lines()).filter(|(_, line)| !line.trim().is_empty());
@@ -211,7 +211,7 @@ fn parse(path: &Path, text: &str, mapping: &Mapping) -> Result<Vec<Reading>, Rep
         return lines().map(of).collect();
     }
     let csv = |(number, line)| {
-        let what = "the line is not: time,value";
+        let what = "expected time,value";
         csv_line(line, &stem, mapping).ok_or_else(|| broken(number, what))
     };
     // The first line names the columns.
@@ -223,8 +223,8 @@ fn reading(text: &str, stem: &str, mapping: &Mapping) -> Option<Reading> {
     let device = locate(text, mapping.device());
     let name = match &device {
         None => stem.to_owned(),
-        Some(place) => {
-            let json = text.get(place.clone())?;
+        Some(range) => {
+            let json = text.get(range.clone())?;
             serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
         }
     };
@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn a_broken_record_is_named() {
         let error = readings("x.jsonl", "{\"ts\":1}\n{\"ts\":null}\n").unwrap_err();
-        assert_eq!(error.to_string(), "x.jsonl record 2: it has no time that can be read where one should be");
+        assert_eq!(error.to_string(), "x.jsonl record 2: the timestamp is missing or invalid");
         assert!(readings("x.csv", "time,value\nnow,1\n").is_err());
         assert!(readings("x.json", "[{]").is_err());
     }

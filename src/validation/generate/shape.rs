@@ -39,10 +39,14 @@ impl Shape {
     pub fn of(input: &InputSection) -> Result<Self, ShapeError> {
         let refuse = |key, value: &str, why| Err(ShapeError { key, value: value.to_owned(), why });
         if input.format != Format::Json {
-            return refuse("input.format", &format!("{:?}", input.format).to_lowercase(), "only json is written");
+            return refuse(
+                "input.format",
+                &format!("{:?}", input.format).to_lowercase(),
+                "the generator supports only json",
+            );
         }
         if let Some(decode) = &input.decode {
-            return refuse("input.decode", decode, "JSON within JSON is not written");
+            return refuse("input.decode", decode, "the generator does not support embedded JSON");
         }
         let mut body = Value::Object(Map::new());
         let mut document = Value::Object(Map::new());
@@ -52,17 +56,17 @@ impl Shape {
             "body" => put(&mut body, &device, DEVICE)?,
             "document" => put(&mut document, &device, DEVICE)?,
             "key" => {}
-            other => return refuse("input.device.from", other, "headers are not written"),
+            other => return refuse("input.device.from", other, "the generator does not write headers"),
         }
         let time = pointer(&input.time.pointer, "/ts");
         match input.time.from.as_str() {
             "body" => put(&mut body, &time, TIME)?,
             "document" => put(&mut document, &time, TIME)?,
             "record" => {}
-            other => return refuse("input.time.from", other, "times stand in the body, the document or the record"),
+            other => return refuse("input.time.from", other, "the generator supports only body, document and record"),
         }
         if let Some(pointer) = input.device.pointers.first() {
-            return refuse("input.device.pointers", pointer, "a name of several texts is not written");
+            return refuse("input.device.pointers", pointer, "the generator does not support composite device names");
         }
         if input.value.is_empty() {
             put(&mut body, "/value", VALUE)?;
@@ -78,12 +82,12 @@ impl Shape {
                 Some(Literal::Text(text)) => Value::from(text.as_str()),
                 None => Value::Null,
             };
-            let place = match filter.from.as_str() {
+            let target = match filter.from.as_str() {
                 "body" => &mut body,
                 "document" => &mut document,
-                other => return refuse("input.keep.from", other, "only the body and the document are written"),
+                other => return refuse("input.keep.from", other, "the generator supports only body and document"),
             };
-            put_value(place, &pointer(&filter.pointer, ""), value)?;
+            put_value(target, &pointer(&filter.pointer, ""), value)?;
         }
         let whole = match &input.records {
             None => merge(document, body),
@@ -123,8 +127,8 @@ impl Shape {
     /// Fills in the template. `device` and `time` are JSON; `value` writes the value with the given index.
     pub fn write(&self, out: &mut Vec<u8>, device: &str, time: &str, mut value: impl FnMut(usize, &mut Vec<u8>)) {
         let mut values = 0;
-        for piece in &self.segments {
-            match piece {
+        for segment in &self.segments {
+            match segment {
                 Segment::Text(text) => out.extend_from_slice(text.as_bytes()),
                 Segment::Device => out.extend_from_slice(device.as_bytes()),
                 Segment::Time => out.extend_from_slice(time.as_bytes()),
@@ -138,7 +142,7 @@ impl Shape {
 
     #[must_use]
     pub fn value_count(&self) -> usize {
-        self.segments.iter().filter(|piece| **piece == Segment::Value).count()
+        self.segments.iter().filter(|segment| **segment == Segment::Value).count()
     }
 }
 
@@ -169,16 +173,16 @@ fn put(document: &mut Value, pointer: &str, text: &str) -> Result<(), ShapeError
 
 fn put_value(document: &mut Value, pointer: &str, value: Value) -> Result<(), ShapeError> {
     let error =
-        || ShapeError { key: "pointer", value: pointer.to_owned(), why: "it leads to where another value stands" };
-    let mut place = document;
+        || ShapeError { key: "pointer", value: pointer.to_owned(), why: "the pointer collides with another field" };
+    let mut target = document;
     for token in pointer.split('/').skip(1) {
         let token = token.replace("~1", "/").replace("~0", "~");
-        let Value::Object(object) = place else { return Err(error()) };
-        place = object.entry(token).or_insert_with(|| Value::Object(Map::new()));
+        let Value::Object(object) = target else { return Err(error()) };
+        target = object.entry(token).or_insert_with(|| Value::Object(Map::new()));
     }
-    match place {
+    match target {
         Value::Object(object) if object.is_empty() => {
-            *place = value;
+            *target = value;
             Ok(())
         }
         _ => Err(error()),
@@ -194,8 +198,8 @@ fn merge(document: Value, body: Value) -> Value {
     match (document, body) {
         (Value::Object(mut document), Value::Object(body)) => {
             for (name, value) in body {
-                let place = document.remove(&name);
-                document.insert(name, place.map_or(value.clone(), |place| merge(place, value)));
+                let target = document.remove(&name);
+                document.insert(name, target.map_or(value.clone(), |target| merge(target, value)));
             }
             Value::Object(document)
         }
@@ -204,21 +208,21 @@ fn merge(document: Value, body: Value) -> Value {
 }
 
 fn split_template(text: &str) -> Vec<Segment> {
-    let places = [(DEVICE, Segment::Device), (TIME, Segment::Time), (VALUE, Segment::Value)]
-        .map(|(name, piece)| (Value::from(name).to_string(), piece));
-    let (mut pieces, mut rest) = (Vec::new(), text);
+    let placeholders = [(DEVICE, Segment::Device), (TIME, Segment::Time), (VALUE, Segment::Value)]
+        .map(|(name, segment)| (Value::from(name).to_string(), segment));
+    let (mut segments, mut rest) = (Vec::new(), text);
     loop {
-        let next = places
+        let next = placeholders
             .iter()
-            .filter_map(|(name, piece)| Some((rest.find(name.as_str())?, name.len(), piece)))
+            .filter_map(|(name, segment)| Some((rest.find(name.as_str())?, name.len(), segment)))
             .min_by_key(|(at, ..)| *at);
-        let Some((at, length, piece)) = next else { break };
-        pieces.push(Segment::Text(rest[..at].to_owned()));
-        pieces.push(piece.clone());
+        let Some((at, length, segment)) = next else { break };
+        segments.push(Segment::Text(rest[..at].to_owned()));
+        segments.push(segment.clone());
         rest = &rest[at + length..];
     }
-    pieces.push(Segment::Text(rest.to_owned()));
-    pieces
+    segments.push(Segment::Text(rest.to_owned()));
+    segments
 }
 
 #[cfg(test)]

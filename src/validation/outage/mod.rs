@@ -5,5 +5,6 @@ mod summary;
 mod tracker;
 
 pub use reader::OutputReader;
-pub use summary::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, Summary, percentile};
+pub(crate) use summary::{P95_SAMPLES_MIN, P99_SAMPLES_MIN};
+pub use summary::{Summary, percentile};
 pub use tracker::OutageTracker;

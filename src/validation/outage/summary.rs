@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-pub const P95_SAMPLES_MIN: usize = 20;
-pub const P99_SAMPLES_MIN: usize = 100;
+pub(crate) const P95_SAMPLES_MIN: usize = 20;
+pub(crate) const P99_SAMPLES_MIN: usize = 100;
 
 /// The nearest-rank percentile, for `share` in `0.0..=1.0`.
 #[must_use]
@@ -11,11 +11,11 @@ pub const P99_SAMPLES_MIN: usize = 100;
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
     clippy::cast_precision_loss,
-    reason = "a small place"
+    reason = "ranks are small"
 )]
 pub fn percentile(sorted: &[f64], share: f64) -> Option<f64> {
-    let place = (share * sorted.len() as f64).ceil() as usize;
-    sorted.get(place.saturating_sub(1)).copied()
+    let rank = (share * sorted.len() as f64).ceil() as usize;
+    sorted.get(rank.saturating_sub(1)).copied()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -25,10 +25,10 @@ pub struct Summary {
     /// For an even count, the mean of the two middle values.
     pub median: f64,
     pub p90: f64,
-    /// `None` with fewer than [`P95_SAMPLES_MIN`] samples.
+    /// `None` with fewer than `P95_SAMPLES_MIN` samples.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p95: Option<f64>,
-    /// `None` with fewer than [`P99_SAMPLES_MIN`] samples.
+    /// `None` with fewer than `P99_SAMPLES_MIN` samples.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p99: Option<f64>,
     pub max: f64,
@@ -45,7 +45,7 @@ impl Summary {
         let middle = *sorted.get(count / 2)?;
         let median = if count.is_multiple_of(2) { (sorted.get(count / 2 - 1)? + middle) / 2.0 } else { middle };
         let p90 = *sorted.get((count * 9).div_ceil(10) - 1)?;
-        let from = |share, least| percentile(&sorted, share).filter(|_| count >= least);
+        let from = |share, samples_min| percentile(&sorted, share).filter(|_| count >= samples_min);
         let (p95, p99) = (from(0.95, P95_SAMPLES_MIN), from(0.99, P99_SAMPLES_MIN));
         Some(Self { count, min, median, p90, p95, p99, max })
     }

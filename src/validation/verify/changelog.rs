@@ -9,9 +9,36 @@ use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Applied, Store};
 
-use super::start::CompleteCommit;
-use super::tail::RangeReader;
+use super::reader::RangeReader;
 use super::{Findings, VerifyError, state};
+
+/// A commit at which the changelog read so far matches the commit's digest. At other commits, compaction has removed
+/// entries that later records replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct CompleteCommit {
+    /// The changelog offset after the commit's progress record.
+    pub(super) end: Offset,
+    pub(super) commit: u64,
+    pub(super) next_input: Offset,
+    /// Commit time in Unix milliseconds.
+    pub(super) at_ms: i64,
+    /// Hash of the settings that were in effect at the commit.
+    pub(super) semantics_hash: u64,
+}
+
+impl CompleteCommit {
+    /// Returns `None` if the store does not match the digest in the progress record.
+    fn of(store: &Store, progress: &Progress, end: Offset, at_ms: i64) -> Option<Self> {
+        let is_complete = (store.digest(), store.entries()) == (progress.digest, progress.entries);
+        is_complete.then_some(Self {
+            end,
+            commit: progress.commit,
+            next_input: progress.next_input_offset,
+            at_ms,
+            semantics_hash: progress.semantics_hash,
+        })
+    }
+}
 
 pub(super) struct Changelog {
     pub(super) store: Store,
@@ -33,11 +60,11 @@ pub(super) struct Changelog {
 
 impl Changelog {
     pub(super) fn read(
-        tail: &RangeReader<'_>,
+        reader: &RangeReader<'_>,
         settings: &Arc<Semantics>,
         input_topic_id: &str,
     ) -> Result<Self, VerifyError> {
-        let (partition, (begin, end)) = (tail.partition, tail.bounds()?);
+        let (partition, (begin, end)) = (reader.partition, reader.bounds()?);
         let mut this = Self {
             store: Store::new(Arc::clone(settings), partition),
             complete_commits: Vec::new(),
@@ -49,7 +76,7 @@ impl Changelog {
             findings: Findings::default(),
         };
         let (mut unreadable, mut is_reseeding) = (UnreadableRecords::new(Store::describe_key), false);
-        tail.read(begin, end, |record| {
+        reader.read(begin, end, |record| {
             let key = record.key.unwrap_or_default();
             if key == RESEED_KEY {
                 is_reseeding = record.value.is_some();
@@ -104,7 +131,7 @@ impl Changelog {
             // A reseed replaces everything before it, possibly with an older state.
             self.reseeded_ms = Some(at_ms);
             self.findings = Findings::default();
-            self.complete_commits.retain(|whole| whole.next_input < progress.next_input_offset);
+            self.complete_commits.retain(|commit| commit.next_input < progress.next_input_offset);
         }
         if self.store.semantics().descends_from(progress.semantics_hash) {
             self.complete_commits.extend(CompleteCommit::of(&self.store, progress, Offset(offset.0 + 1), at_ms));

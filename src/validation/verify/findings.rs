@@ -68,8 +68,8 @@ impl Findings {
             (&mut self.examples.duplicated, duplicated),
             (&mut self.examples.wrong, wrong),
         ] {
-            let room = EXAMPLES_MAX.saturating_sub(kept.len());
-            kept.extend(more.into_iter().take(room));
+            let free = EXAMPLES_MAX.saturating_sub(kept.len());
+            kept.extend(more.into_iter().take(free));
         }
     }
 }

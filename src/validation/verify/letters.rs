@@ -51,16 +51,17 @@ impl DeadLetterCheck {
         };
         // Use the last header with this name, because the original record may have had one too.
         let header = |wanted: &str| headers.iter().rev().find(|(name, _)| name == wanted).and_then(|(_, value)| *value);
-        let of_input = header("hotspare.offset").and_then(|value| std::str::from_utf8(value).ok()?.parse::<i64>().ok());
-        let Some(of_input) = of_input else {
-            return findings.wrong(|| example("it has no header hotspare.offset"));
+        let input_offset =
+            header("hotspare.offset").and_then(|value| std::str::from_utf8(value).ok()?.parse::<i64>().ok());
+        let Some(input_offset) = input_offset else {
+            return findings.wrong(|| example("the dead letter has no hotspare.offset header"));
         };
         let hash = hash(key, value, headers.iter().map(|(name, value)| (name.as_ref(), *value)));
-        match self.seen.entry(of_input) {
-            Entry::Vacant(place) => {
-                place.insert(ObservedLetter { hash, offset, is_expected: false });
+        match self.seen.entry(input_offset) {
+            Entry::Vacant(entry) => {
+                entry.insert(ObservedLetter { hash, offset, is_expected: false });
             }
-            Entry::Occupied(_) => findings.duplicated(|| example("the record has a dead letter already")),
+            Entry::Occupied(_) => findings.duplicated(|| example("the record already has a dead letter")),
         }
     }
 
@@ -71,7 +72,7 @@ impl DeadLetterCheck {
     }
 
     /// Checks that the topic contains a dead letter of the clean run.
-    pub(super) fn expect(&mut self, letter: &DeadLetter, is_judged: bool, findings: &mut Findings) {
+    pub(super) fn expect(&mut self, letter: &DeadLetter, is_checked: bool, findings: &mut Findings) {
         let partition = self.partition;
         let example = |offset, note| {
             let expected = Some(format!("input offset {}: {}", letter.offset, letter.reasons));
@@ -81,11 +82,11 @@ impl DeadLetterCheck {
         let hashes = [letter, &letter.without_value(), &letter.without_record()].map(hash_of);
         match self.seen.get_mut(&letter.offset.0) {
             None if hashes.iter().any(|hash| self.earlier.contains(hash)) => {}
-            None if is_judged => findings.lost(|| example(None, "the dead letter is not in the topic")),
+            None if is_checked => findings.lost(|| example(None, "the dead letter is not in the topic")),
             None => {}
             Some(seen) => {
                 seen.is_expected = true;
-                if is_judged && !hashes.contains(&seen.hash) {
+                if is_checked && !hashes.contains(&seen.hash) {
                     let offset = Some(seen.offset);
                     findings.wrong(|| example(offset, "the dead letter differs from the clean run's"));
                 }
@@ -98,17 +99,17 @@ impl DeadLetterCheck {
         let mut unexpected: Vec<_> = self
             .seen
             .into_iter()
-            .filter(|(of_input, seen)| !seen.is_expected && read.contains(of_input))
-            .map(|(of_input, seen)| (seen.offset, of_input))
+            .filter(|(input_offset, seen)| !seen.is_expected && read.contains(input_offset))
+            .map(|(input_offset, seen)| (seen.offset, input_offset))
             .collect();
         unexpected.sort_unstable();
-        for (offset, of_input) in unexpected {
+        for (offset, input_offset) in unexpected {
             findings.wrong(|| Example {
                 partition: self.partition,
                 what: "dead_letter",
                 offset: Some(offset),
                 expected: None,
-                found: Some(format!("input offset {of_input}")),
+                found: Some(format!("input offset {input_offset}")),
                 note: "the clean run gives no dead letter for this record",
             });
         }

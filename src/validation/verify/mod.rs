@@ -14,9 +14,9 @@ mod letters;
 mod outputs;
 mod partition;
 mod print;
+mod reader;
 mod start;
 mod state;
-mod tail;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -138,7 +138,7 @@ impl Report {
 pub enum VerifyError {
     #[error("cannot read {what}: {source}")]
     Log { what: String, source: LogError },
-    #[error("cannot read {what}: nothing came for {waited_s} s at offset {at}, {wanted} is wanted; is the broker up?")]
+    #[error("cannot read {what}: no progress for {waited_s} s at offset {at} of {wanted}; is the broker up?")]
     Stalled { what: String, waited_s: u64, at: i64, wanted: i64 },
     /// No state is available from which the clean run could start.
     #[error("partition {partition}: {}", no_start(since.as_deref(), oldest.as_deref(), *input_begin))]
@@ -154,18 +154,18 @@ pub enum VerifyError {
         "partition {partition}: a reseed of the changelog is unfinished; see hotspare status, and verify again afterwards"
     )]
     Reseeding { partition: PartitionId },
-    #[error("cannot keep the state for the next check: {source}")]
+    #[error("cannot save the state for the next check: {source}")]
     State { source: std::io::Error },
     /// The input topic was replaced since the cluster consumed it.
     #[error("partition {partition}: {why}")]
     Replaced { partition: PartitionId, why: String },
-    #[error("topic \"{0}\" does not exist; look with: hotspare topics check")]
+    #[error("topic \"{0}\" does not exist; check with: hotspare topics check")]
     NoTopic(String),
-    #[error("the input has {count} partitions, from 0 on; there is no partition {partition}")]
+    #[error("the input has {count} partitions, numbered from 0; there is no partition {partition}")]
     NoPartition { partition: PartitionId, count: u32 },
     #[error(
-        "{missing} outputs or dead letters are missing, but {what} begins at offset {begin}, because retention has deleted what was \
-         before: whether they are lost cannot be told. Choose a later start with --since"
+        "{missing} outputs or dead letters are missing, but {what} begins at offset {begin}, because retention has deleted older \
+         records, so they may not be lost. Choose a later start with --since"
     )]
     Deleted { what: String, begin: i64, missing: u64 },
     #[error(
@@ -206,12 +206,12 @@ fn observe(config: &Config, options: &Options) -> Result<(Observer, Options), Ve
 fn no_start(since: Option<&str>, oldest: Option<&str>, input_begin: Offset) -> String {
     match (since, oldest) {
         (Some(since), Some(oldest)) => format!(
-            "no whole state of {since} or before can be read: compaction has removed what was replaced since, or the input was \
-             trimmed or restarted. The oldest is of {oldest}; choose a later --since, or keep states with --states"
+            "no complete state from {since} or earlier is available: compaction has removed entries, or the input was \
+             trimmed or restarted. The oldest state is from {oldest}; choose a later --since, or keep states with --states"
         ),
         _ => format!(
-            "the input begins at offset {input_begin}, because retention has deleted what was before, and the changelog shows no whole \
-             state after which everything can be computed again"
+            "the input begins at offset {input_begin}, because retention has deleted older records, and the changelog has no complete \
+             state from which the remaining input can be recomputed"
         ),
     }
 }

@@ -86,19 +86,19 @@ impl OutputCheck {
             note,
         };
         let Some(identity) = Identity::of(self.format, found) else {
-            return findings.wrong(|| example("final", "this is no output of hotspare"));
+            return findings.wrong(|| example("final", "the record is not a hotspare output"));
         };
         let hash = hash(key, found);
         if identity.is_final {
             return match self.finals.entry(identity.window) {
-                Entry::Vacant(place) => {
-                    place.insert(ObservedOutput { hash, offset, is_expected: false });
+                Entry::Vacant(entry) => {
+                    entry.insert(ObservedOutput { hash, offset, is_expected: false });
                 }
                 Entry::Occupied(first) if first.get().hash == hash => {
-                    findings.duplicated(|| example("final", "the window's final output stands there already"));
+                    findings.duplicated(|| example("final", "the window's final output was already published"));
                 }
                 Entry::Occupied(_) => {
-                    findings.wrong(|| example("final", "the window has another final output already"));
+                    findings.wrong(|| example("final", "the window already has a different final output"));
                 }
             };
         }
@@ -107,14 +107,14 @@ impl OutputCheck {
         *newest = identity.count.max(*newest);
         match self.changes.entry((identity.window, identity.count)) {
             Entry::Occupied(_) => {
-                findings.duplicated(|| example("change", "this state of the window stands there already"));
+                findings.duplicated(|| example("change", "this state of the window was already published"));
             }
-            Entry::Vacant(place) => {
-                place.insert(ObservedOutput { hash, offset, is_expected: false });
+            Entry::Vacant(entry) => {
+                entry.insert(ObservedOutput { hash, offset, is_expected: false });
                 if is_older {
-                    findings.wrong(|| example("change", "a newer state of the window stands before it"));
+                    findings.wrong(|| example("change", "a newer state of the window was published earlier"));
                 } else if self.finals.contains_key(&identity.window) {
-                    findings.wrong(|| example("change", "the window's final output stands before it"));
+                    findings.wrong(|| example("change", "the window's final output was published earlier"));
                 }
             }
         }
@@ -133,11 +133,11 @@ impl OutputCheck {
     }
 
     /// Checks an output of the clean run against the topic. A final output must be present. A change is optional,
-    /// because commit boundaries decide which changes are published. Reports nothing unless `is_judged`.
-    pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_judged: bool, findings: &mut Findings) {
+    /// because commit boundaries decide which changes are published. Reports nothing unless `is_checked`.
+    pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_checked: bool, findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
         let what = if identity.is_final { "final" } else { "change" };
-        let is_required = is_judged && identity.is_final && !self.was_published_earlier(identity);
+        let is_required = is_checked && identity.is_final && !self.was_published_earlier(identity);
         let seen = if identity.is_final {
             self.finals.get_mut(&identity.window)
         } else {
@@ -155,7 +155,7 @@ impl OutputCheck {
             None => {}
             Some(seen) => {
                 seen.is_expected = true;
-                if is_judged && seen.hash != hash(Some(key), value) {
+                if is_checked && seen.hash != hash(Some(key), value) {
                     let offset = Some(seen.offset);
                     findings.wrong(|| example(offset, "the output differs from the clean run's"));
                 }
@@ -178,13 +178,13 @@ impl OutputCheck {
         }
     }
 
-    /// Reports outputs that the clean run did not produce. Ignores outputs at or after `tail`, which may belong to a
+    /// Reports outputs that the clean run did not produce. Ignores outputs at or after `covered_end`, which may belong to a
     /// later commit. A resumed run also ignores outputs before its first match, which belong to earlier commits.
-    pub(super) fn finish(self, is_from_start: bool, tail: i64, findings: &mut Findings) {
+    pub(super) fn finish(self, is_from_start: bool, covered_end: i64, findings: &mut Findings) {
         let of = |what| move |seen: ObservedOutput| (seen.is_expected, seen.offset, what);
         let finals = self.finals.into_values().map(of("final"));
         let changes = self.changes.into_values().map(of("change"));
-        let mut all: Vec<_> = finals.chain(changes).filter(|(_, offset, _)| *offset < tail).collect();
+        let mut all: Vec<_> = finals.chain(changes).filter(|(_, offset, _)| *offset < covered_end).collect();
         all.sort_unstable_by_key(|(_, offset, _)| *offset);
         let first = if is_from_start { Some(0) } else { all.iter().position(|(is_expected, ..)| *is_expected) };
         let judged = all.into_iter().skip(first.unwrap_or(usize::MAX));
@@ -196,7 +196,7 @@ impl OutputCheck {
                 offset: Some(offset),
                 expected: None,
                 found: None,
-                note: "the clean run gives no such output",
+                note: "the clean run has no such output",
             });
         }
     }

@@ -18,8 +18,8 @@ use super::clean_run::CleanRun;
 use super::findings::lossy_text;
 use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
+use super::reader::RangeReader;
 use super::start::{self, ReplayableRange, StartState};
-use super::tail::RangeReader;
 use super::{Findings, Options, VerifyError, state};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -100,9 +100,9 @@ pub(super) fn save_state(
     partition: PartitionId,
 ) -> Result<(), VerifyError> {
     let mut check = Check::new(config, log, options, partition);
-    let told = check.changelog()?;
+    let replayed = check.changelog()?;
     match &options.states {
-        Some(folder) => start::save(folder, config, options, &told.store, told.end),
+        Some(folder) => start::save(folder, config, options, &replayed.store, replayed.end),
         None => Ok(()),
     }
 }
@@ -129,7 +129,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn tail(&self, topic: Topic) -> RangeReader<'_> {
+    fn reader(&self, topic: Topic) -> RangeReader<'_> {
         let topics = &self.config.topics;
         let name = match topic {
             Topic::Input => &self.config.input.topic,
@@ -142,47 +142,54 @@ impl<'a> Check<'a> {
 
     fn run(mut self) -> Result<(PartitionReport, Findings), VerifyError> {
         let against = self.options.against;
-        let (input_begin, there) = self.tail(Topic::Input).bounds()?;
+        let (input_begin, initial_input_end) = self.reader(Topic::Input).bounds()?;
         // Take the end of the output first. The progress record that is read next then covers all outputs before this
         // offset.
-        let sure = if against.output { self.tail(Topic::Output).bounds()?.1 } else { Offset(0) };
-        let told = self.changelog()?;
-        let changelog = &told.store;
-        let start = self.start(input_begin, &told)?;
+        let covered_output_end = if against.output { self.reader(Topic::Output).bounds()?.1 } else { Offset(0) };
+        let replayed = self.changelog()?;
+        let changelog = &replayed.store;
+        let start = self.start(input_begin, &replayed)?;
         let progress = changelog.progress().cloned();
-        let (end, is_whole) = self.end_of_run(progress.as_ref());
+        let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         let since_ms = start.as_ref().map(|start| start.at_ms);
         // After a reseed from an older state, the results of the replay were published before the reseed.
-        let published_ms = start.as_ref().map(|start| match told.reseeded_ms {
+        let published_ms = start.as_ref().map(|start| match replayed.reseeded_ms {
             Some(_) => start.at_ms.min(start.store.log_time_ms()),
             None => start.at_ms,
         });
-        let restarted_ms = told.restarted_ms.min(since_ms);
-        let (outputs, last_output_ms) = self.read_outputs(published_ms, restarted_ms.min(told.reseeded_ms))?;
+        let restarted_ms = replayed.restarted_ms.min(since_ms);
+        let (outputs, last_output_ms) = self.read_outputs(published_ms, restarted_ms.min(replayed.reseeded_ms))?;
         self.read_letters(published_ms, restarted_ms)?;
-        let is_replaying = end < there && told.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
-        let input_end = self.tail(Topic::Input).bounds()?.1;
-        let unread = if is_whole { self.unread(end, there)? } else { 0 };
+        let is_replaying =
+            end < initial_input_end && replayed.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
+        let input_end = self.reader(Topic::Input).bounds()?.1;
+        let unread = if reaches_newest { self.unread(end, initial_input_end)? } else { 0 };
         let mut begin = InitialState::of(start.as_ref());
         let clean = self.clean_run(start, published_ms, end, changelog, &mut begin.open_windows)?;
-        if against.output && is_whole && self.config.semantics().emit() == Emit::Changes {
+        if against.output && reaches_newest && self.config.semantics().emit() == Emit::Changes {
             // Skip windows that have not changed since the start or since a settings change. Their last output may be
             // older than the range that was read, or may have used other settings.
             for open in clean.open_windows().iter().filter(|open| !begin.open_windows.contains(*open)) {
                 self.outputs.expect_current(open.as_bytes(), &mut self.findings);
             }
         }
-        if against.changelog && is_whole {
+        if against.changelog && reaches_newest {
             state::compare(self.partition, changelog, &clean, &mut self.findings);
         }
-        let Self { config, log, options, partition, outputs: book, letters, mut findings } = self;
+        let Self { config, log, options, partition, outputs: output_check, letters, mut findings } = self;
         // A run that ends early cannot classify later outputs as unexpected.
-        book.finish(since_ms.is_none(), if is_whole && !is_replaying { sure.0 } else { 0 }, &mut findings);
+        output_check.finish(
+            since_ms.is_none(),
+            if reaches_newest && !is_replaying { covered_output_end.0 } else { 0 },
+            &mut findings,
+        );
         letters.finish(begin.next_input.0..end.0, &mut findings);
         let (topic, name) = (Topic::Output, config.topics.output());
         load_example_outputs(&RangeReader { log, topic, name, partition, stop: &options.stop }, &mut findings)?;
-        if let Some(folder) = options.states.as_ref().filter(|_| against.changelog && is_whole && findings.is_clean()) {
-            start::save(folder, config, options, changelog, told.end)?;
+        if let Some(folder) =
+            options.states.as_ref().filter(|_| against.changelog && reaches_newest && findings.is_clean())
+        {
+            start::save(folder, config, options, changelog, replayed.end)?;
         }
         let (counters, before) = (clean.counters(), &begin.counters);
         let report = PartitionReport {
@@ -191,8 +198,8 @@ impl<'a> Check<'a> {
             commit: progress.as_ref().map_or(0, |progress| progress.commit),
             first_input_offset: begin.next_input,
             since: since_ms.map(start::format_time),
-            input_restarted_at: Some(told.origin.begun_anew_at).filter(|commit| *commit > 0),
-            reseeded_at: Some(told.origin.reseeded_at).filter(|commit| *commit > 0),
+            input_restarted_at: Some(replayed.origin.begun_anew_at).filter(|commit| *commit > 0),
+            reseeded_at: Some(replayed.origin.reseeded_at).filter(|commit| *commit > 0),
             input_lost: changelog.counters().lost,
             next_input_offset: end,
             input_end,
@@ -211,45 +218,46 @@ impl<'a> Check<'a> {
     }
 
     /// Chooses the state from which the clean run resumes. `None` means an empty state and the first input record.
-    fn start(&self, input_begin: Offset, told: &Changelog) -> Result<Option<StartState>, VerifyError> {
+    fn start(&self, input_begin: Offset, replayed: &Changelog) -> Result<Option<StartState>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
-        let (begun_anew_at, is_folded) = (told.origin.begun_anew_at, self.config.semantics().folded_changes() > 0);
-        let computable = ReplayableRange { input_begin, restarted_at: begun_anew_at };
+        let (begun_anew_at, is_folded) = (replayed.origin.begun_anew_at, self.config.semantics().folded_changes() > 0);
+        let replayable = ReplayableRange { input_begin, restarted_at: begun_anew_at };
         if options.since_ms.is_none() {
             let saved = options.states.as_ref().and_then(|folder| start::load(folder, self.config, partition));
             let is_recreated = saved.as_ref().is_some_and(|saved| !saved.is_from_topic(&options.changelog_topic_id));
-            if let Some(saved) = saved.filter(|saved| saved.leads_to(told, computable, is_recreated)) {
+            if let Some(saved) = saved.filter(|saved| saved.leads_to(replayed, replayable, is_recreated)) {
                 return Ok(Some(saved.start));
             }
-            if computable.is_complete() && !is_folded {
+            if replayable.is_complete() && !is_folded {
                 return Ok(None);
             }
-            if let Some(evidence) = state_loss(told, is_recreated) {
+            if let Some(evidence) = state_loss(replayed, is_recreated) {
                 return Err(VerifyError::StartedEmpty { partition, evidence });
             }
         }
-        let Some(whole) = computable.choose(&told.complete_commits, options.since_ms) else {
-            let oldest = computable.choose(&told.complete_commits, None).map(|whole| start::format_time(whole.at_ms));
+        let Some(commit) = replayable.choose(&replayed.complete_commits, options.since_ms) else {
+            let oldest =
+                replayable.choose(&replayed.complete_commits, None).map(|commit| start::format_time(commit.at_ms));
             let since = options.since_ms.map(start::format_time);
             return Err(VerifyError::NoStart { partition, since, oldest, input_begin });
         };
-        let mut store = Store::new(start::settings_of(self.config, whole.semantics_hash), partition);
-        let (begin, _) = self.tail(Topic::Changelog).bounds()?;
-        self.tail(Topic::Changelog).read(begin, whole.end, |record| {
+        let mut store = Store::new(start::settings_of(self.config, commit.semantics_hash), partition);
+        let (begin, _) = self.reader(Topic::Changelog).bounds()?;
+        self.reader(Topic::Changelog).read(begin, commit.end, |record| {
             // The digest of this commit has shown that no unreadable record is part of its state.
             store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
             Ok(())
         })?;
-        Ok(Some(StartState { store, at_ms: whole.at_ms }))
+        Ok(Some(StartState { store, at_ms: commit.at_ms }))
     }
 
     /// Counts the records in this input range that no commit covers. Waits up to `catch_up_timeout` for the cluster to
     /// consume them.
-    fn unread(&self, mut read: Offset, there: Offset) -> Result<u64, VerifyError> {
+    fn unread(&self, mut read: Offset, initial_input_end: Offset) -> Result<u64, VerifyError> {
         let begin = Instant::now();
         loop {
             let mut unread = 0;
-            self.tail(Topic::Input).read(read, there, |_| {
+            self.reader(Topic::Input).read(read, initial_input_end, |_| {
                 unread += 1;
                 Ok(())
             })?;
@@ -257,7 +265,7 @@ impl<'a> Check<'a> {
                 return Ok(unread);
             }
             std::thread::sleep(POLL_INTERVAL);
-            let changelog = self.tail(Topic::Changelog);
+            let changelog = self.reader(Topic::Changelog);
             let (first, end) = changelog.bounds()?;
             changelog.read(Offset(first.0.max(end.0 - PROGRESS_SEARCH_RECORDS)), end, |record| {
                 if record.key == Some(Progress::key())
@@ -271,8 +279,8 @@ impl<'a> Check<'a> {
     }
 
     fn changelog(&mut self) -> Result<Changelog, VerifyError> {
-        let tail = self.tail(Topic::Changelog);
-        let mut changelog = Changelog::read(&tail, self.config.semantics(), &self.options.input_topic_id)?;
+        let reader = self.reader(Topic::Changelog);
+        let mut changelog = Changelog::read(&reader, self.config.semantics(), &self.options.input_topic_id)?;
         if self.options.against.changelog {
             self.findings.merge(std::mem::take(&mut changelog.findings));
         }
@@ -295,9 +303,9 @@ impl<'a> Check<'a> {
         }
         let mut outputs = self.outputs.take();
         let (mut findings, mut count, mut last_ms) = (Findings::default(), 0, i64::MIN);
-        let tail = self.tail(Topic::Output);
-        let (from, end, _) = tail.since(since_ms)?;
-        tail.read(from, end, |record| {
+        let reader = self.reader(Topic::Output);
+        let (from, end, _) = reader.since(since_ms)?;
+        reader.read(from, end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
             if replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
@@ -319,9 +327,9 @@ impl<'a> Check<'a> {
         }
         let mut letters = std::mem::replace(&mut self.letters, DeadLetterCheck::new(self.partition));
         let mut findings = Findings::default();
-        let tail = self.tail(Topic::DeadLetters);
-        let (from, end, _) = tail.since(since_ms)?;
-        tail.read(from, end, |record| {
+        let reader = self.reader(Topic::DeadLetters);
+        let (from, end, _) = reader.since(since_ms)?;
+        reader.read(from, end, |record| {
             if restarted_ms.is_some_and(|restarted_ms| record.timestamp_ms <= restarted_ms) {
                 letters.read_earlier((record.key, record.value), &record.headers());
             } else {
@@ -335,14 +343,14 @@ impl<'a> Check<'a> {
     }
 
     /// Recomputes the input from `start` to `end` (exclusive), with the log-time advances from the changelog. Adds the
-    /// windows that were open at a settings change to `known`.
+    /// windows that were open at a settings change to `unchanged`.
     fn clean_run(
         &mut self,
         start: Option<StartState>,
         since_ms: Option<i64>,
         end: Offset,
         changelog: &Store,
-        known: &mut BTreeSet<String>,
+        unchanged: &mut BTreeSet<String>,
     ) -> Result<Store, VerifyError> {
         let mut outputs = self.outputs.take();
         let mut letters = std::mem::replace(&mut self.letters, DeadLetterCheck::new(self.partition));
@@ -356,25 +364,25 @@ impl<'a> Check<'a> {
         let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let shows_changes = against.output && settings.emit() == Emit::Changes;
         let mut clean = CleanRun::starting_from(store, changelog.log_time_facts()).with_changes_up_to(settings);
-        let mut expect = |batch: &Batch, is_judged: bool| {
+        let mut expect = |batch: &Batch, is_checked: bool| {
             if against.output {
                 for output in batch.outputs() {
-                    outputs.expect(output.key, output.value, is_judged, &mut findings);
+                    outputs.expect(output.key, output.value, is_checked, &mut findings);
                 }
             }
             if against.dead_letters {
                 for letter in &batch.dead_letters {
-                    letters.expect(letter, is_judged, &mut findings);
+                    letters.expect(letter, is_checked, &mut findings);
                 }
             }
         };
         let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch, bool)| {
             while let Some(batch) = clean.apply_due_change(offset) {
                 expect(&batch, offset >= from);
-                known.extend(clean.store.open_windows().into_iter().filter(|_| shows_changes));
+                unchanged.extend(clean.store.open_windows().into_iter().filter(|_| shows_changes));
             }
         };
-        self.tail(Topic::Input).read(begin, end, |record| {
+        self.reader(Topic::Input).read(begin, end, |record| {
             let input = InputRecord {
                 offset: record.offset,
                 timestamp_ms: record.timestamp_ms,
@@ -400,9 +408,9 @@ impl<'a> Check<'a> {
     fn check_deleted(&self, since_ms: Option<i64>, missing: u64) -> Result<(), VerifyError> {
         let against = self.options.against;
         for (topic, is_read) in [(Topic::Output, against.output), (Topic::DeadLetters, against.dead_letters)] {
-            let tail = self.tail(topic);
-            if is_read && let (begin, _, true) = tail.since(since_ms)? {
-                return Err(VerifyError::Deleted { what: tail.describe(), begin: begin.0, missing });
+            let reader = self.reader(topic);
+            if is_read && let (begin, _, true) = reader.since(since_ms)? {
+                return Err(VerifyError::Deleted { what: reader.describe(), begin: begin.0, missing });
             }
         }
         Ok(())

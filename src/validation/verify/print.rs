@@ -63,8 +63,8 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
 }
 
 fn show_example(name: &str, example: &Example, out: &mut dyn Write) -> io::Result<()> {
-    let place = example.offset.map_or(String::new(), |offset| format!(" at offset {offset}"));
-    writeln!(out, "{name}: {} of partition {}{place}: {}", example.what, example.partition, example.note)?;
+    let position = example.offset.map_or(String::new(), |offset| format!(" at offset {offset}"));
+    writeln!(out, "{name}: {} of partition {}{position}: {}", example.what, example.partition, example.note)?;
     for (what, text) in [("expected", &example.expected), ("found", &example.found)] {
         if let Some(text) = text {
             writeln!(out, "  {what}: {text}")?;

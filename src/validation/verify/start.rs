@@ -10,40 +10,12 @@ use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirem
 use hotspare_replica::restore;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
-use hotspare_windows::changelog::{Counters, Progress};
+use hotspare_windows::changelog::Counters;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
-use super::changelog::Changelog;
+use super::changelog::{Changelog, CompleteCommit};
 use super::{Options, VerifyError};
-
-/// A commit at which the changelog read so far matches the commit's digest. At other commits, compaction has removed
-/// entries that later records replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CompleteCommit {
-    /// The changelog offset after the commit's progress record.
-    pub(super) end: Offset,
-    pub(super) commit: u64,
-    pub(super) next_input: Offset,
-    /// Commit time in Unix milliseconds.
-    pub(super) at_ms: i64,
-    /// Hash of the settings that were in effect at the commit.
-    pub(super) semantics_hash: u64,
-}
-
-impl CompleteCommit {
-    /// Returns `None` if the store does not match the digest in the progress record.
-    pub(super) fn of(store: &Store, progress: &Progress, end: Offset, at_ms: i64) -> Option<Self> {
-        let is_whole = (store.digest(), store.entries()) == (progress.digest, progress.entries);
-        is_whole.then_some(Self {
-            end,
-            commit: progress.commit,
-            next_input: progress.next_input_offset,
-            at_ms,
-            semantics_hash: progress.semantics_hash,
-        })
-    }
-}
 
 /// The part of a partition's history that can still be recomputed from the input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,11 +38,12 @@ impl ReplayableRange {
 
     /// Returns the newest commit in this range at or before `since_ms`. Without a time, returns the oldest commit in
     /// the range.
-    pub(super) fn choose(self, whole: &[CompleteCommit], since_ms: Option<i64>) -> Option<CompleteCommit> {
-        let mut fitting = whole.iter().copied().filter(|one| self.contains(one.commit, one.next_input));
+    pub(super) fn choose(self, commits: &[CompleteCommit], since_ms: Option<i64>) -> Option<CompleteCommit> {
+        let mut candidates =
+            commits.iter().copied().filter(|candidate| self.contains(candidate.commit, candidate.next_input));
         match since_ms {
-            Some(since_ms) => fitting.take_while(|one| one.at_ms <= since_ms).last(),
-            None => fitting.next(),
+            Some(since_ms) => candidates.take_while(|candidate| candidate.at_ms <= since_ms).last(),
+            None => candidates.next(),
         }
     }
 }
@@ -95,14 +68,14 @@ impl SavedState {
     }
 
     /// Whether the changelog's state must follow from this state and the input.
-    pub(super) fn leads_to(&self, changelog: &Changelog, computable: ReplayableRange, is_recreated: bool) -> bool {
+    pub(super) fn leads_to(&self, changelog: &Changelog, replayable: ReplayableRange, is_recreated: bool) -> bool {
         let Some(saved) = self.start.store.progress() else { return false };
         let newest = changelog.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let origin = &changelog.origin;
         let is_rewound = origin.reseeded_at > 0 && saved.next_input_offset > newest;
         // Only a reseed that keeps the input offsets carries a state into a new topic.
         let is_carried = !is_recreated || origin.reseeded_at > origin.begun_anew_at;
-        is_carried && !is_rewound && computable.contains(saved.commit, saved.next_input_offset)
+        is_carried && !is_rewound && replayable.contains(saved.commit, saved.next_input_offset)
     }
 }
 
@@ -128,7 +101,7 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     });
     let (start, refused) = found.ok()?;
     for refusal in refused {
-        tracing::warn!(%partition, path = %refusal.path.display(), reason = %refusal.reason, "state not used");
+        tracing::warn!(%partition, path = %refusal.path.display(), reason = %refusal.reason, "ignoring a saved state");
     }
     start
 }
@@ -179,17 +152,17 @@ mod tests {
 
     #[test]
     fn the_start_is_the_oldest_replayable_commit_or_the_last_before_the_requested_time() {
-        let one = |commit: u64, next_input, at_ms| CompleteCommit {
+        let candidate = |commit: u64, next_input, at_ms| CompleteCommit {
             end: Offset(commit.cast_signed() * 10),
             commit,
             next_input: Offset(next_input),
             at_ms,
             semantics_hash: 0,
         };
-        let whole = [one(7, 700, 1000), one(8, 800, 2000), one(9, 900, 3000)];
+        let commits = [candidate(7, 700, 1000), candidate(8, 800, 2000), candidate(9, 900, 3000)];
         let choose = |input_begin, begun_anew_at, since_ms| {
-            let computable = ReplayableRange { input_begin: Offset(input_begin), restarted_at: begun_anew_at };
-            computable.choose(&whole, since_ms).map(|whole| whole.commit)
+            let replayable = ReplayableRange { input_begin: Offset(input_begin), restarted_at: begun_anew_at };
+            replayable.choose(&commits, since_ms).map(|chosen| chosen.commit)
         };
         assert_eq!(choose(0, 0, None), Some(7));
         assert_eq!(choose(701, 0, None), Some(8), "the input before is deleted");

@@ -15,18 +15,18 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
     let differs = |what, expected: String, found: String, note| {
         move || Example { partition, what, offset: None, expected: Some(expected), found: Some(found), note }
     };
-    let (told, real) = (changelog.recompute_digest(), clean.recompute_digest());
-    if (told != real || changelog.entries() != clean.entries())
+    let (stored, recomputed) = (changelog.recompute_digest(), clean.recompute_digest());
+    if (stored != recomputed || changelog.entries() != clean.entries())
         && digest_without_facts(changelog) != digest_without_facts(clean)
     {
         compare_entries(partition, changelog, clean, findings);
     }
     if let Some(progress) = changelog.progress()
-        && (progress.digest != told || progress.entries != changelog.entries())
+        && (progress.digest != stored || progress.entries != changelog.entries())
     {
         let show = |digest: u128, entries: u64| format!("{digest:032x} of {entries} entries");
-        let (expected, found) = (show(told, changelog.entries()), show(progress.digest, progress.entries));
-        findings.wrong(differs("digest", expected, found, "the progress record's digest is not that of the entries"));
+        let (expected, found) = (show(stored, changelog.entries()), show(progress.digest, progress.entries));
+        findings.wrong(differs("digest", expected, found, "the progress record's digest does not match the entries"));
     }
     // Both sides have the same count of lost input records, so all counters must match.
     if changelog.counters() != clean.counters() {
@@ -85,13 +85,13 @@ pub(super) fn check_succession(
 }
 
 fn compare_entries(partition: PartitionId, changelog: &Store, clean: &Store, findings: &mut Findings) {
-    let (told, real) = (rendered_windows(changelog), rendered_windows(clean));
+    let (stored, recomputed) = (rendered_windows(changelog), rendered_windows(clean));
     let example = |expected: Option<&String>, found: Option<&String>, note| {
         let (expected, found) = (expected.cloned(), found.cloned());
         move || Example { partition, what: "entry", offset: None, expected, found, note }
     };
-    for (window, expected) in &real {
-        match told.get(window) {
+    for (window, expected) in &recomputed {
+        match stored.get(window) {
             None => findings.lost(example(Some(expected), None, "the open window is not in the changelog")),
             Some(found) if found != expected => {
                 findings.wrong(example(Some(expected), Some(found), "the open window differs from the clean run's"));
@@ -99,14 +99,14 @@ fn compare_entries(partition: PartitionId, changelog: &Store, clean: &Store, fin
             Some(_) => {}
         }
     }
-    for (window, found) in &told {
-        if !real.contains_key(window) {
+    for (window, found) in &stored {
+        if !recomputed.contains_key(window) {
             findings.wrong(example(None, Some(found), "the clean run has no such open window"));
         }
     }
-    if told == real {
+    if stored == recomputed {
         // The rendered windows are equal but the stored bytes differ: rendering rounds, while entries are exact.
-        findings.wrong(example(None, None, "entries differ in what is not shown of a window"));
+        findings.wrong(example(None, None, "the stored entries differ, although their rendered windows are equal"));
     }
 }
 

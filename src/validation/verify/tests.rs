@@ -182,7 +182,7 @@ fn a_doubled_a_wrong_and_an_old_change_are_found() {
     topic.insert(second, first);
     let findings = compare(&topic);
     assert_eq!(counts(&findings), (0, 0, 1));
-    assert_eq!(findings.examples.wrong[0].note, "a newer state of the window stands before it");
+    assert_eq!(findings.examples.wrong[0].note, "a newer state of the window was published earlier");
 
     let mut topic = all.clone();
     topic.push(edited(&all[0], "\"count\":1", "\"count\":9"));
@@ -253,17 +253,17 @@ fn a_run_resumed_from_any_commit_gives_identical_results() {
     for begin in 0..READINGS.len() {
         // Restore the state from the changelog records of the first `begin + 1` readings.
         let mut states = Vec::new();
-        let mut told = Store::new(semantics(), PARTITION);
+        let mut restored = Store::new(semantics(), PARTITION);
         clean(|batch| {
             if states.len() <= begin {
                 for record in batch.entries() {
-                    told.apply_changelog(record.key, record.value).unwrap();
+                    restored.apply_changelog(record.key, record.value).unwrap();
                 }
-                told.apply_changelog(Progress::key(), Some(&batch.progress.encode())).unwrap();
-                states.push(told.progress().cloned());
+                restored.apply_changelog(Progress::key(), Some(&batch.progress.encode())).unwrap();
+                states.push(restored.progress().cloned());
             }
         });
-        let mut run = CleanRun::starting_from(told, std::iter::empty());
+        let mut run = CleanRun::starting_from(restored, std::iter::empty());
         let mut outputs = Vec::new();
         for (offset, record) in (0..).zip(&records()).skip(begin + 1) {
             let batch = run.step(&input(offset, record));
