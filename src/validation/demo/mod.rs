@@ -152,3 +152,13 @@ fn run_drill(
     let exit_codes = nodes.iter_mut().map(|node| node.reap()?.code()).collect();
     Ok(Report { options: options.clone(), plan, kills, broker_restarts, load, verify, exit_codes, kept: None })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_built_in_sample_can_be_replayed() {
+        assert_eq!(Readings::parse(SAMPLE, &Mapping::default()).unwrap().len(), 9995);
+    }
+}

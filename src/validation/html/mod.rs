@@ -64,5 +64,5 @@ pub(crate) fn bar_row(
         bars.push(bar(x, BAR_WIDTH_MAX * share, colour, &tooltip));
         x += BAR_WIDTH_MAX * share;
     }
-    html! { (label(0.0, name)) @for bar in bars { (bar) } (label(x + 6.0, value)) }
+    html! { @for bar in bars { (bar) } (label(0.0, name)) (label(x + 6.0, value)) }
 }
