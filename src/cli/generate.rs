@@ -144,7 +144,7 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
     let config = match &args.config {
         None => None,
         Some(path) => {
-            Some(hotspare_config::load(Some(path), std::env::vars(), &[]).map_err(|errors| errors.to_string())?)
+            Some(hotspare_validation::librdkafka::load_config(path, &[]).map_err(|errors| errors.to_string())?)
         }
     };
     let shape = match &config {

@@ -112,7 +112,7 @@ impl VerifyArgs {
 
 /// Prints the result to `out` and errors to `err`.
 pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
-    let config = match hotspare_config::load(Some(&args.config), std::env::vars(), &args.sets) {
+    let config = match hotspare_validation::librdkafka::load_config(&args.config, &args.sets) {
         Ok(config) => config,
         Err(errors) => {
             writeln!(err, "{errors}")?;
