@@ -3,7 +3,7 @@
 use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
-use super::extra::{self, SeriesKey};
+use super::series::{self, SeriesKey};
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::formats::Identity;
 use crate::settings::Parts;
@@ -164,9 +164,9 @@ impl<'a> EntryKey<'a> {
         match self {
             EntryKey::Progress => out.push(kind::PROGRESS),
             EntryKey::Window(key) => write_window_key(out, key),
-            EntryKey::Series(key) => extra::write_series_key(out, *key),
-            EntryKey::LogTime(before) => extra::write_fact_key(out, *before),
-            EntryKey::Identity(key, identity) => extra::write_identity_key(out, *key, identity),
+            EntryKey::Series(key) => series::write_series_key(out, *key),
+            EntryKey::LogTime(before) => series::write_fact_key(out, *before),
+            EntryKey::Identity(key, identity) => series::write_identity_key(out, *key, identity),
             EntryKey::Unknown => {}
         }
     }
@@ -177,10 +177,10 @@ impl<'a> EntryKey<'a> {
         match key.split_first()? {
             (&kind::PROGRESS, rest) => rest.is_empty().then_some(EntryKey::Progress),
             (&kind::WINDOW, rest) => read_window_key(&mut Reader::new(rest)).map(EntryKey::Window),
-            (&kind::SERIES, rest) => extra::read_series_key(rest).map(EntryKey::Series),
-            (&kind::LOG_TIME, rest) => extra::read_fact_key(rest).map(EntryKey::LogTime),
+            (&kind::SERIES, rest) => series::read_series_key(rest).map(EntryKey::Series),
+            (&kind::LOG_TIME, rest) => series::read_fact_key(rest).map(EntryKey::LogTime),
             (&kind::IDENTITY, rest) => {
-                extra::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
+                series::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
             }
             _ => Some(EntryKey::Unknown),
         }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 0 progress | nothing: there is one | see `progress.rs` |
 //! | 1 window | definition, device, metric, start | the whole aggregate, never a delta: see `entry.rs` |
-//! | 2 series | device, metric | watermark, active time, what is known of closed windows: see `extra.rs` |
+//! | 2 series | device, metric | watermark, active time, what is known of closed windows: see `series.rs` |
 //! | 3 log time | the input offset before which it stands | log time: a log-time fact |
 //! | 4 identity | device, metric, 16 bytes | log time at which a reading of this identity was counted |
 //! | 5 reseed | nothing | nothing: the record is live while a reseed is unfinished, and is no entry of the state |
@@ -20,17 +20,17 @@
 
 mod counters;
 mod entry;
-mod extra;
 mod progress;
+mod series;
 
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{WindowValue, decode_window, last_ms_of, read_window_value, write_window_value};
-pub(crate) use extra::{
-    SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
-};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use progress::Progress;
+pub(crate) use series::{
+    SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
+};
 
 /// The first byte of each kind of key.
 pub mod kind {

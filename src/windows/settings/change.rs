@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::rules::Rules;
-use super::written::Tables;
+use super::tables::Tables;
 use super::{Difference, Semantics, WindowKind, WindowRules, lineage, zones};
 use crate::window::Shape;
 

@@ -7,7 +7,7 @@ mod lineage;
 mod output;
 mod rules;
 mod sections;
-mod written;
+mod tables;
 
 pub use change::{Change, Predecessor, ReconfigureError};
 use change::{GraceEra, ZoneEra};
@@ -19,7 +19,7 @@ pub use sections::{
     TimeWeightedMeanSection, Variance, WindowKind, WindowSection, WindowsSection,
 };
 use serde::Deserialize;
-pub use written::Difference;
+pub use tables::Difference;
 
 pub use crate::checks::SemanticsError;
 pub use crate::formats::{

@@ -1,7 +1,7 @@
 //! A slab allocator for millions of small byte strings. A general allocator would add about 16 bytes to each, and a
 //! window takes only about 50.
 
-use super::room::{Backing, Chunk, ChunkAllocator};
+use super::allocator::{Backing, Chunk, ChunkAllocator};
 
 /// Cell sizes up to `STEPPED_MAX` are multiples of this step. Above that, each size is at most one eighth larger than
 /// the previous one.

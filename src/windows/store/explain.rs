@@ -1,6 +1,6 @@
 //! Explains the outcome of each candidate for `hotspare try --explain`.
 
-use super::active::{Engine, LateReason};
+use super::engine::{Engine, LateReason};
 use crate::formats::{Candidate, Outcome, Reading};
 use crate::settings::Semantics;
 

@@ -3,36 +3,36 @@
 //! The active applies input records, builds the batch for one transaction, and then commits the batch or rolls it back.
 //! A standby applies changelog records. Equal digests prove that both reach the same state.
 
-mod active;
+mod allocator;
 mod arena;
-mod changes;
+mod commit;
 mod dead_letter;
+mod encoded;
+mod engine;
+mod expiry;
 mod explain;
 mod identities;
 mod names;
 mod query;
-mod resting;
-mod room;
+mod restore;
 mod series;
-mod silence;
-mod standby;
-mod state;
+mod series_table;
 mod state_machine;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use active::Engine;
+pub use allocator::Backing;
 use dead_letter::DeadLetterBuilder;
+use engine::Engine;
 use explain::AppliedCandidate;
 pub use hotspare_types::batch::{ChangelogRecord, Output, Pending};
 pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use query::with_view;
 pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
-pub use room::Backing;
 pub use series::SeriesId;
-pub use state::SeriesEvent;
+pub use series_table::SeriesEvent;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changelog::{
@@ -61,7 +61,7 @@ pub struct Store {
     previous_commit: Option<PreviousCommit>,
 }
 
-/// The data needed to revert the last commit, apart from the old entries, which [`changes::OpenBatch`] keeps.
+/// The data needed to revert the last commit, apart from the old entries, which [`commit::OpenBatch`] keeps.
 #[derive(Debug)]
 struct PreviousCommit {
     progress: Option<Progress>,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use hotspare_types::PartitionId;
 
-use super::resting::{EncodedSeries, EncodedWindow};
-use super::state::SeriesTable;
+use super::encoded::{EncodedSeries, EncodedWindow};
+use super::series_table::SeriesTable;
 use super::{SeriesId, Store};
 use crate::changelog::{SeriesKey, read_window_value};
 use crate::settings::Semantics;

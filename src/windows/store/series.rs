@@ -7,9 +7,9 @@ use hotspare_types::PartitionId;
 use hotspare_types::prefetch::prefetch;
 
 use super::arena::{Arena, Location};
-use super::changes::OpenBatch;
+use super::commit::OpenBatch;
+use super::encoded::{EncodedSeries, EncodedWindow, write_series, write_window};
 use super::names::MetricNames;
-use super::resting::{EncodedSeries, EncodedWindow, write_series, write_window};
 use crate::changelog::{
     EntryKey, SeriesKey, SeriesMetadata, WindowKey, last_ms_of, read_series_value, read_window_value,
     write_series_value, write_window_value,

@@ -4,7 +4,7 @@ mod output;
 mod window;
 
 use super::rules::Rules;
-use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, written};
+use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, tables};
 use crate::checks::Errors;
 use crate::formats::{Input, InputSection};
 
@@ -40,7 +40,7 @@ pub(super) fn compile(
                 dead_letter: output.dead_letter.clone(),
                 hash: 0,
                 settings_hash: 0,
-                serialized: written::write(input, window, output),
+                serialized: tables::write(input, window, output),
                 predecessor: None,
                 changes: 0,
                 rules: Rules::default(),

@@ -1,7 +1,7 @@
 mod crashes;
+mod expiry;
 mod order;
 mod query;
-mod silence;
 
 use std::sync::Arc;
 

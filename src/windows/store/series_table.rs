@@ -11,10 +11,10 @@ use hotspare_types::prefetch::prefetch;
 use hotspare_types::table::{Entry, Table};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::allocator::Backing;
 use super::arena::{Arena, Location};
+use super::encoded::{EncodedSeries, EncodedWindow, PADDING, write_series, write_window};
 use super::names::MetricNames;
-use super::resting::{EncodedSeries, EncodedWindow, PADDING, write_series, write_window};
-use super::room::Backing;
 use super::series::{BUFFERS_AHEAD, SERIES_AHEAD, Series, SeriesId, WindowId, prefetching};
 use crate::changelog::{SeriesKey, WindowKey};
 use crate::settings::WindowRules;

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use hotspare_types::Offset;
 
-use super::active::Engine;
+use super::engine::Engine;
 use super::series::{Series, SeriesId, Window, WindowState, render_window};
 use crate::changelog::{SeriesMetadata, read_series_value};
 use crate::formats::Identity;

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::active::{Engine, Totals};
+use super::engine::{Engine, Totals};
 use super::series::{SeriesId, WindowId};
-use super::state::HashedKey;
+use super::series_table::HashedKey;
 use crate::changelog::{Progress, SeriesKey, SeriesMetadata, WindowKey};
 use crate::formats::Identity;
 use crate::settings::Semantics;

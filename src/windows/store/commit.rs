@@ -6,7 +6,7 @@ use hotspare_types::batch::{BatchBuffers, Records};
 use hotspare_types::{Epoch, Offset};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::active::Engine;
+use super::engine::Engine;
 use super::series::{SeriesId, prefetching, render_window};
 use super::{Batch, DeadLetter};
 use crate::changelog::{EntryKey, Progress, VERSION, log_time_value};
