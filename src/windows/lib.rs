@@ -1,6 +1,7 @@
 //! Decodes readings and aggregates them into event-time windows. Results depend on the input alone: this crate uses no
 //! Kafka, no clock and no async runtime.
 
+mod aggregates;
 pub mod changelog;
 mod checks;
 mod fingerprint;

@@ -18,7 +18,7 @@ pub(crate) fn write_double(text: &mut Vec<u8>, value: f64) {
     clippy::cast_sign_loss,
     clippy::cast_precision_loss,
     clippy::float_cmp,
-    reason = "it is tried whether the whole number of units is exactly the double"
+    reason = "the round trip checks that the casts are exact"
 )]
 fn write_short(text: &mut Vec<u8>, value: f64) -> bool {
     const UNITS: u64 = 10_000;

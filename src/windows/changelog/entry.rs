@@ -1,13 +1,13 @@
 //! Changelog keys, and the values of open windows.
 
 use hotspare_types::Offset;
-use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
+use hotspare_types::bytes::{Reader, write_bytes};
 
 use super::series::{self, SeriesKey};
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
+use crate::aggregates::{EncodedBasic, PartSet, Parts};
 use crate::formats::Identity;
-use crate::settings::Parts;
-use crate::window::{Accumulator, ExactSquares, ExactSum, Extra, Histogram, Point, Points, Shape, Sums};
+use crate::window::{Accumulator, Shape};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowKey<'a> {
@@ -37,125 +37,6 @@ fn write_window_key(out: &mut Vec<u8>, key: &WindowKey<'_>) {
     write_bytes(out, key.device.as_bytes());
     write_bytes(out, key.metric.as_bytes());
     out.extend_from_slice(&(key.start_ms ^ i64::MIN).to_be_bytes());
-}
-
-/// Writes the value: version, count, sum (number of zero bytes, bytes), min, max, time of first from the start, first,
-/// time of last from the first, last; where a variance is shown, the sum of the squares (zero bytes, bytes). With other
-/// parts it is version 2, where after `last` stands which parts there are, and then each.
-pub(crate) fn write_window_value(out: &mut Vec<u8>, start_ms: i64, aggregate: &Accumulator) {
-    let parts = aggregate.extra.as_ref().map_or(Parts::default(), |extra| extra.parts());
-    let is_plain = parts == Parts { squares: parts.squares, ..Parts::default() };
-    out.push(if is_plain { VERSION } else { EXTENDED_VERSION });
-    write_varint(out, aggregate.count);
-    write_sum(out, &aggregate.sum);
-    write_double(out, aggregate.min);
-    write_double(out, aggregate.max);
-    write_signed(out, aggregate.first_ms.wrapping_sub(start_ms));
-    write_double(out, aggregate.first);
-    write_signed(out, aggregate.last_ms.wrapping_sub(aggregate.first_ms));
-    write_double(out, aggregate.last);
-    let Some(extra) = &aggregate.extra else { return };
-    if !is_plain {
-        out.push(flags(parts));
-    }
-    if let Some(squares) = &extra.squares {
-        squares.with_canonical(|zeros, bytes| write_canonical(out, zeros, bytes));
-    }
-    if let Some(classes) = &extra.classes {
-        write_classes(out, classes);
-    }
-    if let Some(points) = &extra.points {
-        write_points(out, start_ms, points);
-    }
-    if let Some(labels) = &extra.labels {
-        write_bytes(out, labels);
-    }
-}
-
-fn flags(parts: Parts) -> u8 {
-    [parts.squares, parts.classes, parts.points, parts.labels]
-        .into_iter()
-        .rev()
-        .fold(0, |flags, is_there| flags << 1 | u8::from(is_there))
-}
-
-fn parts_of(flags: u8) -> Option<Parts> {
-    let is_there = |bit: u8| flags >> bit & 1 == 1;
-    let parts = Parts { squares: is_there(0), classes: is_there(1), points: is_there(2), labels: is_there(3) };
-    (flags < 1 << 4 && (parts.classes || parts.points || parts.labels)).then_some(parts)
-}
-
-fn write_sum(out: &mut Vec<u8>, sum: &ExactSum) {
-    sum.with_canonical(|zeros, bytes| write_canonical(out, zeros, bytes));
-}
-
-/// How many zero bytes were left out, and the others.
-fn write_canonical(out: &mut Vec<u8>, zeros: usize, bytes: &[u8]) {
-    write_varint(out, zeros as u64);
-    write_bytes(out, bytes);
-}
-
-fn read_sum(reader: &mut Reader<'_>) -> Option<ExactSum> {
-    ExactSum::from_canonical(reader.length()?, reader.bytes()?)
-}
-
-/// How many, then each with its distance from the one before and its count.
-fn write_classes(out: &mut Vec<u8>, classes: &Histogram) {
-    write_varint(out, classes.iter().len() as u64);
-    let mut before = 0;
-    for (class, count) in classes.iter() {
-        write_signed(out, i64::from(class) - before);
-        write_varint(out, count);
-        before = i64::from(class);
-    }
-}
-
-fn read_classes(reader: &mut Reader<'_>) -> Option<Histogram> {
-    let (mut counts, mut before) = (Vec::new(), 0i64);
-    for _ in 0..reader.length()? {
-        before = before.checked_add(reader.signed()?)?;
-        counts.push((i32::try_from(before).ok()?, reader.varint()?));
-    }
-    Histogram::from_counts(counts)
-}
-
-/// The point before the open ones, if there is one, the sums, then how many open points and each. Times are from the start.
-fn write_points(out: &mut Vec<u8>, start_ms: i64, points: &Points) {
-    let write = |point: &Point, out: &mut Vec<u8>| {
-        write_signed(out, point.time_ms.wrapping_sub(start_ms));
-        write_double(out, point.value);
-    };
-    write_varint(out, u64::from(points.before.is_some()));
-    if let Some(before) = &points.before {
-        write(before, out);
-    }
-    write_sum(out, &points.sums.weighted);
-    write_varint(out, points.sums.held_ms);
-    write_sum(out, &points.sums.increase);
-    write_varint(out, points.open.len() as u64);
-    points.open.iter().for_each(|point| write(point, out));
-}
-
-fn read_points(reader: &mut Reader<'_>, start_ms: i64) -> Option<Points> {
-    let read = |reader: &mut Reader<'_>| {
-        Some(Point { time_ms: start_ms.checked_add(reader.signed()?)?, value: reader.double()? })
-    };
-    let before = match reader.varint()? {
-        0 => None,
-        1 => Some(read(reader)?),
-        _ => return None,
-    };
-    let sums = Sums { weighted: read_sum(reader)?, held_ms: reader.varint()?, increase: read_sum(reader)? };
-    let mut open = Vec::new();
-    for _ in 0..reader.length()? {
-        open.push(read(reader)?);
-    }
-    let is_in_order = before.iter().chain(&open).is_sorted_by(|one, next| one.time_ms < next.time_ms);
-    is_in_order.then_some(Points { before, sums, open })
-}
-
-fn write_double(out: &mut Vec<u8>, value: f64) {
-    out.extend_from_slice(&value.to_bits().to_be_bytes());
 }
 
 impl<'a> EntryKey<'a> {
@@ -198,74 +79,64 @@ fn read_window_key<'a>(reader: &mut Reader<'a>) -> Option<WindowKey<'a>> {
     if reader.is_at_end() { Some(key) } else { None }
 }
 
-/// A partly decoded window value. The sum and the optional aggregates are still encoded.
+/// Whether version 1 can represent a window with these parts.
+fn fits_version_1(parts: PartSet) -> bool {
+    parts == PartSet { squares: parts.squares, ..PartSet::NONE }
+}
+
+/// Encodes a window: the version, the basic aggregates, and the optional parts. Version 2 has a bit set of the parts before
+/// the parts. Version 1 has no bit set, and its only possible part is the sum of squares.
+pub(crate) fn write_window_value(out: &mut Vec<u8>, start_ms: i64, Accumulator { basic, parts }: &Accumulator) {
+    let set = parts.as_ref().map(|parts| parts.present()).filter(|set| !fits_version_1(*set));
+    out.push(if set.is_some() { EXTENDED_VERSION } else { VERSION });
+    basic.encode(out, start_ms);
+    if let Some(set) = set {
+        out.push(set.bits());
+    }
+    if let Some(parts) = parts {
+        parts.encode(out, start_ms);
+    }
+}
+
+/// A partly decoded window value. The sum and the optional parts are still encoded.
 pub(crate) struct WindowValue<'a> {
-    count: u64,
-    /// The canonical encoding of the sum: the number of low zero bytes, and the remaining bytes.
-    sum: (usize, &'a [u8]),
-    min: f64,
-    max: f64,
-    first_ms: i64,
-    first: f64,
-    last_ms: i64,
-    last: f64,
+    basic: EncodedBasic<'a>,
     start_ms: i64,
-    parts: Parts,
-    extra: &'a [u8],
+    set: PartSet,
+    parts: &'a [u8],
 }
 
 impl<'a> WindowValue<'a> {
     #[inline]
     fn read(value: &'a [u8], start_ms: i64) -> Option<Self> {
-        let mut reader = Reader::new(value.get(1..)?);
-        let count = reader.varint().filter(|count| *count > 0)?;
-        let sum = (reader.length()?, reader.bytes()?);
-        let (min, max) = (reader.double()?, reader.double()?);
-        let first_ms = start_ms.checked_add(reader.signed()?)?;
-        let first = reader.double()?;
-        let last_ms = first_ms.checked_add(reader.signed()?)?;
-        let last = reader.double()?;
-        let parts = match value.first() {
-            Some(&VERSION) => Parts { squares: !reader.is_at_end(), ..Parts::default() },
-            _ => parts_of(reader.byte()?).filter(|_| !reader.is_at_end())?,
+        let mut reader = Reader::new(value);
+        let (version, basic) = (reader.byte()?, EncodedBasic::read(&mut reader, start_ms)?);
+        let set = match version {
+            VERSION => PartSet { squares: !reader.is_at_end(), ..PartSet::NONE },
+            _ => PartSet::from_bits(reader.byte()?).filter(|set| !fits_version_1(*set) && !reader.is_at_end())?,
         };
-        Some(Self { count, sum, min, max, first_ms, first, last_ms, last, start_ms, parts, extra: reader.rest() })
+        Some(Self { basic, start_ms, set, parts: reader.rest() })
     }
 
     /// The time of the latest reading.
     pub(crate) fn last_ms(&self) -> i64 {
-        self.last_ms
+        self.basic.last_ms
     }
 
-    fn read_extra(&self) -> Option<Extra> {
-        let mut reader = Reader::new(self.extra);
-        let Parts { squares, classes, points, labels } = self.parts;
-        let extra = Extra {
-            squares: if squares {
-                Some(ExactSquares::from_canonical(reader.length()?, reader.bytes()?)?)
-            } else {
-                None
-            },
-            classes: if classes { Some(read_classes(&mut reader)?) } else { None },
-            points: if points { Some(read_points(&mut reader, self.start_ms)?) } else { None },
-            labels: if labels { Some(reader.bytes()?.into()) } else { None },
-        };
-        reader.is_at_end().then_some(extra)
+    fn decode_parts(&self) -> Option<Parts> {
+        let mut reader = Reader::new(self.parts);
+        Parts::decode(&mut reader, self.start_ms, self.set).filter(|_| reader.is_at_end())
     }
 
     pub(crate) fn to_accumulator(&self) -> Option<Accumulator> {
-        let Self { count, sum: (zeros, bytes), min, max, first_ms, first, last_ms, last, .. } = *self;
-        let sum = ExactSum::from_canonical(zeros, bytes)?;
-        let extra = if self.extra.is_empty() { None } else { Some(Box::new(self.read_extra()?)) };
-        Some(Accumulator { count, sum, min, max, first_ms, first, last_ms, last, extra })
+        let parts = if self.parts.is_empty() { None } else { Some(Box::new(self.decode_parts()?)) };
+        Some(Accumulator { basic: self.basic.decode()?, parts })
     }
 
     /// Whether some set of readings could have produced this value.
     fn is_consistent(&self) -> bool {
-        if self.extra.is_empty() {
-            return ExactSum::is_canonical(self.sum.0, self.sum.1);
-        }
-        self.to_accumulator().is_some_and(|aggregate| aggregate.is_possible())
+        let check_parts = || Some(self.decode_parts()?.is_consistent(&self.basic.decode()?));
+        self.basic.is_consistent() && (self.parts.is_empty() || check_parts() == Some(true))
     }
 }
 
@@ -277,21 +148,16 @@ pub(crate) fn decode_window<'a>(
     value: &'a [u8],
     start_ms: i64,
     shape: &Shape,
-    parts: Parts,
+    parts: PartSet,
 ) -> Result<WindowValue<'a>, ChangelogError> {
     strip_version(key, value)?;
     WindowValue::read(value, start_ms)
-        .filter(|fields| {
-            let (times, range) = (fields.first_ms..=fields.last_ms, fields.min..=fields.max);
-            start_ms <= *times.start()
-                && !times.is_empty()
-                && *times.end() < shape.end_of(start_ms, *times.end())
-                && range.contains(&fields.first)
-                && range.contains(&fields.last)
-                && fields.parts == parts
-                && fields.is_consistent()
+        .filter(|window| {
+            let EncodedBasic { first_ms, last_ms, .. } = window.basic;
+            let is_inside = start_ms <= first_ms && last_ms < shape.end_of(start_ms, last_ms);
+            is_inside && window.set == parts && window.is_consistent()
         })
-        .ok_or_else(|| ChangelogError::corrupt(key, Some(value), "it is no aggregate of such a window"))
+        .ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid value for this window"))
 }
 
 /// Decodes a window value that has already been validated.
@@ -301,12 +167,7 @@ pub(crate) fn read_window_value(value: &[u8], start_ms: i64) -> Option<Accumulat
 
 /// Reads only the time of the latest reading from a window value.
 pub(crate) fn last_ms_of(value: &[u8], start_ms: i64) -> Option<i64> {
-    let mut reader = Reader::new(value.get(1..)?);
-    let (_count, _zeros, _sum, _min, _max) =
-        (reader.varint()?, reader.varint()?, reader.bytes()?, reader.u64()?, reader.u64()?);
-    let first_ms = start_ms.checked_add(reader.signed()?)?;
-    reader.u64()?;
-    first_ms.checked_add(reader.signed()?)
+    EncodedBasic::read_last_ms(&mut Reader::new(value.get(1..)?), start_ms)
 }
 
 #[cfg(test)]
@@ -314,9 +175,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{EntryKey, WindowKey, write_window_key, write_window_value};
+    use crate::aggregates::{Bounds, OrderedSettings, PartSet, Point};
     use crate::changelog::ChangelogError;
-    use crate::settings::{Parts, PointRules};
-    use crate::window::{Accumulator, Bounds, Point, Shape};
+    use crate::window::{Accumulator, Shape};
 
     const START_MS: i64 = 1_704_067_200_000;
 
@@ -329,20 +190,20 @@ mod tests {
         shape: &Shape,
         has_squares: bool,
     ) -> Result<Accumulator, ChangelogError> {
-        let parts = Parts { squares: has_squares, ..Parts::default() };
+        let parts = PartSet { squares: has_squares, ..PartSet::NONE };
         let fields = super::decode_window(key, value, start_ms, shape, parts)?;
         Ok(fields.to_accumulator().expect("it was checked"))
     }
 
-    fn aggregate_with(parts: Parts) -> Accumulator {
+    fn aggregate_with(parts: PartSet) -> Accumulator {
         let point = |after_ms, value| Point { time_ms: START_MS + after_ms, value };
-        let mut aggregate = Accumulator::of(point(300, 21.5), b"north\xff", parts);
+        let mut aggregate = Accumulator::new(point(300, 21.5), b"north\xff", parts);
         aggregate.add(point(1000, -1.0), b"north\xff");
         aggregate
     }
 
     fn aggregate(has_squares: bool) -> Accumulator {
-        aggregate_with(Parts { squares: has_squares, ..Parts::default() })
+        aggregate_with(PartSet { squares: has_squares, ..PartSet::NONE })
     }
 
     fn key(start_ms: i64) -> Vec<u8> {
@@ -384,10 +245,10 @@ mod tests {
 
     /// Builds an accumulator with every part. It has a settled point, a pending point and a point before the window.
     fn with_all_parts() -> Accumulator {
-        let mut aggregate = aggregate_with(Parts { squares: true, classes: true, points: true, labels: true });
-        let points = aggregate.points_mut().expect("points");
+        let mut aggregate = aggregate_with(PartSet { squares: true, histogram: true, timeline: true, labels: true });
+        let points = aggregate.timeline_mut().expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });
-        let (bounds, rules) = (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, PointRules::default());
+        let (bounds, rules) = (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, OrderedSettings::default());
         for (after_ms, value) in [(300, 21.5), (1000, -1.0)] {
             points.add(Point { time_ms: START_MS + after_ms, value }, START_MS + 500, bounds, rules);
         }
@@ -402,7 +263,7 @@ mod tests {
         let parts = [
             "0f",
             "8c0202f41c",
-            "0281fe0f01da842001", // two classes of one value each
+            "0281fe0f01da842001", // two buckets of one value each
             "01d8044035800000000000",
             "0000000000",
             "01d00fbff0000000000000",
@@ -457,8 +318,8 @@ mod tests {
                 prop_assert_eq!(again, any_bytes);
             }
             let mut bytes = value(START_MS, &with_all_parts());
-            let place = at.index(bytes.len());
-            bytes[place] = byte;
+            let index = at.index(bytes.len());
+            bytes[index] = byte;
             if let Some(aggregate) = super::read_window_value(&bytes, START_MS).filter(|_| bytes[0] == 2) {
                 prop_assert_eq!(value(START_MS, &aggregate), bytes);
             }

@@ -1,13 +1,13 @@
-//! Record formats of the changelog. The first byte of a key is its kind, the first byte of a value its version.
+//! The record formats of the changelog. A key starts with its kind, and a value starts with its version.
 //!
-//! | kind | key after it | value after the version |
+//! | kind | rest of the key | rest of the value |
 //! |---|---|---|
-//! | 0 progress | nothing: there is one | see `progress.rs` |
-//! | 1 window | definition, device, metric, start | the whole aggregate, never a delta: see `entry.rs` |
-//! | 2 series | device, metric | watermark, active time, what is known of closed windows: see `series.rs` |
-//! | 3 log time | the input offset before which it stands | log time: a log-time fact |
-//! | 4 identity | device, metric, 16 bytes | log time at which a reading of this identity was counted |
-//! | 5 reseed | nothing | nothing: the record is live while a reseed is unfinished, and is no entry of the state |
+//! | 0 progress | empty | see [`Progress`] |
+//! | 1 window | definition, device, metric, start | all aggregates, never a delta (`entry.rs`) |
+//! | 2 series | device, metric | watermark, active time, summary of closed windows (`series.rs`) |
+//! | 3 log time | input offset | the log time reached just before that offset |
+//! | 4 identity | device, metric, 16 bytes | the log time at which the reading was counted |
+//! | 5 reseed | empty | empty; marks an unfinished reseed and is not part of the state |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.

@@ -4,8 +4,8 @@ use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
+use crate::aggregates::Point;
 use crate::formats::Identity;
-use crate::window::Point;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeriesKey<'a> {
@@ -60,24 +60,24 @@ impl SeriesMetadata {
 
     /// Records that a window has closed. `last` is its latest reading, if a time-ordered aggregate needs it.
     pub(crate) fn close(&mut self, definition: u8, end_ms: i64, last: Option<Point>) {
-        let past = match usize::from(definition).checked_sub(1) {
+        let closed = match usize::from(definition).checked_sub(1) {
             None => &mut self.first,
-            Some(place) => {
-                if self.others.len() <= place {
-                    self.others.resize(place + 1, ClosedWindows::NEVER);
+            Some(index) => {
+                if self.others.len() <= index {
+                    self.others.resize(index + 1, ClosedWindows::NEVER);
                 }
-                &mut self.others[place]
+                &mut self.others[index]
             }
         };
-        past.closed_end_ms = past.closed_end_ms.max(end_ms);
-        if let Some(last) = last.filter(|last| past.last.is_none_or(|known| known.time_ms <= last.time_ms)) {
-            past.last = Some(last);
+        closed.closed_end_ms = closed.closed_end_ms.max(end_ms);
+        if let Some(last) = last.filter(|last| closed.last.is_none_or(|latest| latest.time_ms <= last.time_ms)) {
+            closed.last = Some(last);
         }
     }
 
     /// The latest end of any closed window, across all definitions.
     pub(crate) fn closed_end_ms(&self) -> i64 {
-        self.others.iter().fold(self.first.closed_end_ms, |end_ms, past| end_ms.max(past.closed_end_ms))
+        self.others.iter().fold(self.first.closed_end_ms, |end_ms, closed| end_ms.max(closed.closed_end_ms))
     }
 }
 
@@ -90,21 +90,21 @@ pub(super) fn write_series_key(out: &mut Vec<u8>, key: SeriesKey<'_>) {
 ///
 /// Version 2 is used for several definitions or time-ordered aggregates. It holds the watermark, the active time and
 /// the number of definitions. Each definition then has its closed end and an optional latest reading.
-pub(crate) fn write_series_value(out: &mut Vec<u8>, life: &SeriesMetadata) {
+pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
     let times = |out: &mut Vec<u8>, times_ms: &[i64]| {
         times_ms.iter().for_each(|time_ms| out.extend_from_slice(&time_ms.to_be_bytes()));
     };
-    if life.others.is_empty() && life.first.last.is_none() {
+    if metadata.others.is_empty() && metadata.first.last.is_none() {
         out.push(VERSION);
-        return times(out, &[life.watermark_ms, life.first.closed_end_ms, life.active_ms]);
+        return times(out, &[metadata.watermark_ms, metadata.first.closed_end_ms, metadata.active_ms]);
     }
     out.push(EXTENDED_VERSION);
-    times(out, &[life.watermark_ms, life.active_ms]);
-    write_varint(out, 1 + life.others.len() as u64);
-    for past in std::iter::once(&life.first).chain(&life.others) {
-        times(out, &[past.closed_end_ms]);
-        out.push(u8::from(past.last.is_some()));
-        if let Some(Point { time_ms, value }) = past.last {
+    times(out, &[metadata.watermark_ms, metadata.active_ms]);
+    write_varint(out, 1 + metadata.others.len() as u64);
+    for closed in std::iter::once(&metadata.first).chain(&metadata.others) {
+        times(out, &[closed.closed_end_ms]);
+        out.push(u8::from(closed.last.is_some()));
+        if let Some(Point { time_ms, value }) = closed.last {
             times(out, &[time_ms]);
             out.extend_from_slice(&value.to_bits().to_be_bytes());
         }
@@ -165,13 +165,13 @@ pub(super) fn read_fact_key(rest: &[u8]) -> Option<Offset> {
 /// Checks the version of a series value and decodes the value.
 pub(crate) fn decode_series(key: &[u8], value: &[u8]) -> Result<SeriesMetadata, ChangelogError> {
     strip_version(key, value)?;
-    read_series_value(value).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "it is no record of a series"))
+    read_series_value(value).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid series value"))
 }
 
 /// Decodes a series value whose version has already been checked.
 pub(crate) fn read_series_value(value: &[u8]) -> Option<SeriesMetadata> {
     let mut reader = Reader::new(value.get(1..)?);
-    let life = match value.first() {
+    let metadata = match value.first() {
         Some(&VERSION) => {
             let (watermark_ms, closed_end_ms, active_ms) = (reader.i64()?, reader.i64()?, reader.i64()?);
             SeriesMetadata {
@@ -183,13 +183,13 @@ pub(crate) fn read_series_value(value: &[u8]) -> Option<SeriesMetadata> {
         }
         _ => read_definitions(&mut reader)?,
     };
-    if reader.is_at_end() { Some(life) } else { None }
+    if reader.is_at_end() { Some(metadata) } else { None }
 }
 
 fn read_definitions(reader: &mut Reader<'_>) -> Option<SeriesMetadata> {
     let (watermark_ms, active_ms) = (reader.i64()?, reader.i64()?);
     let count = reader.varint().filter(|count| (1..=256).contains(count))?;
-    let mut past = || {
+    let mut closed = || {
         let closed_end_ms = reader.i64()?;
         let last = match reader.byte()? {
             0 => None,
@@ -198,17 +198,17 @@ fn read_definitions(reader: &mut Reader<'_>) -> Option<SeriesMetadata> {
         };
         Some(ClosedWindows { closed_end_ms, last })
     };
-    let first = past()?;
-    let others: Vec<_> = (1..count).map(|_| past()).collect::<Option<_>>()?;
-    let is_shortest = others.last().map_or(first.last.is_some(), |last| *last != ClosedWindows::NEVER);
-    is_shortest.then_some(SeriesMetadata { watermark_ms, active_ms, first, others })
+    let first = closed()?;
+    let others: Vec<_> = (1..count).map(|_| closed()).collect::<Option<_>>()?;
+    let is_canonical = others.last().map_or(first.last.is_some(), |last| *last != ClosedWindows::NEVER);
+    is_canonical.then_some(SeriesMetadata { watermark_ms, active_ms, first, others })
 }
 
 /// Decodes the value of a log-time fact or an identity.
 pub(crate) fn decode_log_time(key: &[u8], value: &[u8]) -> Result<i64, ChangelogError> {
     let mut reader = Reader::new(strip_version(key, value)?);
     let time_ms = reader.i64();
-    time_ms.filter(|_| reader.is_at_end()).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "it is no log time"))
+    time_ms.filter(|_| reader.is_at_end()).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid log time"))
 }
 
 #[cfg(test)]
@@ -220,12 +220,12 @@ mod tests {
         SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, write_fact_key, write_identity_key,
         write_series_key, write_series_value,
     };
+    use crate::aggregates::Point;
     use crate::changelog::EntryKey;
     use crate::formats::Identity;
-    use crate::window::Point;
 
     const KEY: SeriesKey<'static> = SeriesKey { device: "é1", metric: "temp" };
-    fn life() -> SeriesMetadata {
+    fn metadata() -> SeriesMetadata {
         SeriesMetadata { watermark_ms: 1_704_067_200_000, active_ms: -1, ..SeriesMetadata::NEVER }
     }
     const IDENTITY: Identity = Identity([7; 16]);
@@ -244,7 +244,7 @@ mod tests {
     fn the_bytes_of_version_1_stay() {
         assert_eq!(hex(&written(|out| write_series_key(out, KEY))), "0203c3a9310474656d70");
         let value = ["01", "0000018cc251f400", "8000000000000000", "ffffffffffffffff"].concat();
-        assert_eq!(hex(&written(|out| write_series_value(out, &life()))), value);
+        assert_eq!(hex(&written(|out| write_series_value(out, &metadata()))), value);
         assert_eq!(hex(&written(|out| write_fact_key(out, Offset(258)))), "030000000000000102");
         assert_eq!(hex(&log_time_value(258)), "010000000000000102");
         let identity = ["04", "03c3a931", "0474656d70", &"07".repeat(16)].concat();
@@ -253,14 +253,17 @@ mod tests {
 
     #[test]
     fn closed_windows_are_tracked_per_definition() {
-        let mut life = life();
-        life.close(2, 7, None);
-        life.close(2, 5, None);
-        life.close(0, 3, Some(Point { time_ms: 2, value: 1.5 }));
-        life.close(0, 4, Some(Point { time_ms: 1, value: 9.0 }));
-        assert_eq!([0, 1, 2, 3].map(|definition| life.closed(definition).closed_end_ms), [4, i64::MIN, 7, i64::MIN]);
-        assert_eq!((life.closed(0).last, life.closed_end_ms()), (Some(Point { time_ms: 2, value: 1.5 }), 7));
-        let value = written(|out| write_series_value(out, &life));
+        let mut metadata = metadata();
+        metadata.close(2, 7, None);
+        metadata.close(2, 5, None);
+        metadata.close(0, 3, Some(Point { time_ms: 2, value: 1.5 }));
+        metadata.close(0, 4, Some(Point { time_ms: 1, value: 9.0 }));
+        assert_eq!(
+            [0, 1, 2, 3].map(|definition| metadata.closed(definition).closed_end_ms),
+            [4, i64::MIN, 7, i64::MIN]
+        );
+        assert_eq!((metadata.closed(0).last, metadata.closed_end_ms()), (Some(Point { time_ms: 2, value: 1.5 }), 7));
+        let value = written(|out| write_series_value(out, &metadata));
         let wanted = [
             "02",
             "0000018cc251f400",
@@ -276,14 +279,14 @@ mod tests {
             "00",
         ];
         assert_eq!(hex(&value), wanted.concat());
-        assert_eq!(decode_series(&[2], &value), Ok(life));
+        assert_eq!(decode_series(&[2], &value), Ok(metadata));
     }
 
     #[test]
     fn records_round_trip() {
         let key = written(|out| write_series_key(out, KEY));
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Series(KEY)));
-        assert_eq!(decode_series(&key, &written(|out| write_series_value(out, &life()))), Ok(life()));
+        assert_eq!(decode_series(&key, &written(|out| write_series_value(out, &metadata()))), Ok(metadata()));
         let key = written(|out| write_identity_key(out, KEY, &IDENTITY));
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Identity(KEY, IDENTITY)));
         assert_eq!(EntryKey::decode(&key[..key.len() - 1]), None);

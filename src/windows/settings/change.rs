@@ -1,17 +1,13 @@
 //! Changes of settings on a running partition: which changes are compatible, and how old settings still apply to open
 //! windows. SEMANTICS 10.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::rules::Rules;
-use super::tables::Tables;
-use super::{Difference, Semantics, WindowKind, WindowRules, lineage, zones};
-use crate::window::Shape;
+use super::tables::{Difference, Tables};
+use super::{Semantics, WindowKind};
 
 /// The position in a partition at which new settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,31 +28,11 @@ pub struct Predecessor {
     pub change: Change,
 }
 
-/// The windows that started under an earlier grace. `until_ms` and `last_due_ms` never decrease from one era to the
-/// next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct GraceEra {
-    /// The era covers windows that start at or before this time.
-    pub(super) until_ms: i64,
-    pub(super) grace_ms: i64,
-    /// The watermark at which the era's last window closes. No later window closes earlier.
-    pub(super) last_due_ms: i64,
-}
-
-/// Calendar windows that began before the data of their zone changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ZoneEra {
-    /// The end of the last of these windows.
-    end_ms: i64,
-    /// The zone data; `None` for the baseline.
-    data: Option<String>,
-}
-
 /// The reason why an existing state cannot switch to new settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReconfigureError {
     /// These settings can only change with an empty state.
-    #[error("the state cannot go on with {}. Repair: a second cluster beside this one (docs/guide/changing-settings.md)", describe_differences(.0))]
+    #[error("a running cluster cannot change {}. Repair: start a second cluster (docs/guide/changing-settings.md)", describe_differences(.0))]
     Settings(Vec<Difference>),
     /// This program cannot compile the settings with the rules of the partition.
     #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
@@ -64,8 +40,8 @@ pub enum ReconfigureError {
 }
 
 fn describe_differences(differences: &[Difference]) -> String {
-    let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "nothing".to_owned());
-    let one = |it: &Difference| format!("another {} ({} → {})", it.key, value(&it.one), value(&it.other));
+    let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "unset".to_owned());
+    let one = |it: &Difference| format!("{} ({} → {})", it.key, value(&it.one), value(&it.other));
     differences.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
@@ -137,103 +113,6 @@ impl Semantics {
         let wanted = wanted.clone().with_rules(self.rules.with_new_zones(&wanted.rules));
         wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(ReconfigureError::Rules)
     }
-
-    /// Appends `next`, with its own rules, to the lineage. `None` if recorded zone data is invalid.
-    pub(super) fn followed_by(self: &Arc<Self>, mut next: Self, change: Change) -> Option<Self> {
-        let written = lineage::write(self, &next, change);
-        let Change { log_time_ms, newest_ms, .. } = change;
-        next.expired_until_ms = self.oldest_end_ms(log_time_ms);
-        // A restored replica does not know the times of forgotten series, but the changelog may still hold their windows.
-        let begun_ms = newest_ms.max(next.expired_until_ms.saturating_sub(1));
-        for (index, window) in next.windows.iter_mut().enumerate() {
-            match self.windows.get(index) {
-                Some(before) => {
-                    window.inherit(before, newest_ms);
-                    window.set_zone_eras(before.zone_eras_after(&self.rules, &next.rules, begun_ms))?;
-                }
-                None => window.since_ms = newest_ms,
-            }
-        }
-        let mut known = self.input.clone();
-        let known: BTreeMap<_, _> = known.value_start_times().into_iter().collect();
-        for (name, since_ms) in next.input.value_start_times() {
-            *since_ms = known.get(name).map_or(newest_ms, |known| **known);
-        }
-        // Idle time counts from when expiry is turned on. Once series entries exist, they are kept under all later
-        // settings.
-        let is_first = next.has_expiry() && !self.has_expiry();
-        next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
-        next.changes = self.changes.checked_add(1)?;
-        let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
-        next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
-        (next.serialized, next.predecessor) = (written, Some(Predecessor { settings: Arc::clone(self), change }));
-        Some(next)
-    }
-}
-
-impl WindowRules {
-    /// Inherits the history of the previous definition, so that windows that have already started keep their grace.
-    fn inherit(&mut self, before: &Self, newest_ms: i64) {
-        self.since_ms = before.since_ms;
-        self.eras.clone_from(&before.eras);
-        if self.grace_ms == before.grace_ms || newest_ms == i64::MIN {
-            return;
-        }
-        let mut last_due_ms = i64::MIN;
-        before.shape.windows_of(newest_ms, &mut |start_ms, end_ms| {
-            last_due_ms = last_due_ms.max(before.due_ms(start_ms, end_ms));
-        });
-        let last_due_ms = self.eras.last().map_or(last_due_ms, |last| last.last_due_ms.max(last_due_ms));
-        match self.eras.last_mut() {
-            Some(last) if last.until_ms >= newest_ms => last.last_due_ms = last_due_ms,
-            _ => self.eras.push(GraceEra { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms }),
-        }
-    }
-
-    /// The zone eras after a change of rules: windows that began up to `begun_ms` keep their bounds.
-    fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
-        let mut eras = self.zone_eras.clone();
-        if let Shape::Calendar(calendar) = &self.shape
-            && old.data_of(&calendar.zone) != new.data_of(&calendar.zone)
-            && let Some((_, end_ms)) = calendar.window_of(begun_ms)
-            && eras.last().is_none_or(|last| last.end_ms < end_ms)
-        {
-            eras.push(ZoneEra { end_ms, data: old.data_of(&calendar.zone).map(str::to_owned) });
-        }
-        eras
-    }
-
-    /// `None` if the zone data of an era is invalid.
-    pub(super) fn set_zone_eras(&mut self, eras: Vec<ZoneEra>) -> Option<()> {
-        if let Shape::Calendar(calendar) = &mut self.shape {
-            let load = |era: &ZoneEra| Some((era.end_ms, zones::load(&calendar.zone, era.data.as_deref())?));
-            calendar.earlier = eras.iter().map(load).collect::<Option<_>>()?;
-        }
-        self.zone_eras = eras;
-        Some(())
-    }
-
-    /// The index of the era of the window with this start; the number of eras if the window has the current grace.
-    #[inline]
-    fn era_of(&self, start_ms: i64) -> usize {
-        self.eras.partition_point(|era| start_ms > era.until_ms)
-    }
-
-    /// Returns the grace of the window that starts at `start_ms`.
-    #[inline]
-    pub(crate) fn grace_of(&self, start_ms: i64) -> i64 {
-        self.eras.get(self.era_of(start_ms)).map_or(self.grace_ms, |era| era.grace_ms)
-    }
-
-    /// The watermark at which a window closes.
-    #[inline]
-    pub fn due_ms(&self, start_ms: i64, end_ms: i64) -> i64 {
-        if self.eras.is_empty() {
-            return end_ms.saturating_add(self.grace_ms);
-        }
-        let before = self.eras[..self.era_of(start_ms)].last();
-        end_ms.saturating_add(self.grace_of(start_ms)).max(before.map_or(i64::MIN, |era| era.last_due_ms))
-    }
 }
 
 #[cfg(test)]
@@ -276,7 +155,7 @@ mod tests {
         let kept = semantics(&format!("{MINUTES}idle_close = \"1h\"\nretention = \"1d\"\n{added}"));
         let second = Arc::new(first.changed(&kept, change(90_000)).unwrap());
         let third = second.changed(&semantics(&format!("{MINUTES}{added}")), change(95_000)).unwrap();
-        assert!(third.has_series_entries() && !third.has_expiry(), "what is known of a series stays");
+        assert!(third.has_series_entries() && !third.has_expiry(), "series entries are kept");
         assert_eq!((third.series_since_ms(), third.expired_until_ms), (Some(1_000_000), 1_000_000 - 86_400_000));
         assert_eq!(
             third.clone().input.value_start_times().iter().map(|(_, since)| **since).collect::<Vec<_>>(),
@@ -290,7 +169,7 @@ mod tests {
             [&first, &second].iter().all(|before| read.descends_from(before.hash()))
                 && !first.descends_from(read.hash())
         );
-        assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).hash(), "as a file says it");
+        assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).hash());
     }
 
     #[test]
@@ -317,14 +196,14 @@ mod tests {
             let one = |name: &&str| format!("[[window]]\nname = \"{name}\"\nsize = \"{name}\"\n");
             format!("{head}{}", names.iter().map(one).collect::<String>())
         };
-        assert!(from(MINUTES, &windows(&["1m", "1h"])).is_empty(), "a window more");
+        assert!(from(MINUTES, &windows(&["1m", "1h"])).is_empty(), "an added window");
         assert_eq!(from(&windows(&["1m"]), &windows(&["1h", "1m"])), ["window.1h"], "old ones first");
         assert_eq!(from(&windows(&["1m", "1h"]), &windows(&["1h", "1m"])), ["order"]);
         let session = format!("{}[[window]]\nname = \"s\"\nkind = \"session\"\ngap = \"5m\"\n", windows(&["1m"]));
         assert_eq!(from(&windows(&["1m"]), &session), ["window.s"]);
         let error = semantics(MINUTES).changed(&semantics(&MINUTES.replace("1m", "2m")), change(0)).unwrap_err();
         assert!(
-            error.to_string().contains("another window.size (\"1m\" → \"2m\"). Repair: a second cluster"),
+            error.to_string().contains("cannot change window.size (\"1m\" → \"2m\"). Repair: start a second cluster"),
             "{error}"
         );
     }

@@ -5,8 +5,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Chosen, DeadLetterOutcome, Emit, OutputFormat, OutputRules, Semantics, Variance};
-use crate::fingerprint::{Canonical, signed};
+use super::{DeadLetterOutcome, Emit, Semantics};
+use crate::fingerprint::Canonical;
 use crate::window::Shape;
 
 pub(super) fn hash(semantics: &Semantics) -> u64 {
@@ -25,45 +25,12 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
     if semantics.emit == Emit::Changes {
         canonical.text("output.emit", "changes");
     }
-    canonical.output(&semantics.output);
+    semantics.output.fingerprint(&mut canonical);
     canonical.dead_letter(&semantics.dead_letter);
     xxh3_64(&canonical.0)
 }
 
 impl Canonical {
-    fn output(&mut self, rules: &OutputRules) {
-        if rules.variance != Variance::None {
-            self.text("output.variance", &format!("{:?}", rules.variance));
-        }
-        if rules.format != OutputFormat::Json {
-            self.text("output.format", &format!("{:?}", rules.format));
-        }
-        self.chosen("output.time_weighted_mean", rules.time_weighted_mean.as_ref(), |it| it.to_be_bytes().to_vec());
-        self.chosen("output.increase", rules.increase.as_ref(), |it| {
-            it.unwrap_or(0.0).to_bits().to_be_bytes().to_vec()
-        });
-        self.chosen("output.percentiles", rules.percentiles.as_ref(), |it| {
-            it.iter().flat_map(|percentile| percentile.percent.to_bits().to_be_bytes()).collect()
-        });
-        for label in &rules.labels {
-            self.text("input.label.name", label);
-        }
-    }
-
-    fn chosen<Setting>(
-        &mut self,
-        name: &str,
-        chosen: Option<&Chosen<Setting>>,
-        to_bytes: impl Fn(&Setting) -> Vec<u8>,
-    ) {
-        let Some(Chosen { setting, metrics }) = chosen else { return };
-        self.bytes(name, &to_bytes(setting));
-        if let Some(metrics) = metrics {
-            self.number("output.metrics", signed(metrics.len()), -1);
-            metrics.iter().for_each(|metric| self.text("output.metric", metric));
-        }
-    }
-
     fn shape(&mut self, shape: &Shape) {
         match shape {
             Shape::Tumbling { size_ms } => self.number("window.size", *size_ms, 3_600_000),

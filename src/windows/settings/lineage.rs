@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Change, GraceEra, Semantics, ZoneEra};
+use super::window::{GraceEra, ZoneEra};
+use super::{Change, Predecessor, Semantics};
 
 /// The maximum number of listed changes. Releases at format level 4 refuse longer lists.
 const CHANGES_MAX: usize = 100;
@@ -88,8 +90,8 @@ impl Summary {
     }
 }
 
-fn parse(written: &str) -> JsonObject {
-    serde_json::from_str(written).unwrap_or_default()
+fn parse(serialized: &str) -> JsonObject {
+    serde_json::from_str(serialized).unwrap_or_default()
 }
 
 /// Compiles the three tables with the recorded rules.
@@ -99,7 +101,7 @@ fn compile(mut text: JsonObject) -> Option<Semantics> {
 }
 
 /// Serializes `new` with the lineage of `old` and the change between them.
-pub(super) fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
+fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
     let (mut before, mut text) = (parse(&old.serialized), parse(&new.serialized));
     let mut changes = match before.remove("changes") {
         Some(Value::Array(changes)) => changes,
@@ -116,10 +118,42 @@ pub(super) fn write(old: &Semantics, new: &Semantics, change: Change) -> String 
 }
 
 impl Semantics {
+    /// Appends `next`, with its own rules, to the lineage. `None` if recorded zone data is invalid.
+    pub(super) fn followed_by(self: &Arc<Self>, mut next: Self, change: Change) -> Option<Self> {
+        let serialized = write(self, &next, change);
+        let Change { log_time_ms, newest_ms, .. } = change;
+        next.expired_until_ms = self.oldest_end_ms(log_time_ms);
+        // A restored replica does not know the times of forgotten series, but the changelog may still hold their windows.
+        let begun_ms = newest_ms.max(next.expired_until_ms.saturating_sub(1));
+        for (index, window) in next.windows.iter_mut().enumerate() {
+            match self.windows.get(index) {
+                Some(before) => {
+                    window.inherit(before, newest_ms);
+                    window.set_zone_eras(before.zone_eras_after(&self.rules, &next.rules, begun_ms))?;
+                }
+                None => window.since_ms = newest_ms,
+            }
+        }
+        let mut known = self.input.clone();
+        let known: BTreeMap<_, _> = known.value_start_times().into_iter().collect();
+        for (name, since_ms) in next.input.value_start_times() {
+            *since_ms = known.get(name).map_or(newest_ms, |known| **known);
+        }
+        // Idle time counts from when expiry is turned on. Once series entries exist, they are kept under all later
+        // settings.
+        let is_first = next.has_expiry() && !self.has_expiry();
+        next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
+        next.changes = self.changes.checked_add(1)?;
+        let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
+        next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
+        (next.serialized, next.predecessor) = (serialized, Some(Predecessor { settings: Arc::clone(self), change }));
+        Some(next)
+    }
+
     /// Parses the result of [`Semantics::serialized`]. Returns `None` if the text is invalid or needs a newer release.
     #[must_use]
-    pub fn from_serialized(written: &str) -> Option<Self> {
-        let mut text: JsonObject = serde_json::from_str(written).ok()?;
+    pub fn from_serialized(serialized: &str) -> Option<Self> {
+        let mut text: JsonObject = serde_json::from_str(serialized).ok()?;
         let summary: Option<Summary> = text.remove("summary").map(serde_json::from_value).transpose().ok()?;
         let changes = text.remove("changes").unwrap_or_else(|| json!([]));
         let changes: Vec<ChangeEntry> = serde_json::from_value(changes).ok()?;
@@ -167,8 +201,8 @@ impl Semantics {
     /// Whether the serialized settings predate the summary, so that [`Semantics::descends_from`] cannot know their
     /// hash.
     #[must_use]
-    pub fn supersedes(&self, written: &str) -> bool {
-        let text = Value::Object(parse(written));
+    pub fn supersedes(&self, serialized: &str) -> bool {
+        let text = Value::Object(parse(serialized));
         let folded = text["summary"]["changes"].as_u64().and_then(|count| usize::try_from(count).ok());
         let listed = text["changes"].as_array().map_or(0, Vec::len);
         folded.unwrap_or(0).saturating_add(listed) < self.folded_changes()

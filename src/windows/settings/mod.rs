@@ -6,28 +6,25 @@ mod fingerprint;
 mod lineage;
 mod output;
 mod rules;
-mod sections;
 mod tables;
+mod window;
 
 pub use change::{Change, Predecessor, ReconfigureError};
-use change::{GraceEra, ZoneEra};
 use hotspare_types::text_file::quotes_hint;
-pub(crate) use output::{Chosen, OutputRules, Parts, Percentile, PointRules};
+pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
 pub use rules::{RULES_FORMAT_LEVEL, program_rules};
-pub use sections::{
-    CalendarUnit, DeadLetterOutcome, Emit, IncreaseSection, OutputFormat, OutputSection, PercentilesSection,
-    TimeWeightedMeanSection, Variance, WindowKind, WindowSection, WindowsSection,
-};
 use serde::Deserialize;
 pub use tables::Difference;
+pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
 
+use crate::aggregates::Aggregates;
 pub use crate::checks::SemanticsError;
 pub use crate::formats::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, InputStart, LabelSection,
     LimitsSection, Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
 use crate::formats::{Input, Outcome};
-use crate::window::Shape;
+pub use crate::window::{CalendarUnit, OutputFormat};
 use crate::zones;
 
 /// The compiled, immutable `[input]`, `[window]` and `[output]` settings.
@@ -53,24 +50,6 @@ pub struct Semantics {
     series_since_ms: Option<i64>,
     /// Windows that end at or before this time expired under an earlier retention.
     expired_until_ms: i64,
-}
-
-/// One compiled window definition. Changelog keys refer to it by index.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WindowRules {
-    /// The value of the `window` field in outputs.
-    pub(crate) name: Option<String>,
-    pub shape: Shape,
-    /// The grace of new windows. Older windows may differ: see [`WindowRules::grace_of`].
-    grace_ms: i64,
-    /// The earlier grace settings, oldest first.
-    eras: Vec<GraceEra>,
-    /// Calendar windows with older zone data, the oldest first.
-    zone_eras: Vec<ZoneEra>,
-    /// Only windows that start after this time exist. Set when a definition is added to a running cluster.
-    pub(crate) since_ms: i64,
-    /// The idle log time after which the open windows of a series close, or `None` for never.
-    pub(crate) idle_close_ms: Option<i64>,
 }
 
 impl Semantics {
@@ -158,7 +137,7 @@ impl Semantics {
     /// Whether series need their own changelog entries. The `changelog` module explains when open windows are enough.
     pub(crate) fn has_series_entries(&self) -> bool {
         let has_sessions = self.windows.iter().any(|rules| rules.shape.is_session());
-        let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.output.has_points();
+        let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.aggregates().has_timelines();
         has_sessions || is_needed || self.series_since_ms.is_some()
     }
 
@@ -174,6 +153,10 @@ impl Semantics {
 
     pub fn input(&self) -> &Input {
         &self.input
+    }
+
+    pub(crate) fn aggregates(&self) -> &Aggregates {
+        &self.output.aggregates
     }
 
     pub fn windows(&self) -> &[WindowRules] {

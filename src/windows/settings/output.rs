@@ -1,89 +1,130 @@
-//! What is computed for a window, and how it is written.
+//! The `[output]` table. Each aggregate validates and hashes its own settings.
 
-use super::{OutputFormat, Variance};
+use serde::{Deserialize, Serialize};
 
-/// A setting that may be for some metrics only.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Chosen<Setting> {
-    pub(crate) setting: Setting,
-    /// None: all.
-    pub(crate) metrics: Option<Vec<String>>,
+use crate::aggregates::Aggregates;
+use crate::aggregates::fields::OwnedName;
+use crate::aggregates::increase::IncreaseSection;
+use crate::aggregates::percentiles::PercentilesSection;
+use crate::aggregates::time_weighted_mean::TimeWeightedMeanSection;
+use crate::aggregates::variance::Variance;
+use crate::checks::Errors;
+use crate::fingerprint::Canonical;
+use crate::formats::LabelSection;
+use crate::window::{OutputFormat, WindowView};
+
+/// `[output]`: the content and format of the results. Must be the same on all nodes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct OutputSection {
+    /// `json`: a plain object. `connect`: the object with its schema, for Kafka Connect sinks. `influx`: InfluxDB line
+    /// protocol.
+    pub format: OutputFormat,
+    /// `final`: publish each window once, when it closes. `changes`: also publish each changed open window at every
+    /// commit.
+    pub emit: Emit,
+    /// Adds variance and standard deviation: `none`, `sample` (divided by count - 1) or `population` (divided by
+    /// count).
+    pub variance: Variance,
+    /// The outcomes that send a record to the dead-letter topic: any of `late`, `rejected`, `missing`, `duplicate` and
+    /// `null_record`.
+    pub dead_letter: Vec<DeadLetterOutcome>,
+    /// Adds the mean over time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_weighted_mean: Option<TimeWeightedMeanSection>,
+    /// Adds how much a counter has grown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub increase: Option<IncreaseSection>,
+    /// Adds percentiles.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub percentiles: Option<PercentilesSection>,
 }
 
-impl<Setting> Chosen<Setting> {
-    fn of(&self, metric: &str) -> Option<&Setting> {
-        let is_chosen = self.metrics.as_ref().is_none_or(|metrics| metrics.iter().any(|name| name == metric));
-        is_chosen.then_some(&self.setting)
+impl Default for OutputSection {
+    fn default() -> Self {
+        Self {
+            format: OutputFormat::Json,
+            emit: Emit::Final,
+            variance: Variance::None,
+            dead_letter: vec![DeadLetterOutcome::Late, DeadLetterOutcome::Rejected],
+            time_weighted_mean: None,
+            increase: None,
+            percentiles: None,
+        }
     }
 }
 
-/// A percentile and its field in the outputs.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Percentile {
-    /// Above 0, at most 100.
-    pub(crate) percent: f64,
-    pub(crate) field: String,
+/// When windows are published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Emit {
+    /// Publish each window once, when it closes.
+    Final,
+    /// Also publish, at every commit, each open window that received a reading.
+    Changes,
 }
 
-/// What an output has beside the plain aggregates.
-#[derive(Clone, Debug, PartialEq)]
+/// Outcomes that can be sent to the dead-letter topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum DeadLetterOutcome {
+    /// All windows of the reading have closed.
+    Late,
+    /// The record or reading is invalid.
+    Rejected,
+    /// The reading has no measured value.
+    Missing,
+    /// The reading is a duplicate of a counted reading.
+    Duplicate,
+    /// The record's value is null.
+    NullRecord,
+}
+
+/// The compiled aggregates and format of the outputs.
+#[derive(Clone, Debug)]
 pub struct OutputRules {
     pub format: OutputFormat,
-    pub(crate) variance: Variance,
-    /// For how many milliseconds a value holds at most.
-    pub(crate) time_weighted_mean: Option<Chosen<i64>>,
-    /// The largest step of a counter.
-    pub(crate) increase: Option<Chosen<Option<f64>>>,
-    pub(crate) percentiles: Option<Chosen<Vec<Percentile>>>,
-    /// Fields with texts of the data.
-    pub(crate) labels: Vec<String>,
-}
-
-/// Which parts an aggregate has beside the plain ones, for they cost memory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Parts {
-    /// The sum of the squares.
-    pub(crate) squares: bool,
-    /// How many values are in each class of doubles.
-    pub(crate) classes: bool,
-    /// The readings in order of time.
-    pub(crate) points: bool,
-    pub(crate) labels: bool,
-}
-
-/// What is computed from the readings in order of time.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct PointRules {
-    /// For how many milliseconds a value holds at most; None: no mean over time.
-    pub(crate) hold_ms: Option<i64>,
-    /// The largest step, if there is a limit; None: no increase.
-    pub(crate) increase: Option<Option<f64>>,
+    pub(crate) aggregates: Aggregates,
 }
 
 impl OutputRules {
-    /// Whether any metric has an aggregate in order of time.
-    pub(crate) fn has_points(&self) -> bool {
-        self.time_weighted_mean.is_some() || self.increase.is_some()
-    }
-
-    /// What is computed in order of time for a metric; None: nothing.
-    pub(crate) fn points_of(&self, metric: &str) -> Option<PointRules> {
-        let hold_ms = self.time_weighted_mean.as_ref().and_then(|mean| mean.of(metric)).copied();
-        let increase = self.increase.as_ref().and_then(|increase| increase.of(metric)).copied();
-        (hold_ms.is_some() || increase.is_some()).then_some(PointRules { hold_ms, increase })
-    }
-
-    /// The percentiles of a metric.
-    pub(crate) fn percentiles_of(&self, metric: &str) -> &[Percentile] {
-        self.percentiles.as_ref().and_then(|percentiles| percentiles.of(metric)).map_or(&[], Vec::as_slice)
-    }
-
-    pub(crate) fn parts_of(&self, metric: &str) -> Parts {
-        Parts {
-            squares: self.variance != Variance::None,
-            classes: !self.percentiles_of(metric).is_empty(),
-            points: self.has_points() && self.points_of(metric).is_some(),
-            labels: !self.labels.is_empty(),
+    /// The result is valid only if no error was added.
+    pub(super) fn compile(section: &OutputSection, labels: &[LabelSection], errors: &mut Errors) -> Self {
+        let aggregates = Aggregates {
+            variance: section.variance,
+            time_weighted_mean: section.time_weighted_mean.as_ref().and_then(|section| section.compile(errors)),
+            increase: section.increase.as_ref().and_then(|section| section.compile(errors)),
+            percentiles: section.percentiles.as_ref().and_then(|section| section.compile(errors)),
+            labels: labels.iter().map(|label| OwnedName::new(&label.name)).collect(),
+        };
+        for (index, label) in labels.iter().enumerate() {
+            let (key, name) = (format!("input.label[{index}].name"), label.name.as_str());
+            if name.is_empty() {
+                errors.add(&key, "is required: the name of the output field");
+            } else if WindowView::FIELDS.contains(&name) || aggregates.reserves(name) {
+                errors.add(&key, format!("{name:?} is already an output field: choose another name"));
+            } else if let Some(message) = section.format.label_error(name) {
+                errors.add(&key, message);
+            } else if labels[..index].iter().any(|other| other.name == name) {
+                errors.add(&key, format!("{name:?} is used twice; names must be unique"));
+            }
         }
+        Self { format: section.format, aggregates }
+    }
+
+    /// Adds these settings to the settings hash. Reordering the calls would change the hashes of running clusters.
+    pub(super) fn fingerprint(&self, canonical: &mut Canonical) {
+        let Aggregates { variance, time_weighted_mean, increase, percentiles, labels } = &self.aggregates;
+        variance.fingerprint(canonical);
+        if self.format != OutputFormat::default() {
+            canonical.text("output.format", &format!("{:?}", self.format));
+        }
+        time_weighted_mean.iter().for_each(|settings| settings.fingerprint(canonical));
+        increase.iter().for_each(|settings| settings.fingerprint(canonical));
+        percentiles.iter().for_each(|settings| settings.fingerprint(canonical));
+        labels.iter().for_each(|label| canonical.text("input.label.name", &label.plain));
     }
 }

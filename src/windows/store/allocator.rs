@@ -52,7 +52,7 @@ impl ChunkAllocator {
                     self.file = Some(file);
                     return chunk;
                 }
-                Err(error) => tracing::warn!(%error, "no more room for state on disk: what comes is kept in memory"),
+                Err(error) => tracing::warn!(%error, "cannot grow the state file; keeping new state in memory"),
             }
         }
         Chunk::Heap(vec![0; bytes].into_boxed_slice())
@@ -99,7 +99,7 @@ impl ChunkAllocator {
 fn open(folder: &Path) -> Option<File> {
     let file = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
     file.inspect_err(|error| {
-        tracing::warn!(folder = %folder.display(), %error, "no file for state can be made: it is kept in memory");
+        tracing::warn!(folder = %folder.display(), %error, "cannot create the state file; keeping the state in memory");
     })
     .ok()
 }

@@ -69,14 +69,14 @@ impl SizeClass {
         ((cell >> self.chunk_bits) as usize, begin..begin + self.bytes)
     }
 
-    fn put(&mut self, room: &mut ChunkAllocator, cell: u32, piece: &[u8], filler: u8) {
+    fn put(&mut self, allocator: &mut ChunkAllocator, cell: u32, data: &[u8], padding: u8) {
         let (chunk, range) = self.locate(cell);
         if chunk == self.chunks.len() {
-            self.chunks.push(room.allocate(self.bytes << self.chunk_bits));
+            self.chunks.push(allocator.allocate(self.bytes << self.chunk_bits));
         }
-        let (kept, rest) = room.get_mut(&mut self.chunks[chunk])[range].split_at_mut(piece.len());
-        kept.copy_from_slice(piece);
-        rest.fill(filler);
+        let (kept, rest) = allocator.get_mut(&mut self.chunks[chunk])[range].split_at_mut(data.len());
+        kept.copy_from_slice(data);
+        rest.fill(padding);
     }
 }
 
@@ -91,14 +91,14 @@ impl Arena {
     }
 
     /// Returns a whole cell, including its padding.
-    pub(super) fn get(&self, place: Location) -> &[u8] {
-        let Some(cells) = self.sizes.get(usize::from(place.size)) else { return &[] };
-        let (chunk, range) = cells.locate(place.cell);
+    pub(super) fn get(&self, location: Location) -> &[u8] {
+        let Some(cells) = self.sizes.get(usize::from(location.size)) else { return &[] };
+        let (chunk, range) = cells.locate(location.cell);
         cells.chunks.get(chunk).and_then(|chunk| self.allocator.get(chunk).get(range)).unwrap_or(&[])
     }
 
-    pub(super) fn put(&mut self, piece: &[u8], filler: u8) -> Location {
-        let size = size_for(piece.len());
+    pub(super) fn put(&mut self, data: &[u8], padding: u8) -> Location {
+        let size = size_for(data.len());
         for missing in self.sizes.len()..=usize::from(size) {
             self.sizes.push(SizeClass::of(u8::try_from(missing).unwrap_or(u8::MAX)));
         }
@@ -107,26 +107,26 @@ impl Arena {
             cells.next += 1;
             cells.next - 1
         });
-        cells.put(&mut self.allocator, cell, piece, filler);
+        cells.put(&mut self.allocator, cell, data, padding);
         self.used_bytes += cells.bytes;
         Location { size, cell }
     }
 
     /// Replaces the content of a cell. The location changes if the new content needs another size class.
-    pub(super) fn replace(&mut self, place: Location, piece: &[u8], filler: u8) -> Location {
-        if size_for(piece.len()) == place.size
-            && let Some(cells) = self.sizes.get_mut(usize::from(place.size))
+    pub(super) fn replace(&mut self, location: Location, data: &[u8], padding: u8) -> Location {
+        if size_for(data.len()) == location.size
+            && let Some(cells) = self.sizes.get_mut(usize::from(location.size))
         {
-            cells.put(&mut self.allocator, place.cell, piece, filler);
-            return place;
+            cells.put(&mut self.allocator, location.cell, data, padding);
+            return location;
         }
-        self.free(place);
-        self.put(piece, filler)
+        self.free(location);
+        self.put(data, padding)
     }
 
-    pub(super) fn free(&mut self, place: Location) {
-        if let Some(cells) = self.sizes.get_mut(usize::from(place.size)) {
-            cells.free.push(place.cell);
+    pub(super) fn free(&mut self, location: Location) {
+        if let Some(cells) = self.sizes.get_mut(usize::from(location.size)) {
+            cells.free.push(location.cell);
             self.used_bytes -= cells.bytes;
         }
     }
@@ -160,19 +160,19 @@ mod tests {
             let backing = if in_files { Backing::Files(std::env::temp_dir()) } else { Backing::Memory };
             let (mut arena, mut wanted) = (Arena::new(&backing), BTreeMap::new());
             for (name, bytes, content) in steps {
-                let piece = vec![content; bytes];
+                let data = vec![content; bytes];
                 match wanted.remove(&name) {
-                    Some((place, _)) if content < 50 => arena.free(place),
-                    Some((place, _)) => drop(wanted.insert(name, (arena.replace(place, &piece, 255), piece))),
-                    None => drop(wanted.insert(name, (arena.put(&piece, 255), piece))),
+                    Some((location, _)) if content < 50 => arena.free(location),
+                    Some((location, _)) => drop(wanted.insert(name, (arena.replace(location, &data, 255), data))),
+                    None => drop(wanted.insert(name, (arena.put(&data, 255), data))),
                 }
-                for (place, piece) in wanted.values() {
-                    let found = arena.get(*place);
-                    prop_assert_eq!(&found[..piece.len()], &piece[..]);
-                    prop_assert!(found[piece.len()..].iter().all(|byte| *byte == 255));
+                for (location, data) in wanted.values() {
+                    let found = arena.get(*location);
+                    prop_assert_eq!(&found[..data.len()], &data[..]);
+                    prop_assert!(found[data.len()..].iter().all(|byte| *byte == 255));
                 }
             }
-            let used: usize = wanted.values().map(|(place, _)| bytes_of(place.size)).sum();
+            let used: usize = wanted.values().map(|(location, _)| bytes_of(location.size)).sum();
             prop_assert_eq!(arena.bytes(), used);
         }
     }

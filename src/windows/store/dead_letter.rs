@@ -6,7 +6,7 @@ use hotspare_types::PartitionId;
 use hotspare_types::record::{ADDED_HEADERS, DeadLetter};
 
 use crate::formats::{InputRecord, Outcome};
-use crate::window::text::{write_integer, write_string};
+use crate::text::{write_integer, write_string};
 
 /// The maximum number of readings listed for one record.
 const LISTED_MAX: u64 = 100;

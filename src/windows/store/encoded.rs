@@ -6,7 +6,7 @@
 
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
-use super::series::WindowId;
+use super::ids::WindowId;
 
 /// Pads the arena cell after the last window. No window definition has this index.
 pub(super) const PADDING: u8 = u8::MAX;
@@ -32,8 +32,8 @@ impl<'a> EncodedSeries<'a> {
         let mut reader = Reader::new(bytes);
         let device = reader.bytes()?;
         let metric = u32::try_from(reader.varint()?).ok()?;
-        let life = reader.bytes().filter(|life| !life.is_empty());
-        Some(Self { device, metric, metadata: life, windows: reader.rest() })
+        let metadata = reader.bytes().filter(|metadata| !metadata.is_empty());
+        Some(Self { device, metric, metadata, windows: reader.rest() })
     }
 
     pub(super) fn windows(&self) -> impl Iterator<Item = EncodedWindow<'a>> + use<'a> {
@@ -49,27 +49,27 @@ impl<'a> EncodedSeries<'a> {
     }
 
     /// Copies the series to `out` with one window inserted, replaced or deleted. Returns the old value of that window.
-    pub(super) fn write_with(&self, place: WindowId, value: Option<&[u8]>, out: &mut Vec<u8>) -> Option<&'a [u8]> {
-        let (definition, start_ms) = place;
-        let (mut was, mut now) = (None, value.map(|value| EncodedWindow { definition, start_ms, value }));
+    pub(super) fn write_with(&self, window_id: WindowId, value: Option<&[u8]>, out: &mut Vec<u8>) -> Option<&'a [u8]> {
+        let (definition, start_ms) = window_id;
+        let (mut old, mut current) = (None, value.map(|value| EncodedWindow { definition, start_ms, value }));
         write_series(out, self.device, self.metric, self.metadata.unwrap_or_default());
         for window in self.windows() {
-            let there = (window.definition, window.start_ms);
-            if there >= place
-                && let Some(now) = now.take()
+            let existing = (window.definition, window.start_ms);
+            if existing >= window_id
+                && let Some(current) = current.take()
             {
-                write_window(out, now);
+                write_window(out, current);
             }
-            if there == place {
-                was = Some(window.value);
+            if existing == window_id {
+                old = Some(window.value);
             } else {
                 write_window(out, window);
             }
         }
-        if let Some(now) = now {
-            write_window(out, now);
+        if let Some(current) = current {
+            write_window(out, current);
         }
-        was
+        old
     }
 
     /// Whether the series has neither an entry nor open windows.
@@ -79,10 +79,10 @@ impl<'a> EncodedSeries<'a> {
 }
 
 /// Writes the part before the windows. A series without an entry has empty metadata.
-pub(super) fn write_series(out: &mut Vec<u8>, device: &[u8], metric: u32, life: &[u8]) {
+pub(super) fn write_series(out: &mut Vec<u8>, device: &[u8], metric: u32, metadata: &[u8]) {
     write_bytes(out, device);
     write_varint(out, u64::from(metric));
-    write_bytes(out, life);
+    write_bytes(out, metadata);
 }
 
 pub(super) fn write_window(out: &mut Vec<u8>, window: EncodedWindow<'_>) {

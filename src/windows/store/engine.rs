@@ -7,22 +7,24 @@ use hotspare_types::batch::Pending;
 use hotspare_types::{Offset, PartitionId, invariants};
 
 use super::allocator::Backing;
-use super::commit::OpenBatch;
 use super::dead_letter::DeadLetterBuilder;
-use super::expiry::Timers;
 use super::identities::Identities;
-use super::restore::RestoreBuffer;
-use super::series::{Series, SeriesId, Window, WindowId, WindowState};
+use super::ids::{SeriesId, WindowId};
+use super::open_batch::OpenBatch;
+use super::restore_buffer::RestoreBuffer;
+use super::series::{Series, Window, WindowState};
 use super::series_table::SeriesTable;
+use super::timers::Timers;
+use crate::aggregates::{Bounds, Point};
 use crate::changelog::Counters;
 use crate::formats::{Identity, InputRecord, Outcome, Reading};
 use crate::settings::{Semantics, WindowRules};
-use crate::window::{Accumulator, Bounds, Point};
+use crate::window::Accumulator;
 
 /// The mutable part of a store: all series and the open batch.
 #[derive(Debug)]
 pub(super) struct Engine {
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     pub(super) state: SeriesTable,
     /// Log-time facts: each maps an input offset to the log time that was reached just before it.
     pub(super) facts: BTreeMap<Offset, i64>,
@@ -147,30 +149,6 @@ impl Engine {
         self.newest_ms = self.newest_ms.max(time_ms.unwrap_or(i64::MIN));
     }
 
-    pub(super) fn partition(&self) -> PartitionId {
-        self.partition
-    }
-
-    pub(super) fn counters(&self) -> &Counters {
-        &self.totals.counters
-    }
-
-    pub(super) fn consumed(&self) -> u64 {
-        self.committed.consumed
-    }
-
-    pub(super) fn log_time_ms(&self) -> i64 {
-        self.totals.log_time_ms
-    }
-
-    pub(super) fn digest(&self) -> u128 {
-        self.digest
-    }
-
-    pub(super) fn entries(&self) -> u64 {
-        self.entries
-    }
-
     pub(super) fn bytes(&self) -> u64 {
         let facts = self.facts.len() * 2 * size_of::<(Offset, i64)>();
         let bytes = self.state.bytes() + self.identities.bytes() + self.timers.bytes() + facts;
@@ -211,10 +189,10 @@ impl Engine {
         &mut self,
         semantics: &Semantics,
         record: &InputRecord<'_>,
-        lost: Option<DeadLetterBuilder>,
+        dead_letter: Option<DeadLetterBuilder>,
     ) {
-        let Some(lost) = lost else { return };
-        let letter = lost.into_letter(semantics.topic(), self.partition, record);
+        let Some(dead_letter) = dead_letter else { return };
+        let letter = dead_letter.into_letter(semantics.topic(), self.partition, record);
         self.totals.counters.dead_letters += 1;
         self.open.bytes += letter.bytes();
         self.open.dead_letters.push(Arc::new(letter));
@@ -240,24 +218,24 @@ impl Engine {
         }
         let series = found.and_then(|id| self.state.get(id));
         // Decide lateness before the reading advances the watermark.
-        let (mut taking, mut has_begun) = (std::mem::take(&mut self.targets), false);
-        taking.clear();
-        self.assign_windows(series, semantics, reading, &mut |window, closed| {
-            has_begun = true;
-            if closed.is_none() {
-                taking.push(window);
+        let (mut targets, mut has_window) = (std::mem::take(&mut self.targets), false);
+        targets.clear();
+        self.assign_windows(series, semantics, reading, &mut |window, late| {
+            has_window = true;
+            if late.is_none() {
+                targets.push(window);
             }
         });
-        let outcome = if taking.is_empty() {
-            if has_begun { Outcome::Late } else { Outcome::Missing }
+        let outcome = if targets.is_empty() {
+            if has_window { Outcome::Late } else { Outcome::Missing }
         } else {
             // The insert fails only if there are already 2^32 series.
             found.or_else(|| self.state.find_or_insert(reading.device, reading.metric)).map_or(Outcome::Late, |id| {
-                self.accept(id, semantics, reading, &taking);
+                self.accept(id, semantics, reading, &targets);
                 Outcome::Counted
             })
         };
-        self.targets = taking;
+        self.targets = targets;
         outcome
     }
 
@@ -271,9 +249,10 @@ impl Engine {
         each: &mut impl FnMut(TargetWindow, Option<LateReason>),
     ) {
         let (time_ms, log_time_ms) = (reading.time_ms, self.totals.log_time_ms);
-        let has_order = semantics.output().has_points() && semantics.output().points_of(reading.metric).is_some();
+        let is_ordered =
+            semantics.aggregates().has_timelines() && semantics.aggregates().ordered(reading.metric).is_some();
         for (definition, rules) in (0u8..).zip(semantics.windows()) {
-            let edge = Cutoffs {
+            let cutoffs = Cutoffs {
                 watermark_ms: series.map_or(i64::MIN, |series| series.metadata.watermark_ms),
                 closed_end_ms: series.map_or(i64::MIN, |series| series.metadata.closed(definition).closed_end_ms),
                 oldest_end_ms: semantics.oldest_end_ms(log_time_ms),
@@ -285,19 +264,20 @@ impl Engine {
                 if start_ms <= since_ms {
                     return;
                 }
-                let by_order = if has_order { edge.by_order(rules, start_ms, time_ms) } else { None };
-                let by_watermark = edge.by_watermark(rules, start_ms, end_ms);
-                let closed = if is_session {
+                let by_order = if is_ordered { cutoffs.by_order(rules, start_ms, time_ms) } else { None };
+                let by_watermark = cutoffs.by_watermark(rules, start_ms, end_ms);
+                let late = if is_session {
                     let is_joining = || series.is_some_and(|series| overlaps(series, definition, start_ms, end_ms));
-                    edge.by_closed_end(time_ms < edge.closed_end_ms)
-                        .or_else(|| edge.by_retention(time_ms < edge.oldest_end_ms))
+                    cutoffs
+                        .by_closed_end(time_ms < cutoffs.closed_end_ms)
+                        .or_else(|| cutoffs.by_retention(time_ms < cutoffs.oldest_end_ms))
                         .or_else(|| by_watermark.filter(|_| !is_joining()))
                 } else {
                     by_watermark
-                        .or_else(|| edge.by_closed_end(end_ms <= edge.closed_end_ms))
-                        .or_else(|| edge.by_retention(end_ms <= edge.oldest_end_ms))
+                        .or_else(|| cutoffs.by_closed_end(end_ms <= cutoffs.closed_end_ms))
+                        .or_else(|| cutoffs.by_retention(end_ms <= cutoffs.oldest_end_ms))
                 };
-                each(TargetWindow { id: (definition, start_ms), end_ms }, closed.or(by_order));
+                each(TargetWindow { id: (definition, start_ms), end_ms }, late.or(by_order));
             });
         }
     }
@@ -310,9 +290,9 @@ impl Engine {
         each: &mut impl FnMut(i64, i64, LateReason),
     ) {
         let series = self.state.find(reading.device, reading.metric).and_then(|id| self.state.get(id));
-        self.assign_windows(series, semantics, reading, &mut |window, closed| {
-            if let Some(closed) = closed {
-                each(window.id.1, window.end_ms, closed);
+        self.assign_windows(series, semantics, reading, &mut |window, late| {
+            if let Some(late) = late {
+                each(window.id.1, window.end_ms, late);
             }
         });
     }
@@ -327,9 +307,9 @@ impl Engine {
         self.identities.since_ms(self.state.find(reading.device, reading.metric)?, &reading.identity?)
     }
 
-    fn accept(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, taking: &[TargetWindow]) {
+    fn accept(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, targets: &[TargetWindow]) {
         self.touch_series(id, semantics);
-        for window in taking {
+        for window in targets {
             let is_session =
                 semantics.windows().get(usize::from(window.id.0)).is_some_and(|rules| rules.shape.is_session());
             if is_session {
@@ -338,16 +318,16 @@ impl Engine {
                 self.add(id, semantics, *window, reading);
             }
         }
-        if semantics.output().has_points() {
-            self.add_to_timelines(id, semantics, reading, taking);
+        if semantics.aggregates().has_timelines() {
+            self.add_to_timelines(id, semantics, reading, targets);
         }
-        let (keeps, log_time_ms) = (self.state.has_series_entries(), self.totals.log_time_ms);
+        let (has_entries, log_time_ms) = (self.state.has_series_entries(), self.totals.log_time_ms);
         let Some(series) = self.state.get_mut(id) else { return };
         let before_ms = series.metadata.watermark_ms;
         series.metadata.watermark_ms = before_ms.max(reading.time_ms);
         self.newest_ms = self.newest_ms.max(reading.time_ms);
         let (watermark_ms, due_ms) = (series.metadata.watermark_ms, series.due_ms);
-        if keeps {
+        if has_entries {
             series.metadata.active_ms = log_time_ms;
         }
         if let Some(identity) = reading.identity {
@@ -363,9 +343,9 @@ impl Engine {
 
     /// Loads a series and marks its series entry as changed.
     pub(super) fn touch_series(&mut self, id: SeriesId, semantics: &Semantics) {
-        let keeps = self.state.has_series_entries();
+        let has_entries = self.state.has_series_entries();
         if let Some(series) = self.state.load(id, semantics.windows())
-            && keeps
+            && has_entries
         {
             series.mark_entry_dirty(&mut self.open);
             series.has_entry = true;
@@ -374,54 +354,54 @@ impl Engine {
 
     /// Adds a deduplication identity to a loaded series, or removes it if `since_ms` is `None`.
     pub(super) fn change_identity(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) {
-        if let Some(was_ms) = self.identities.change(id, identity, since_ms) {
+        if let Some(old_ms) = self.identities.change(id, identity, since_ms) {
             self.open.count_entry(self.state.get(id).map_or(0, |series| series.device().len()));
-            self.open.identities.push((id, identity, was_ms));
+            self.open.identities.push((id, identity, old_ms));
         }
         if let Some(since_ms) = since_ms {
             self.timers.schedule_identity(since_ms, id, identity);
         }
     }
 
-    fn add(&mut self, id: SeriesId, semantics: &Semantics, taking: TargetWindow, reading: &Reading<'_>) {
+    fn add(&mut self, id: SeriesId, semantics: &Semantics, target: TargetWindow, reading: &Reading<'_>) {
         let Some(series) = self.state.get_mut(id) else { return };
-        let TargetWindow { id: place, end_ms } = taking;
+        let TargetWindow { id: window_id, end_ms } = target;
         let open = &mut self.open;
-        let there = series.position(place).map(|index| series.modify_for_reading(index, open));
-        match there {
-            Ok(Some(WindowState::Open(aggregate))) => aggregate.add(point_of(reading), reading.labels),
-            _ => series.put(place, Some((end_ms, new_accumulator(semantics, reading))), semantics.windows(), open),
+        let existing = series.position(window_id).map(|index| series.modify_for_reading(index, open));
+        match existing {
+            Ok(Some(WindowState::Open(accumulator))) => accumulator.add(point_of(reading), reading.labels),
+            _ => series.put(window_id, Some((end_ms, new_accumulator(semantics, reading))), semantics.windows(), open),
         }
     }
 
     /// Merges the reading and all open sessions that it overlaps into one session.
-    fn add_to_session(&mut self, id: SeriesId, semantics: &Semantics, taking: TargetWindow, reading: &Reading<'_>) {
+    fn add_to_session(&mut self, id: SeriesId, semantics: &Semantics, target: TargetWindow, reading: &Reading<'_>) {
         let Some(series) = self.state.get_mut(id) else { return };
-        let TargetWindow { id: (definition, time_ms), end_ms } = taking;
-        let (mut place, mut joined_end_ms, mut joined) = (taking.id, end_ms, None::<Accumulator>);
+        let TargetWindow { id: (definition, time_ms), end_ms } = target;
+        let (mut window_id, mut merged_end_ms, mut merged) = (target.id, end_ms, None::<Accumulator>);
         for index in 0..series.windows().len() {
             let Some(window) = series.windows().get(index) else { continue };
             if !is_overlapping(window, definition, time_ms, end_ms) {
                 continue;
             }
-            place = place.min(window.id());
-            joined_end_ms = joined_end_ms.max(window.end_ms);
-            let Some(now) = series.modify(index, &mut self.open) else { continue };
-            if let WindowState::Open(aggregate) = std::mem::replace(now, WindowState::Closed) {
-                match &mut joined {
-                    Some(joined) => joined.merge(&aggregate),
-                    none => *none = Some(aggregate),
+            window_id = window_id.min(window.id());
+            merged_end_ms = merged_end_ms.max(window.end_ms);
+            let Some(current) = series.modify(index, &mut self.open) else { continue };
+            if let WindowState::Open(accumulator) = std::mem::replace(current, WindowState::Closed) {
+                match &mut merged {
+                    Some(merged) => merged.merge(&accumulator),
+                    none => *none = Some(accumulator),
                 }
             }
         }
-        let aggregate = match joined {
-            Some(mut joined) => {
-                joined.add(point_of(reading), reading.labels);
-                joined
+        let accumulator = match merged {
+            Some(mut merged) => {
+                merged.add(point_of(reading), reading.labels);
+                merged
             }
             None => new_accumulator(semantics, reading),
         };
-        series.put(place, Some((joined_end_ms, aggregate)), semantics.windows(), &mut self.open);
+        series.put(window_id, Some((merged_end_ms, accumulator)), semantics.windows(), &mut self.open);
     }
 
     /// Passes a counted reading to the time-ordered aggregates. Later windows get it too, because it may be the
@@ -431,9 +411,10 @@ impl Engine {
         id: SeriesId,
         semantics: &Semantics,
         reading: &Reading<'_>,
-        taking: &[TargetWindow],
+        targets: &[TargetWindow],
     ) {
-        let (Some(series), Some(of)) = (self.state.get_mut(id), semantics.output().points_of(reading.metric)) else {
+        let (Some(series), Some(settings)) = (self.state.get_mut(id), semantics.aggregates().ordered(reading.metric))
+        else {
             return;
         };
         let (point, watermark_ms) = (point_of(reading), series.metadata.watermark_ms.max(reading.time_ms));
@@ -441,26 +422,26 @@ impl Engine {
             let Some(window) = series.windows().get(index).filter(|window| window.is_open()) else { continue };
             let ((definition, start_ms), end_ms) = (window.id(), window.end_ms);
             let Some(rules) = semantics.windows().get(usize::from(definition)) else { continue };
-            let holds = start_ms <= point.time_ms && point.time_ms < end_ms;
-            let mut of_definition = taking.iter().filter(|taking| taking.id.0 == definition);
-            let has_taken = match holds {
-                true => of_definition.any(|taking| taking.id.1 == start_ms || rules.shape.is_session()),
+            let contains = start_ms <= point.time_ms && point.time_ms < end_ms;
+            let mut of_definition = targets.iter().filter(|target| target.id.0 == definition);
+            let is_affected = match contains {
+                true => of_definition.any(|target| target.id.1 == start_ms || rules.shape.is_session()),
                 // Skip window definitions that did not accept the reading.
                 false => point.time_ms < start_ms && of_definition.next().is_some(),
             };
-            if !has_taken {
+            if !is_affected {
                 continue;
             }
-            let is_new = holds && window.counted().is_some_and(|aggregate| aggregate.count == 1);
+            let is_new = contains && window.counted().is_some_and(|accumulator| accumulator.basic.count == 1);
             let before = if is_new { series.last_before(definition, start_ms) } else { None };
-            let Some(WindowState::Open(aggregate)) = series.modify(index, &mut self.open) else { continue };
-            let Some(points) = aggregate.points_mut() else { continue };
-            if holds {
-                before.into_iter().for_each(|before| points.precede(before));
+            let Some(WindowState::Open(accumulator)) = series.modify(index, &mut self.open) else { continue };
+            let Some(timeline) = accumulator.timeline_mut() else { continue };
+            if contains {
+                before.into_iter().for_each(|before| timeline.precede(before));
                 let final_ms = watermark_ms.saturating_sub(rules.grace_of(start_ms));
-                points.add(point, final_ms, Bounds { start_ms, end_ms }, of);
+                timeline.add(point, final_ms, Bounds { start_ms, end_ms }, settings);
             } else {
-                points.precede(point);
+                timeline.precede(point);
             }
         }
     }
@@ -471,7 +452,7 @@ fn point_of(reading: &Reading<'_>) -> Point {
 }
 
 fn new_accumulator(semantics: &Semantics, reading: &Reading<'_>) -> Accumulator {
-    Accumulator::of(point_of(reading), reading.labels, semantics.output().parts_of(reading.metric))
+    Accumulator::new(point_of(reading), reading.labels, semantics.aggregates().parts_of(reading.metric))
 }
 
 fn is_overlapping(window: &Window, definition: u8, start_ms: i64, end_ms: i64) -> bool {

@@ -1,71 +1,18 @@
 //! Expiry by log time: closes the windows of idle series, and removes old series and identities. SEMANTICS 7.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 
 use hotspare_types::Offset;
 
 use super::engine::Engine;
-use super::series::{Series, SeriesId, Window, WindowState, render_window};
+use super::ids::SeriesId;
+use super::series::{Series, Window, WindowState, window_view};
 use crate::changelog::{SeriesMetadata, read_series_value};
-use crate::formats::Identity;
 use crate::settings::Semantics;
+use crate::window::WindowView;
 
 /// How long log-time facts stay in the state, measured in log time. `verify` needs them to replay the input.
 const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
-
-/// The expiry deadlines. A timer may be stale, so the series is checked again when its timer fires.
-#[derive(Debug, Default)]
-pub(super) struct Timers {
-    /// Each timer fires at or before the next deadline of its series.
-    series: BinaryHeap<Reverse<(i64, SeriesId)>>,
-    /// The current timer of each series, or `i64::MAX` for none. Other heap entries of the series are stale.
-    scheduled_ms: Vec<i64>,
-    /// Each identity with the log time at which it was counted.
-    identities: BinaryHeap<Reverse<(i64, SeriesId, Identity)>>,
-}
-
-impl Timers {
-    /// The approximate memory use.
-    pub(super) fn bytes(&self) -> usize {
-        self.series.len() * size_of::<(i64, SeriesId)>()
-            + self.scheduled_ms.len() * size_of::<i64>()
-            + self.identities.len() * size_of::<(i64, SeriesId, Identity)>()
-    }
-
-    /// Ensures that the series is checked no later than at log time `due_ms`.
-    fn schedule(&mut self, due_ms: i64, id: SeriesId) {
-        if self.scheduled_ms.len() <= id.index() {
-            self.scheduled_ms.resize(id.index() + 1, i64::MAX);
-        }
-        if let Some(scheduled_ms) = self.scheduled_ms.get_mut(id.index()).filter(|it| due_ms < **it) {
-            *scheduled_ms = due_ms;
-            self.series.push(Reverse((due_ms, id)));
-        }
-    }
-
-    /// Schedules an immediate check, because a rollback may have restored an earlier deadline.
-    pub(super) fn schedule_now(&mut self, id: SeriesId) {
-        self.schedule(i64::MIN, id);
-    }
-
-    /// Removes and returns the series whose timers have fired. The caller must reschedule them.
-    fn pop_due(&mut self, log_time_ms: i64) -> Vec<SeriesId> {
-        let mut popped = Vec::new();
-        while let Some(Reverse((due_ms, id))) = self.series.peek().copied().filter(|it| it.0.0 <= log_time_ms) {
-            self.series.pop();
-            if let Some(scheduled_ms) = self.scheduled_ms.get_mut(id.index()).filter(|it| **it == due_ms) {
-                *scheduled_ms = i64::MAX;
-                popped.push(id);
-            }
-        }
-        popped
-    }
-
-    pub(super) fn schedule_identity(&mut self, since_ms: i64, id: SeriesId, identity: Identity) {
-        self.identities.push(Reverse((since_ms, id, identity)));
-    }
-}
 
 /// The action to take when a series has been idle long enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,16 +39,16 @@ fn deadlines(series: &Series, semantics: &Semantics) -> impl Iterator<Item = (i6
 impl Engine {
     /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just
     /// before the next one and returns `false`. The step size does not affect the results.
-    pub(super) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, acts_max: usize) -> bool {
+    pub(super) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> bool {
         if log_time_ms <= self.totals.log_time_ms {
             return true;
         }
         self.open.prepared = None;
         let mut reached_ms = log_time_ms;
         if let Some(keep_ms) = semantics.dedup_keep_ms() {
-            reached_ms = self.expire_identities(semantics, keep_ms, reached_ms, acts_max);
+            reached_ms = self.expire_identities(semantics, keep_ms, reached_ms, actions_max);
         }
-        reached_ms = self.expire_series(semantics, reached_ms, acts_max);
+        reached_ms = self.expire_series(semantics, reached_ms, actions_max);
         self.totals.log_time_ms = reached_ms.max(self.totals.log_time_ms);
         self.drop_facts(self.totals.log_time_ms.saturating_sub(FACTS_KEPT_MS));
         reached_ms == log_time_ms
@@ -113,14 +60,14 @@ impl Engine {
         semantics: &Semantics,
         before: Offset,
         log_time_ms: i64,
-        acts_max: usize,
+        actions_max: usize,
     ) -> bool {
         if log_time_ms <= self.totals.log_time_ms {
             return true;
         }
-        let is_whole = self.raise_log_time(semantics, log_time_ms, acts_max);
+        let is_done = self.raise_log_time(semantics, log_time_ms, actions_max);
         self.change_fact(before, Some(self.totals.log_time_ms));
-        is_whole
+        is_done
     }
 
     /// Whether advancing log time to `log_time_ms` would close a window or expire a series.
@@ -137,12 +84,12 @@ impl Engine {
     /// Inserts, replaces or deletes a log-time fact.
     pub(super) fn change_fact(&mut self, before: Offset, log_time_ms: Option<i64>) {
         self.open.prepared = None;
-        let was_ms = match log_time_ms {
+        let old_ms = match log_time_ms {
             Some(log_time_ms) => self.facts.insert(before, log_time_ms),
             None => self.facts.remove(&before),
         };
         if !self.open.facts.iter().any(|(fact, _)| *fact == before) {
-            self.open.facts.push((before, was_ms));
+            self.open.facts.push((before, old_ms));
             self.open.count_entry(0);
         }
     }
@@ -156,14 +103,14 @@ impl Engine {
     }
 
     /// Removes expired identities, and returns the log time up to which none remain.
-    fn expire_identities(&mut self, semantics: &Semantics, keep_ms: i64, log_time_ms: i64, acts_max: usize) -> i64 {
-        let mut acts = 0;
+    fn expire_identities(&mut self, semantics: &Semantics, keep_ms: i64, log_time_ms: i64, actions_max: usize) -> i64 {
+        let mut actions = 0;
         while let Some(Reverse((since_ms, id, identity))) = self.timers.identities.peek().copied() {
             let due_ms = since_ms.saturating_add(keep_ms);
             if due_ms > log_time_ms {
                 break;
             }
-            if acts >= acts_max {
+            if actions >= actions_max {
                 return due_ms - 1;
             }
             self.timers.identities.pop();
@@ -171,29 +118,29 @@ impl Engine {
                 self.state.load(id, semantics.windows());
                 self.change_identity(id, identity, None);
             }
-            acts += 1;
+            actions += 1;
         }
         log_time_ms
     }
 
     /// Runs the due actions of idle series, and returns the log time up to which none remain.
-    fn expire_series(&mut self, semantics: &Semantics, log_time_ms: i64, acts_max: usize) -> i64 {
+    fn expire_series(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> i64 {
         let popped = self.timers.pop_due(log_time_ms);
         if popped.is_empty() {
             return log_time_ms;
         }
-        let mut acts: Vec<(i64, SeriesId, ExpiryAction)> = Vec::new();
+        let mut actions: Vec<(i64, SeriesId, ExpiryAction)> = Vec::new();
         for id in &popped {
             let Some(series) = self.state.load(*id, semantics.windows()) else { continue };
             let due = deadlines(series, semantics).filter(|(due_ms, _)| *due_ms <= log_time_ms);
-            acts.extend(due.map(|(due_ms, act)| (due_ms, *id, act)));
+            actions.extend(due.map(|(due_ms, action)| (due_ms, *id, action)));
         }
         let key = |id: SeriesId| self.state.get(id).map(|series| (series.key().device, series.key().metric));
-        acts.sort_unstable_by(|a, b| (a.0, key(a.1), a.2).cmp(&(b.0, key(b.1), b.2)));
-        let reached_ms = acts.get(acts_max).map_or(log_time_ms, |(due_ms, ..)| *due_ms - 1);
-        for (_, id, act) in acts.into_iter().take(acts_max) {
+        actions.sort_unstable_by(|a, b| (a.0, key(a.1), a.2).cmp(&(b.0, key(b.1), b.2)));
+        let reached_ms = actions.get(actions_max).map_or(log_time_ms, |(due_ms, ..)| *due_ms - 1);
+        for (_, id, action) in actions.into_iter().take(actions_max) {
             self.touch_series(id, semantics);
-            match act {
+            match action {
                 ExpiryAction::Close(definition) => self.close(id, semantics, |window| window.definition == definition),
                 ExpiryAction::Forget => {
                     self.close(id, semantics, |_| true);
@@ -230,10 +177,11 @@ impl Engine {
     pub(super) fn reschedule_all(&mut self, semantics: &Semantics) {
         let waits = semantics.windows().iter().filter_map(|rules| rules.idle_close_ms).chain(semantics.retention_ms());
         let Some(wait_ms) = waits.min() else { return };
-        let (since_ms, silence) = (self.state.since_ms(), &mut self.timers);
-        self.state.for_each(|id, _, resting| {
-            let active_ms = resting.metadata.and_then(read_series_value).map_or(since_ms, |life| life.active_ms);
-            silence.schedule(active_ms.max(since_ms).saturating_add(wait_ms), id);
+        let (since_ms, timers) = (self.state.since_ms(), &mut self.timers);
+        self.state.for_each(|id, _, encoded| {
+            let active_ms =
+                encoded.metadata.and_then(read_series_value).map_or(since_ms, |metadata| metadata.active_ms);
+            timers.schedule(active_ms.max(since_ms).saturating_add(wait_ms), id);
         });
     }
 
@@ -255,7 +203,7 @@ impl Engine {
 
     /// Closes the due windows of a series and emits their final outputs, in order of definition and start.
     pub(super) fn close(&mut self, id: SeriesId, semantics: &Semantics, is_due: impl Fn(&Window) -> bool) {
-        let partition = self.partition();
+        let partition = self.partition;
         let Some(series) = self.state.get_mut(id) else { return };
         let mut next_due_ms = i64::MAX;
         for index in 0..series.windows().len() {
@@ -264,16 +212,18 @@ impl Engine {
                 next_due_ms = next_due_ms.min(window.due_ms(semantics.windows()));
                 continue;
             }
-            let (place, end_ms) = (window.id(), window.end_ms);
-            let Some(now) = series.modify(index, &mut self.open) else { continue };
-            let WindowState::Open(aggregate) = std::mem::replace(now, WindowState::Closed) else { continue };
+            let (window_id, end_ms) = (window.id(), window.end_ms);
+            let Some(current) = series.modify(index, &mut self.open) else { continue };
+            let WindowState::Open(accumulator) = std::mem::replace(current, WindowState::Closed) else { continue };
             self.totals.counters.windows_final += 1;
-            self.open.emit(series.device(), |text| {
-                render_window(text, (semantics, partition), series.key(), (place, end_ms), &aggregate, true);
-            });
+            let view = WindowView {
+                is_final: true,
+                ..window_view(semantics, partition, series.key(), (window_id, end_ms), &accumulator)
+            };
+            self.open.emit(series.device(), |text| semantics.output().format.write(text, &view));
             if series.has_entry {
-                let last = aggregate.points().map(|_| aggregate.last_point());
-                series.metadata.close(place.0, end_ms, last);
+                let last = accumulator.timeline().map(|_| accumulator.last_point());
+                series.metadata.close(window_id.0, end_ms, last);
             }
         }
         series.due_ms = next_due_ms;

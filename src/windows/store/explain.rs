@@ -44,7 +44,7 @@ impl AppliedCandidate<'_> {
         match self.outcome {
             Outcome::Duplicate => self.why_duplicate(reading),
             Outcome::Late => self.why_late(reading),
-            Outcome::Missing => "its windows had begun when these settings came".to_owned(),
+            Outcome::Missing => "its windows started before these settings took effect".to_owned(),
             _ => {
                 let windows = self.engine.last_targets().map(|(start_ms, end_ms)| format!("[{start_ms}, {end_ms})"));
                 format!("in {}", join_truncated(windows))
@@ -58,26 +58,26 @@ impl AppliedCandidate<'_> {
         let identity: String = reading.identity.iter().flat_map(|it| it.0).map(|byte| format!("{byte:02x}")).collect();
         format!(
             "a reading with the identity {identity} was counted at log time {since_ms} and is kept for {keep_ms} ms, log time is {}",
-            self.engine.log_time_ms()
+            self.engine.totals.log_time_ms
         )
     }
 
     fn why_late(&self, reading: &Reading<'_>) -> String {
         let mut refusals = Vec::new();
-        self.engine.why_late(self.semantics, reading, &mut |start_ms, end_ms, closed| {
-            refusals.push(format!("window [{start_ms}, {end_ms}): {}", describe_late_reason(closed)));
+        self.engine.why_late(self.semantics, reading, &mut |start_ms, end_ms, reason| {
+            refusals.push(format!("window [{start_ms}, {end_ms}): {}", describe_late_reason(reason)));
         });
         join_truncated(refusals.into_iter())
     }
 }
 
-fn describe_late_reason(closed: LateReason) -> String {
-    match closed {
+fn describe_late_reason(reason: LateReason) -> String {
+    match reason {
         LateReason::Watermark { watermark_ms, end_ms, grace_ms } => {
             format!("the watermark {watermark_ms} has reached its end {end_ms} + grace of {grace_ms} ms")
         }
         LateReason::Order { watermark_ms, grace_ms } => format!(
-            "it is more than the grace of {grace_ms} ms behind the watermark {watermark_ms}, and there is an aggregate in order of time"
+            "it is more than the grace of {grace_ms} ms behind the watermark {watermark_ms}, and a time-ordered aggregate is enabled"
         ),
         LateReason::FinalOutputs { closed_end_ms } => {
             format!("windows up to {closed_end_ms} have given their final outputs")

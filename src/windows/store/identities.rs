@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::series::SeriesId;
+use super::ids::SeriesId;
 use crate::formats::Identity;
 
 /// Maps each series and identity to the log time at which the reading was counted.
@@ -37,17 +37,17 @@ impl Identities {
     /// Returns the live identities of a series with their log times.
     pub(super) fn of(&self, id: SeriesId) -> impl Iterator<Item = (Identity, i64)> {
         let all = self.by_series.get(&id).into_iter().flatten();
-        all.filter_map(|(identity, remembered)| Some((*identity, remembered.since_ms?)))
+        all.filter_map(|(identity, state)| Some((*identity, state.since_ms?)))
     }
 
     /// Adds or removes an identity in the open batch. The first change in a batch returns the committed value.
     pub(super) fn change(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) -> Option<Option<i64>> {
-        let remembered = self.by_series.entry(id).or_default().entry(identity).or_insert_with(|| {
+        let state = self.by_series.entry(id).or_default().entry(identity).or_insert_with(|| {
             self.count += 1;
             IdentityState { since_ms: None, is_touched: false }
         });
-        let before = (!remembered.is_touched).then_some(remembered.since_ms);
-        *remembered = IdentityState { since_ms, is_touched: true };
+        let before = (!state.is_touched).then_some(state.since_ms);
+        *state = IdentityState { since_ms, is_touched: true };
         before
     }
 

@@ -12,12 +12,16 @@ mod engine;
 mod expiry;
 mod explain;
 mod identities;
+mod ids;
 mod names;
+mod open_batch;
 mod query;
 mod restore;
+mod restore_buffer;
 mod series;
 mod series_table;
 mod state_machine;
+mod timers;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -29,9 +33,9 @@ use explain::AppliedCandidate;
 pub use hotspare_types::batch::{ChangelogRecord, Output, Pending};
 pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
+pub use ids::SeriesId;
 use query::with_view;
 pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
-pub use series::SeriesId;
 pub use series_table::SeriesEvent;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -41,8 +45,7 @@ use crate::changelog::{
 };
 use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
 use crate::settings::{Change, ReconfigureError, Semantics};
-use crate::window::text::as_string;
-use crate::window::write_output;
+use crate::text::as_string;
 
 pub type Applied = hotspare_types::changelog::Applied<Counters>;
 pub type Batch = hotspare_types::batch::Batch<Counters>;
@@ -61,7 +64,7 @@ pub struct Store {
     previous_commit: Option<PreviousCommit>,
 }
 
-/// The data needed to revert the last commit, apart from the old entries, which [`commit::OpenBatch`] keeps.
+/// The data needed to revert the last commit, apart from the old entries, which [`open_batch::OpenBatch`] keeps.
 #[derive(Debug)]
 struct PreviousCommit {
     progress: Option<Progress>,
@@ -92,7 +95,7 @@ impl Store {
 
     /// Switches to compatible new settings and returns the old ones. Call it only between batches.
     pub fn reconfigure(&mut self, semantics: Arc<Semantics>) -> Arc<Semantics> {
-        debug_assert!(!self.has_changes(), "other rules in an open batch");
+        debug_assert!(!self.has_changes(), "settings changed during a batch");
         self.engine.reconfigure(&semantics);
         std::mem::replace(&mut self.semantics, semantics)
     }
@@ -134,41 +137,41 @@ impl Store {
     /// Like [`Store::apply`], but reports each candidate with the index of its body (`None` for the whole record) and
     /// an explanation of its outcome.
     pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
-        self.apply_watched(record, |judged| each(judged.candidate.body, judged.explain()));
+        self.apply_watched(record, |applied| each(applied.candidate.body, applied.explain()));
     }
 
     fn apply_watched(&mut self, record: &InputRecord<'_>, mut watch: impl FnMut(AppliedCandidate<'_>)) {
-        let Self { semantics, reader, engine: active, .. } = self;
-        active.begin_record(semantics, record);
-        let mut lost = None;
+        let Self { semantics, reader, engine, .. } = self;
+        engine.begin_record(semantics, record);
+        let mut dead_letter = None;
         reader.read(semantics.input(), record, |candidate| {
-            let outcome = apply_candidate(semantics, active, &mut lost, &candidate);
-            watch(AppliedCandidate { semantics, engine: active, candidate: &candidate, value: record.value, outcome });
+            let outcome = apply_candidate(semantics, engine, &mut dead_letter, &candidate);
+            watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
         });
-        active.end_record(semantics, record, lost);
+        engine.end_record(semantics, record, dead_letter);
     }
 
     /// Rejects a record that caused a panic as `internal_error` and creates its dead letter. First call [`Store::undo`]
     /// and reapply the preceding records of the batch. Active only.
     pub fn reject_internal(&mut self, record: &InputRecord<'_>) {
-        let Self { semantics, engine: active, .. } = self;
-        active.begin_record(semantics, record);
-        let mut lost = None;
-        apply_candidate(semantics, active, &mut lost, &Candidate::whole_record(Fault::Internal));
-        active.end_record(semantics, record, lost);
+        let Self { semantics, engine, .. } = self;
+        engine.begin_record(semantics, record);
+        let mut dead_letter = None;
+        apply_candidate(semantics, engine, &mut dead_letter, &Candidate::whole_record(Fault::Internal));
+        engine.end_record(semantics, record, dead_letter);
     }
 
     /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the
     /// number of windows, series and identities that expire. If it returns `false`, commit with this record's offset as
     /// the next offset and call it again. Active only.
-    pub fn raise_log_time(&mut self, log_time_ms: i64, acts_max: usize) -> bool {
-        self.engine.raise_log_time(&self.semantics, log_time_ms, acts_max)
+    pub fn raise_log_time(&mut self, log_time_ms: i64, actions_max: usize) -> bool {
+        self.engine.raise_log_time(&self.semantics, log_time_ms, actions_max)
     }
 
     /// Advances log time without a record, and stores this as a log-time fact (SEMANTICS 7) at input offset `before`.
     /// Earlier times are ignored. The result is as for [`Store::raise_log_time`]. Active only.
-    pub fn record_log_time(&mut self, before: Offset, log_time_ms: i64, acts_max: usize) -> bool {
-        self.engine.record_log_time(&self.semantics, before, log_time_ms, acts_max)
+    pub fn record_log_time(&mut self, before: Offset, log_time_ms: i64, actions_max: usize) -> bool {
+        self.engine.record_log_time(&self.semantics, before, log_time_ms, actions_max)
     }
 
     /// Counts input records that Kafka deleted before they were read. Active only.
@@ -222,14 +225,14 @@ impl Store {
     pub fn revert_commit(&mut self) {
         self.undo();
         let Some(PreviousCommit { progress, rules }) = self.previous_commit.take() else {
-            debug_assert!(false, "nothing to take back");
+            debug_assert!(false, "no commit to revert");
             return;
         };
         // Apply the old entries as if they came from the changelog.
         let entries = std::mem::take(&mut self.engine.open.undo_log);
         for ChangelogRecord { key, value } in entries.changelog() {
             let applied = self.apply_changelog(key, value);
-            debug_assert!(applied.is_ok(), "an entry of this store: {applied:?}");
+            debug_assert!(applied.is_ok(), "invalid undo record: {applied:?}");
         }
         if let Some(rules) = rules {
             self.reconfigure(rules);
@@ -249,7 +252,7 @@ impl Store {
     /// A corrupt record, or one from a newer version, returns an error and leaves the state unchanged.
     pub fn apply_changelog(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied, ChangelogError> {
         debug_assert!(!self.has_changes(), "a changelog record in an open batch");
-        let damaged = || ChangelogError::corrupt(key, value, "no version writes such a key");
+        let damaged = || ChangelogError::corrupt(key, value, "malformed key");
         match EntryKey::decode(key).ok_or_else(damaged)? {
             EntryKey::Progress => {
                 let value = value.ok_or_else(|| ChangelogError::corrupt(key, None, "progress without a value"))?;
@@ -262,9 +265,9 @@ impl Store {
             // The entry belongs to different settings. The next progress record will reveal the mismatch.
             _ if !self.semantics.has_series_entries() => Ok(Applied::Unknown),
             EntryKey::Series(series) => {
-                let life = value.map(|value| decode_series(key, value)).transpose()?;
-                self.engine.observe_event_time(life.as_ref().map(|life| life.watermark_ms));
-                self.engine.put_series(&self.semantics, series, life);
+                let metadata = value.map(|value| decode_series(key, value)).transpose()?;
+                self.engine.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));
+                self.engine.put_series(&self.semantics, series, metadata);
                 Ok(applied(value))
             }
             EntryKey::Identity(series, identity) => {
@@ -298,15 +301,16 @@ impl Store {
             (None, None) => return Ok(applied(value)),
             (None, Some(_)) => return Err(ChangelogError::corrupt(key, value, "the configuration has no such window")),
         };
-        let parts = semantics.output().parts_of(window.metric);
-        let fields = value.map(|value| decode_window(key, value, window.start_ms, &rules.shape, parts)).transpose()?;
-        self.engine.observe_event_time(fields.as_ref().map(WindowValue::last_ms));
+        let parts = semantics.aggregates().parts_of(window.metric);
+        let decoded = value.map(|value| decode_window(key, value, window.start_ms, &rules.shape, parts)).transpose()?;
+        self.engine.observe_event_time(decoded.as_ref().map(WindowValue::last_ms));
         if !semantics.has_series_entries() {
             self.engine.buffer_window(window, key, value);
             return Ok(applied(value));
         }
-        let aggregate = fields.and_then(|fields| fields.to_accumulator());
-        let put = aggregate.map(|aggregate| (rules.shape.end_of(window.start_ms, aggregate.last_ms), aggregate));
+        let accumulator = decoded.and_then(|decoded| decoded.to_accumulator());
+        let put = accumulator
+            .map(|accumulator| (rules.shape.end_of(window.start_ms, accumulator.basic.last_ms), accumulator));
         self.engine.put_window(semantics, window, put);
         Ok(applied(value))
     }
@@ -329,33 +333,33 @@ impl Store {
 
     #[must_use]
     pub fn partition(&self) -> PartitionId {
-        self.engine.partition()
+        self.engine.partition
     }
 
     /// The counters, including the open batch.
     #[must_use]
     pub fn counters(&self) -> &Counters {
-        self.engine.counters()
+        &self.engine.totals.counters
     }
 
     /// The number of candidates and null records up to the last commit. Since the last restore, it is counted
     /// independently of [`Counters::consumed`], so that the conservation invariant can compare the two.
     #[must_use]
     pub fn consumed(&self) -> u64 {
-        self.engine.consumed()
+        self.engine.committed.consumed
     }
 
     /// Log time in milliseconds, including the open batch.
     #[must_use]
     pub fn log_time_ms(&self) -> i64 {
-        self.engine.log_time_ms()
+        self.engine.totals.log_time_ms
     }
 
     /// The wrapping sum of the XXH3-128 hashes of all entries (key and value) at the last commit. It is updated
     /// incrementally and excludes the progress record.
     #[must_use]
     pub fn digest(&self) -> u128 {
-        self.engine.digest()
+        self.engine.digest
     }
 
     /// Computes the digest from scratch, including the open batch.
@@ -367,7 +371,7 @@ impl Store {
     /// The number of entries as of the last commit.
     #[must_use]
     pub fn entries(&self) -> u64 {
-        self.engine.entries()
+        self.engine.entries
     }
 
     /// The approximate memory use at the last commit, in constant time.
@@ -410,7 +414,7 @@ impl Store {
     /// Calls `each` with the changelog key and value of every entry, in arbitrary order. Includes the open batch.
     pub fn for_each_entry(&self, mut each: impl FnMut(&[u8], &[u8])) {
         let mut key = Vec::new();
-        let mut give = |entry: &EntryKey<'_>, value: &[u8]| {
+        let mut emit = |entry: &EntryKey<'_>, value: &[u8]| {
             key.clear();
             entry.write_key(&mut key);
             each(&key, value);
@@ -419,17 +423,17 @@ impl Store {
             let SeriesKey { device, metric } = names;
             for window in series.windows() {
                 let (definition, start_ms) = (window.definition, window.start_ms);
-                give(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), window.value);
+                emit(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), window.value);
             }
-            if let Some(life) = series.metadata {
-                give(&EntryKey::Series(names), life);
+            if let Some(metadata) = series.metadata {
+                emit(&EntryKey::Series(names), metadata);
             }
             for (identity, since_ms) in self.engine.identities.of(id) {
-                give(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
+                emit(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
             }
         });
         for (before, log_time_ms) in self.log_time_facts() {
-            give(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
+            emit(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
         }
     }
 
@@ -437,14 +441,14 @@ impl Store {
     /// open batch.
     #[must_use]
     pub fn open_windows(&self) -> Vec<String> {
-        let (partition, mut open) = (self.engine.partition(), Vec::new());
+        let (partition, mut open) = (self.engine.partition, Vec::new());
         self.engine.state.for_each(|_, names, series| {
             for window in series.windows() {
-                let place = (window.definition, window.start_ms);
-                let text = with_view(&self.semantics, partition, names, &window, |shown| {
-                    as_string(|text| write_output(text, shown))
+                let window_id = (window.definition, window.start_ms);
+                let text = with_view(&self.semantics, partition, names, &window, |view| {
+                    as_string(|text| self.semantics.output().format.write(text, view))
                 });
-                open.extend(text.map(|text| ((names.device.to_owned(), names.metric.to_owned(), place), text)));
+                open.extend(text.map(|text| ((names.device.to_owned(), names.metric.to_owned(), window_id), text)));
             }
         });
         open.sort_unstable();
@@ -459,17 +463,17 @@ fn applied(value: Option<&[u8]>) -> Applied {
 /// Applies a candidate, counts its outcome, and adds it to the dead letter if required.
 fn apply_candidate(
     semantics: &Semantics,
-    active: &mut Engine,
-    lost: &mut Option<DeadLetterBuilder>,
+    engine: &mut Engine,
+    dead_letter: &mut Option<DeadLetterBuilder>,
     candidate: &Candidate<'_>,
 ) -> Outcome {
     let outcome = match &candidate.reading {
-        Ok(reading) => active.apply_reading(semantics, reading),
+        Ok(reading) => engine.apply_reading(semantics, reading),
         Err(outcome) => *outcome,
     };
-    active.count(outcome);
+    engine.count(outcome);
     if semantics.is_dead_letter(outcome) {
-        lost.get_or_insert_with(DeadLetterBuilder::default).add(candidate.body, candidate.metric, outcome);
+        dead_letter.get_or_insert_with(DeadLetterBuilder::default).add(candidate.body, candidate.metric, outcome);
     }
     outcome
 }

@@ -29,8 +29,8 @@ impl Default for MetricNames {
 
 impl MetricNames {
     pub(super) fn find(&self, name: &str) -> Option<u32> {
-        let is_it = |number: &u32| self.get(*number).is_some_and(|it| **it == *name);
-        self.numbers.find(hash(name, self.seed), is_it).copied()
+        let is_match = |number: &u32| self.get(*number).is_some_and(|it| **it == *name);
+        self.numbers.find(hash(name, self.seed), is_match).copied()
     }
 
     pub(super) fn get(&self, number: u32) -> Option<&Arc<str>> {
@@ -52,7 +52,7 @@ impl MetricNames {
         let name: Arc<str> = name.into();
         let name_hash = hash(&name, self.seed);
         match self.names.get_mut(number as usize) {
-            Some(place) => *place = (name, 0),
+            Some(entry) => *entry = (name, 0),
             None => self.names.push((name, 0)),
         }
         let (names, seed) = (&self.names, self.seed);

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use hotspare_types::PartitionId;
 
 use super::encoded::{EncodedSeries, EncodedWindow};
+use super::series::window_view;
 use super::series_table::SeriesTable;
 use super::{SeriesId, Store};
 use crate::changelog::{SeriesKey, read_window_value};
 use crate::settings::Semantics;
-use crate::window::text::as_string;
-use crate::window::{WindowView, write_object};
+use crate::text::as_string;
+use crate::window::{OutputFormat, WindowView};
 
 /// Selects open windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,14 +59,14 @@ pub struct OpenWindow {
 
 impl QueryPage {
     pub fn windows<'a>(&'a self) -> impl Iterator<Item = OpenWindow> + 'a {
-        let resting = |(metric, piece): &'a (Arc<str>, Vec<u8>)| Some((metric, EncodedSeries::read(piece)?));
-        self.series.iter().filter_map(resting).flat_map(move |(metric, series)| {
+        let encoded = |(metric, content): &'a (Arc<str>, Vec<u8>)| Some((metric, EncodedSeries::read(content)?));
+        self.series.iter().filter_map(encoded).flat_map(move |(metric, series)| {
             let names = SeriesKey { device: series.device(), metric };
             series.windows().filter_map(move |window| {
-                with_view(&self.semantics, self.partition, names, &window, |shown| OpenWindow {
-                    start_ms: shown.start_ms,
-                    end_ms: shown.end_ms,
-                    text: as_string(|text| write_object(text, shown)),
+                with_view(&self.semantics, self.partition, names, &window, |view| OpenWindow {
+                    start_ms: view.bounds.start_ms,
+                    end_ms: view.bounds.end_ms,
+                    text: as_string(|text| OutputFormat::Json.write(text, view)),
                 })
             })
         })
@@ -76,16 +77,14 @@ impl QueryPage {
 pub(super) fn with_view<T>(
     semantics: &Semantics,
     partition: PartitionId,
-    SeriesKey { device, metric }: SeriesKey<'_>,
+    key: SeriesKey<'_>,
     window: &EncodedWindow<'_>,
-    show: impl FnOnce(&WindowView<'_>) -> T,
+    render: impl FnOnce(&WindowView<'_>) -> T,
 ) -> Option<T> {
     let rules = semantics.windows().get(usize::from(window.definition));
-    let (start_ms, aggregate) = (window.start_ms, read_window_value(window.value, window.start_ms)?);
-    let end_ms = rules.map_or(start_ms, |rules| rules.shape.end_of(start_ms, aggregate.last_ms));
-    let name = rules.and_then(|rules| rules.name.as_deref());
-    let (aggregate, rules) = (&aggregate, semantics.output());
-    Some(show(&WindowView { device, metric, partition, name, start_ms, end_ms, aggregate, rules, is_final: false }))
+    let (start_ms, accumulator) = (window.start_ms, read_window_value(window.value, window.start_ms)?);
+    let end_ms = rules.map_or(start_ms, |rules| rules.shape.end_of(start_ms, accumulator.basic.last_ms));
+    Some(render(&window_view(semantics, partition, key, ((window.definition, start_ms), end_ms), &accumulator)))
 }
 
 impl Store {
@@ -136,20 +135,20 @@ impl SeriesTable {
     fn collect_open(&self, series: impl Iterator<Item = u32>, windows_max: usize, metric: Option<u32>) -> ScanResult {
         let (mut found, mut windows) = (ScanResult::default(), 0);
         // Also limit the number of scanned series, so that a selective query cannot block the partition thread.
-        for (looked_at, series) in series.enumerate() {
-            if windows >= windows_max || looked_at >= windows_max {
+        for (scanned, series) in series.enumerate() {
+            if windows >= windows_max || scanned >= windows_max {
                 found.next = Some(series);
                 break;
             }
-            let Some(piece) = self.committed_bytes(series) else { continue };
-            let Some(resting) = EncodedSeries::read(piece) else { continue };
-            let count = resting.windows().count();
-            if count == 0 || metric.is_some_and(|metric| metric != resting.metric) {
+            let Some(content) = self.committed_bytes(series) else { continue };
+            let Some(encoded) = EncodedSeries::read(content) else { continue };
+            let count = encoded.windows().count();
+            if count == 0 || metric.is_some_and(|metric| metric != encoded.metric) {
                 continue;
             }
-            let Some(name) = self.metric_name(resting.metric) else { continue };
+            let Some(name) = self.metric_name(encoded.metric) else { continue };
             windows += count;
-            found.series.push((Arc::clone(name), piece.to_vec()));
+            found.series.push((Arc::clone(name), content.to_vec()));
         }
         found
     }

@@ -1,12 +1,11 @@
 //! Applies changelog records to the state. If the settings need series entries, records modify working copies, as
 //! readings do. Otherwise they go straight into the encoded series.
 
-use std::ops::Range;
-
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::engine::{Engine, Totals};
-use super::series::{SeriesId, WindowId};
+use super::ids::SeriesId;
+use super::restore_buffer::{BufferedWindow, RestoreBuffer};
 use super::series_table::HashedKey;
 use crate::changelog::{Progress, SeriesKey, SeriesMetadata, WindowKey};
 use crate::formats::Identity;
@@ -19,33 +18,10 @@ const TOUCHED_MAX: usize = 1024;
 /// The capacity of the restore buffer, in records.
 const BUFFERED_MAX: usize = 64;
 
-/// Buffers window records so that their series can be prefetched together. Cache misses would otherwise dominate a
-/// restore.
-#[derive(Debug, Default)]
-pub(super) struct RestoreBuffer {
-    /// The concatenated keys and values.
-    bytes: Vec<u8>,
-    values: Vec<BufferedWindow>,
-    /// A scratch buffer for hashing the entry that is replaced.
-    replaced: Vec<u8>,
-}
-
-/// A buffered window record: its byte ranges in the buffer, and the lookup key of its series.
-#[derive(Debug)]
-struct BufferedWindow {
-    key: Range<usize>,
-    device: Range<usize>,
-    metric: u32,
-    hash: u32,
-    window_id: WindowId,
-    /// `None` for a tombstone.
-    value: Option<Range<usize>>,
-}
-
 impl Engine {
     /// Buffers a window record or tombstone without loading its series. Only for settings without series entries.
     pub(super) fn buffer_window(&mut self, key: &WindowKey<'_>, written_key: &[u8], value: Option<&[u8]>) {
-        debug_assert!(self.state.touched().len() == 0, "a series that a batch changes");
+        debug_assert!(self.state.touched().len() == 0, "a batch is open");
         self.state.unload_all();
         let Some(HashedKey { device, metric, hash }) = self.state.hashed_key(key, value.is_some()) else { return };
         let RestoreBuffer { bytes, values, .. } = &mut self.restore_buffer;
@@ -72,16 +48,16 @@ impl Engine {
     pub(super) fn apply_buffered(&mut self) {
         let Self { state, digest, entries, restore_buffer: RestoreBuffer { bytes, values, replaced }, .. } = self;
         state.prefetch(values.iter().map(|value| value.hash));
-        for BufferedWindow { key, device, metric, hash, window_id: place, value } in values.drain(..) {
+        for BufferedWindow { key, device, metric, hash, window_id, value } in values.drain(..) {
             if let Some(value) = &value {
                 *digest = digest.wrapping_add(xxh3_128(&bytes[key.start..value.end]));
                 *entries += 1;
             }
-            let named = HashedKey { device: &bytes[device], metric, hash };
-            state.put_window(named, place, value.map(|value| &bytes[value]), |was| {
+            let hashed = HashedKey { device: &bytes[device], metric, hash };
+            state.put_window(hashed, window_id, value.map(|value| &bytes[value]), |old| {
                 replaced.clear();
                 replaced.extend_from_slice(&bytes[key]);
-                replaced.extend_from_slice(was);
+                replaced.extend_from_slice(old);
                 *digest = digest.wrapping_sub(xxh3_128(replaced));
                 *entries -= 1;
             });
@@ -100,19 +76,19 @@ impl Engine {
         let Some(id) = self.series_for_entry(names, window.is_some()) else { return };
         let since_ms = self.state.since_ms();
         let Some(series) = self.state.load(id, semantics.windows()) else { return };
-        if let Some((_, aggregate)) = &window {
-            series.observe_window(since_ms, aggregate.last_ms);
+        if let Some((_, accumulator)) = &window {
+            series.observe_window(since_ms, accumulator.basic.last_ms);
         }
         series.put((key.definition, key.start_ms), window, semantics.windows(), &mut self.open);
         self.schedule(semantics, id);
     }
 
     /// Inserts, replaces or deletes a series entry.
-    pub(super) fn put_series(&mut self, semantics: &Semantics, key: SeriesKey<'_>, life: Option<SeriesMetadata>) {
-        let Some(id) = self.series_for_entry(key, life.is_some()) else { return };
+    pub(super) fn put_series(&mut self, semantics: &Semantics, key: SeriesKey<'_>, metadata: Option<SeriesMetadata>) {
+        let Some(id) = self.series_for_entry(key, metadata.is_some()) else { return };
         self.touch_series(id, semantics);
         if let Some(series) = self.state.get_mut(id) {
-            (series.has_entry, series.metadata) = (life.is_some(), life.unwrap_or(SeriesMetadata::NEVER));
+            (series.has_entry, series.metadata) = (metadata.is_some(), metadata.unwrap_or(SeriesMetadata::NEVER));
         }
         self.schedule(semantics, id);
     }
@@ -131,11 +107,11 @@ impl Engine {
     }
 
     /// Finds the series of an entry. A missing series is created unless the record is a tombstone.
-    fn series_for_entry(&mut self, key: SeriesKey<'_>, is_there: bool) -> Option<SeriesId> {
+    fn series_for_entry(&mut self, key: SeriesKey<'_>, has_value: bool) -> Option<SeriesId> {
         if self.state.touched().len() >= TOUCHED_MAX {
             self.flush();
         }
-        if is_there {
+        if has_value {
             self.state.find_or_insert(key.device, key.metric)
         } else {
             self.state.find(key.device, key.metric)

@@ -7,25 +7,17 @@ use hotspare_types::PartitionId;
 use hotspare_types::prefetch::prefetch;
 
 use super::arena::{Arena, Location};
-use super::commit::OpenBatch;
 use super::encoded::{EncodedSeries, EncodedWindow, write_series, write_window};
+use super::ids::{SeriesId, WindowId};
 use super::names::MetricNames;
+use super::open_batch::OpenBatch;
+use crate::aggregates::{Bounds, Point};
 use crate::changelog::{
     EntryKey, SeriesKey, SeriesMetadata, WindowKey, last_ms_of, read_series_value, read_window_value,
     write_series_value, write_window_value,
 };
 use crate::settings::{Semantics, WindowRules};
-use crate::window::{Accumulator, Point, WindowView, write_output};
-
-/// Identifies a series within a store. The id may be reused after the series is removed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct SeriesId(pub(super) u32);
-
-impl SeriesId {
-    pub(super) fn index(self) -> usize {
-        self.0 as usize
-    }
-}
+use crate::window::{Accumulator, WindowView};
 
 /// The working copy of one metric of one device.
 #[derive(Debug, Default)]
@@ -52,9 +44,6 @@ pub(super) struct Series {
     windows: Vec<Window>,
 }
 
-/// Identifies a window within its series by definition index and start time.
-pub(super) type WindowId = (u8, i64);
-
 /// A window of a loaded series.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -79,7 +68,7 @@ pub(super) enum WindowState {
 }
 
 impl Window {
-    pub(super) fn new((definition, start_ms): WindowId, end_ms: i64, aggregate: Accumulator) -> Self {
+    pub(super) fn new((definition, start_ms): WindowId, end_ms: i64, accumulator: Accumulator) -> Self {
         Self {
             definition,
             start_ms,
@@ -87,19 +76,19 @@ impl Window {
             committed_range: None,
             is_changed: true,
             is_counted: true,
-            state: WindowState::Open(aggregate),
+            state: WindowState::Open(accumulator),
         }
     }
 
     /// Finds the window's committed value in the encoded series.
-    fn committed<'r>(&self, rest: &'r [u8]) -> Option<&'r [u8]> {
-        self.committed_range.and_then(|(from, to)| rest.get(from..to))
+    fn committed<'r>(&self, encoded: &'r [u8]) -> Option<&'r [u8]> {
+        self.committed_range.and_then(|(from, to)| encoded.get(from..to))
     }
 
     /// Returns the accumulator if the open batch has added a reading to this window.
     pub(super) fn counted(&self) -> Option<&Accumulator> {
         match &self.state {
-            WindowState::Open(aggregate) if self.is_counted => Some(aggregate),
+            WindowState::Open(accumulator) if self.is_counted => Some(accumulator),
             _ => None,
         }
     }
@@ -123,37 +112,36 @@ impl Series {
     /// `since_ms`.
     pub(super) fn load(
         &mut self,
-        (id, place): (SeriesId, Location),
-        places: &Arena,
+        (id, location): (SeriesId, Location),
+        arena: &Arena,
         names: &MetricNames,
         since_ms: i64,
         rules: &[WindowRules],
     ) {
-        (self.id, self.location) = (id, place);
+        (self.id, self.location) = (id, location);
         (self.is_used, self.has_entry, self.is_entry_dirty) = (false, false, false);
         (self.metadata, self.due_ms) = (SeriesMetadata::NEVER, i64::MAX);
         self.committed.clear();
-        self.committed.extend_from_slice(places.get(place));
+        self.committed.extend_from_slice(arena.get(location));
         self.device.clear();
         self.windows.clear();
-        let Some(resting) = EncodedSeries::read(&self.committed) else { return };
-        self.device.push_str(resting.device());
-        self.metric_number = resting.metric;
+        let Some(encoded) = EncodedSeries::read(&self.committed) else { return };
+        self.device.push_str(encoded.device());
+        self.metric_number = encoded.metric;
         // Comparing pointers is cheaper than updating an atomic reference count.
-        if let Some(name) = names.get(resting.metric).filter(|name| !Arc::ptr_eq(name, &self.metric)) {
+        if let Some(name) = names.get(encoded.metric).filter(|name| !Arc::ptr_eq(name, &self.metric)) {
             self.metric = Arc::clone(name);
         }
-        if let Some(life) = resting.metadata.and_then(read_series_value) {
-            (self.has_entry, self.metadata) = (true, life);
+        if let Some(metadata) = encoded.metadata.and_then(read_series_value) {
+            (self.has_entry, self.metadata) = (true, metadata);
         }
-        for EncodedWindow { definition, start_ms, value } in resting.windows() {
+        for EncodedWindow { definition, start_ms, value } in encoded.windows() {
             let last_ms = last_ms_of(value, start_ms).unwrap_or(start_ms);
             let end_ms =
                 rules.get(usize::from(definition)).map_or(start_ms, |rules| rules.shape.end_of(start_ms, last_ms));
-            let was = Some(subslice_range(&self.committed, value));
-            let (is_changed, is_counted, now) = (false, false, WindowState::Encoded);
-            let window =
-                Window { definition, start_ms, end_ms, committed_range: was, is_changed, is_counted, state: now };
+            let committed_range = Some(subslice_range(&self.committed, value));
+            let (is_changed, is_counted, state) = (false, false, WindowState::Encoded);
+            let window = Window { definition, start_ms, end_ms, committed_range, is_changed, is_counted, state };
             if !self.has_entry {
                 derive_metadata(&mut self.metadata, since_ms, last_ms);
             }
@@ -164,14 +152,14 @@ impl Series {
     }
 
     /// Marks the working copy as committed at its new arena location. The copy stays loaded for the next batch.
-    pub(super) fn mark_committed(&mut self, place: Location, places: &Arena) {
-        (self.location, self.is_used, self.is_entry_dirty) = (place, false, false);
+    pub(super) fn mark_committed(&mut self, location: Location, arena: &Arena) {
+        (self.location, self.is_used, self.is_entry_dirty) = (location, false, false);
         self.committed.clear();
-        self.committed.extend_from_slice(places.get(place));
+        self.committed.extend_from_slice(arena.get(location));
         self.windows.retain(Window::is_open);
-        let resting = EncodedSeries::read(&self.committed);
-        for (window, resting) in self.windows.iter_mut().zip(resting.iter().flat_map(EncodedSeries::windows)) {
-            window.committed_range = Some(subslice_range(&self.committed, resting.value));
+        let encoded = EncodedSeries::read(&self.committed);
+        for (window, encoded) in self.windows.iter_mut().zip(encoded.iter().flat_map(EncodedSeries::windows)) {
+            window.committed_range = Some(subslice_range(&self.committed, encoded.value));
             (window.is_changed, window.is_counted) = (false, false);
         }
     }
@@ -206,12 +194,12 @@ impl Series {
     }
 
     /// Returns the index of a window or its insertion point, like a binary search.
-    pub(super) fn position(&self, place: WindowId) -> Result<usize, usize> {
+    pub(super) fn position(&self, window_id: WindowId) -> Result<usize, usize> {
         // Most readings are for the newest window.
         match self.windows.last() {
-            Some(last) if last.id() == place => Ok(self.windows.len() - 1),
-            Some(last) if last.id() < place => Err(self.windows.len()),
-            _ => self.windows.binary_search_by_key(&place, Window::id),
+            Some(last) if last.id() == window_id => Ok(self.windows.len() - 1),
+            Some(last) if last.id() < window_id => Err(self.windows.len()),
+            _ => self.windows.binary_search_by_key(&window_id, Window::id),
         }
     }
 
@@ -230,9 +218,9 @@ impl Series {
     /// such readings.
     pub(super) fn last_before(&self, definition: u8, time_ms: i64) -> Option<Point> {
         let of_window = |window: &Window| match &window.state {
-            WindowState::Open(aggregate) => aggregate.points()?.last_before(time_ms),
+            WindowState::Open(accumulator) => accumulator.timeline()?.last_before(time_ms),
             WindowState::Encoded => {
-                read_window_value(window.committed(&self.committed)?, window.start_ms)?.points()?.last_before(time_ms)
+                read_window_value(window.committed(&self.committed)?, window.start_ms)?.timeline()?.last_before(time_ms)
             }
             WindowState::Closed => None,
         };
@@ -254,10 +242,10 @@ impl Series {
             open.count_entry(self.device.len() + self.metric.len());
         }
         if matches!(window.state, WindowState::Encoded) {
-            let aggregate =
+            let accumulator =
                 window.committed(&self.committed).and_then(|value| read_window_value(value, window.start_ms));
-            debug_assert!(aggregate.is_some(), "a value that was read before");
-            window.state = aggregate.map_or(WindowState::Closed, WindowState::Open);
+            debug_assert!(accumulator.is_some(), "committed values were validated");
+            window.state = accumulator.map_or(WindowState::Closed, WindowState::Open);
         }
         Some(&mut window.state)
     }
@@ -272,26 +260,26 @@ impl Series {
     /// Inserts or replaces a window with the given end and accumulator. `None` closes the window.
     pub(super) fn put(
         &mut self,
-        place: WindowId,
+        window_id: WindowId,
         window: Option<(i64, Accumulator)>,
         rules: &[WindowRules],
         open: &mut OpenBatch,
     ) {
-        match (self.position(place), window) {
+        match (self.position(window_id), window) {
             (Ok(index), window) => {
                 if !self.windows[index].is_changed {
                     self.count_entry(open);
                 }
-                let there = &mut self.windows[index];
-                (there.is_changed, there.is_counted) = (true, true);
-                there.state = WindowState::Closed;
-                if let Some((end_ms, aggregate)) = window {
-                    (there.end_ms, there.state) = (end_ms, WindowState::Open(aggregate));
-                    self.due_ms = self.due_ms.min(there.due_ms(rules));
+                let existing = &mut self.windows[index];
+                (existing.is_changed, existing.is_counted) = (true, true);
+                existing.state = WindowState::Closed;
+                if let Some((end_ms, accumulator)) = window {
+                    (existing.end_ms, existing.state) = (end_ms, WindowState::Open(accumulator));
+                    self.due_ms = self.due_ms.min(existing.due_ms(rules));
                 }
             }
-            (Err(index), Some((end_ms, aggregate))) => {
-                self.insert(index, Window::new(place, end_ms, aggregate), rules, open);
+            (Err(index), Some((end_ms, accumulator))) => {
+                self.insert(index, Window::new(window_id, end_ms, accumulator), rules, open);
             }
             (Err(_), None) => {}
         }
@@ -321,27 +309,27 @@ impl Series {
             write_series_value(value, &self.metadata);
         }
         write_series(out, device.as_bytes(), self.metric_number, value);
-        let was = EncodedSeries::read(&self.committed).and_then(|resting| resting.metadata);
-        let now = Some(&value[..]).filter(|value| !value.is_empty());
-        if was != now {
-            touched(&EntryKey::Series(self.key()), was, now);
+        let old = EncodedSeries::read(&self.committed).and_then(|encoded| encoded.metadata);
+        let current = Some(&value[..]).filter(|value| !value.is_empty());
+        if old != current {
+            touched(&EntryKey::Series(self.key()), old, current);
         }
         for window in &self.windows {
             let (definition, start_ms) = window.id();
-            let was = window.committed(&self.committed);
-            let now = match &window.state {
-                _ if !window.is_changed => was,
-                WindowState::Open(aggregate) => {
+            let old = window.committed(&self.committed);
+            let current = match &window.state {
+                _ if !window.is_changed => old,
+                WindowState::Open(accumulator) => {
                     value.clear();
-                    write_window_value(value, start_ms, aggregate);
+                    write_window_value(value, start_ms, accumulator);
                     Some(&value[..])
                 }
                 WindowState::Closed | WindowState::Encoded => None,
             };
-            if window.is_changed && (was.is_some() || now.is_some()) {
-                touched(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), was, now);
+            if window.is_changed && (old.is_some() || current.is_some()) {
+                touched(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), old, current);
             }
-            if let Some(value) = now {
+            if let Some(value) = current {
                 write_window(out, EncodedWindow { definition, start_ms, value });
             }
         }
@@ -349,8 +337,8 @@ impl Series {
 }
 
 /// Updates series metadata from the time of an open window's latest reading.
-fn derive_metadata(life: &mut SeriesMetadata, since_ms: i64, last_ms: i64) {
-    (life.watermark_ms, life.active_ms) = (life.watermark_ms.max(last_ms), since_ms);
+fn derive_metadata(metadata: &mut SeriesMetadata, since_ms: i64, last_ms: i64) {
+    (metadata.watermark_ms, metadata.active_ms) = (metadata.watermark_ms.max(last_ms), since_ms);
 }
 
 /// The prefetch distances, in loop iterations, for a series and for its heap buffers.
@@ -386,16 +374,15 @@ fn subslice_range(whole: &[u8], part: &[u8]) -> (usize, usize) {
     (from, from + part.len())
 }
 
-/// Renders a window in the configured output format.
-pub(super) fn render_window(
-    text: &mut Vec<u8>,
-    (semantics, partition): (&Semantics, PartitionId),
-    SeriesKey { device, metric }: SeriesKey<'_>,
+/// Prepares a window for rendering as a non-final output.
+pub(super) fn window_view<'a>(
+    semantics: &'a Semantics,
+    partition: PartitionId,
+    SeriesKey { device, metric }: SeriesKey<'a>,
     ((definition, start_ms), end_ms): (WindowId, i64),
-    aggregate: &Accumulator,
-    is_final: bool,
-) {
+    accumulator: &'a Accumulator,
+) -> WindowView<'a> {
     let name = semantics.windows().get(usize::from(definition)).and_then(|rules| rules.name.as_deref());
-    let rules = semantics.output();
-    write_output(text, &WindowView { device, metric, partition, name, start_ms, end_ms, aggregate, rules, is_final });
+    let (bounds, aggregates) = (Bounds { start_ms, end_ms }, semantics.aggregates());
+    WindowView { device, metric, partition, name, bounds, accumulator, aggregates, is_final: false }
 }

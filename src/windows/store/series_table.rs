@@ -14,8 +14,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::allocator::Backing;
 use super::arena::{Arena, Location};
 use super::encoded::{EncodedSeries, EncodedWindow, PADDING, write_series, write_window};
+use super::ids::{SeriesId, WindowId};
 use super::names::MetricNames;
-use super::series::{BUFFERS_AHEAD, SERIES_AHEAD, Series, SeriesId, WindowId, prefetching};
+use super::series::{BUFFERS_AHEAD, SERIES_AHEAD, Series, prefetching};
 use crate::changelog::{SeriesKey, WindowKey};
 use crate::settings::WindowRules;
 
@@ -63,7 +64,7 @@ impl SeriesStorage {
             Slot::Loaded(index) => {
                 self.copies.get(*index as usize).map(|series| (series.device.as_bytes(), series.metric_number))
             }
-            _ => self.encoded(slot).map(|resting| (resting.device, resting.metric)),
+            _ => self.encoded(slot).map(|encoded| (encoded.device, encoded.metric)),
         }
     }
 
@@ -151,18 +152,10 @@ impl SeriesTable {
     pub(super) fn new(series_since_ms: Option<i64>, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
         let (slots, arena, copies) = (Vec::new(), Arena::new(backing), Vec::new());
-        let places = SeriesStorage { series_since_ms, slots, arena, copies, spare: Vec::new(), used: Vec::new(), seed };
-        let (free, index, names, expected) = Default::default();
-        Self {
-            storage: places,
-            free,
-            index,
-            names,
-            pipeline: expected,
-            emptied: Vec::new(),
-            scratch: Vec::new(),
-            events: None,
-        }
+        let storage =
+            SeriesStorage { series_since_ms, slots, arena, copies, spare: Vec::new(), used: Vec::new(), seed };
+        let (free, index, names, pipeline) = Default::default();
+        Self { storage, free, index, names, pipeline, emptied: Vec::new(), scratch: Vec::new(), events: None }
     }
 
     pub(super) fn has_series_entries(&self) -> bool {
@@ -192,8 +185,8 @@ impl SeriesTable {
     pub(super) fn reserve(&mut self, series: usize) {
         self.storage.slots.reserve(series);
         self.index.reserve(series);
-        if let Some(moves) = &mut self.events {
-            moves.reserve(series);
+        if let Some(events) = &mut self.events {
+            events.reserve(series);
         }
     }
 
@@ -203,20 +196,20 @@ impl SeriesTable {
 
     #[inline]
     fn find_hashed(&self, HashedKey { device, metric, hash }: HashedKey<'_>) -> Option<SeriesId> {
-        let is_it = |it: &IndexEntry| self.storage.name(it.slot) == Some((device, metric));
-        self.index.find(hash, is_it).map(|it| SeriesId(it.slot))
+        let is_match = |it: &IndexEntry| self.storage.name(it.slot) == Some((device, metric));
+        self.index.find(hash, is_match).map(|it| SeriesId(it.slot))
     }
 
     /// Returns `None` only if there are already 2^32 series.
     pub(super) fn find_or_insert(&mut self, device: &str, metric: &str) -> Option<SeriesId> {
-        let named = self.storage.hashed_key(device.as_bytes(), self.names.intern(metric)?);
-        self.find_hashed(named).or_else(|| self.insert(named, None))
+        let hashed = self.storage.hashed_key(device.as_bytes(), self.names.intern(metric)?);
+        self.find_hashed(hashed).or_else(|| self.insert(hashed, None))
     }
 
     /// Inserts a new series, optionally with its first window.
-    fn insert(&mut self, named: HashedKey<'_>, window: Option<EncodedWindow<'_>>) -> Option<SeriesId> {
+    fn insert(&mut self, hashed: HashedKey<'_>, window: Option<EncodedWindow<'_>>) -> Option<SeriesId> {
         let slot = self.free.pop().map_or_else(|| u32::try_from(self.storage.slots.len()), Ok).ok()?;
-        let HashedKey { device, metric, hash } = named;
+        let HashedKey { device, metric, hash } = hashed;
         self.names.retain(metric);
         self.scratch.clear();
         write_series(&mut self.scratch, device, metric, &[]);
@@ -225,20 +218,20 @@ impl SeriesTable {
         }
         let Location { size, cell } = self.storage.arena.put(&self.scratch, PADDING);
         match self.storage.slots.get_mut(slot as usize) {
-            Some(place) => *place = Slot::Encoded { size, cell },
+            Some(location) => *location = Slot::Encoded { size, cell },
             None => self.storage.slots.push(Slot::Encoded { size, cell }),
         }
         self.index.insert(IndexEntry { hash, slot });
-        if let Some(moves) = &mut self.events {
-            moves.push(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true });
+        if let Some(events) = &mut self.events {
+            events.push(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true });
         }
         Some(SeriesId(slot))
     }
 
     /// Returns the lookup key of a window's series. For a tombstone, an unknown metric is not interned and yields
     /// `None`.
-    pub(super) fn hashed_key<'a>(&mut self, key: &WindowKey<'a>, is_there: bool) -> Option<HashedKey<'a>> {
-        let metric = if is_there { self.names.intern(key.metric) } else { self.names.find(key.metric) };
+    pub(super) fn hashed_key<'a>(&mut self, key: &WindowKey<'a>, has_value: bool) -> Option<HashedKey<'a>> {
+        let metric = if has_value { self.names.intern(key.metric) } else { self.names.find(key.metric) };
         Some(self.storage.hashed_key(key.device.as_bytes(), metric?))
     }
 
@@ -264,8 +257,8 @@ impl SeriesTable {
         }
         self.storage.prefetch(slot);
         let found = self.index.find(hash, |_| true).map_or(u32::MAX, |found| found.slot);
-        if let Some(place) = self.storage.slots.get(found as usize) {
-            prefetch(place);
+        if let Some(location) = self.storage.slots.get(found as usize) {
+            prefetch(location);
         }
         let HashedKey { hash, .. } = self.storage.hashed_key(device, 0);
         self.index.prefetch(hash);
@@ -276,27 +269,27 @@ impl SeriesTable {
     /// settings without series entries.
     pub(super) fn put_window(
         &mut self,
-        named: HashedKey<'_>,
+        hashed: HashedKey<'_>,
         (definition, start_ms): WindowId,
         value: Option<&[u8]>,
-        was: impl FnOnce(&[u8]),
+        old: impl FnOnce(&[u8]),
     ) {
-        let Some(id) = self.find_hashed(named) else {
+        let Some(id) = self.find_hashed(hashed) else {
             if let Some(value) = value {
-                self.insert(named, Some(EncodedWindow { definition, start_ms, value }));
+                self.insert(hashed, Some(EncodedWindow { definition, start_ms, value }));
             }
             return;
         };
         let SeriesStorage { slots, arena, .. } = &mut self.storage;
         let Some(slot) = slots.get_mut(id.index()) else { return };
         let Slot::Encoded { size, cell } = *slot else { return };
-        let place = Location { size, cell };
-        let Some(resting) = EncodedSeries::read(arena.get(place)) else { return };
+        let location = Location { size, cell };
+        let Some(encoded) = EncodedSeries::read(arena.get(location)) else { return };
         self.scratch.clear();
-        if let Some(value) = resting.write_with((definition, start_ms), value, &mut self.scratch) {
-            was(value);
+        if let Some(value) = encoded.write_with((definition, start_ms), value, &mut self.scratch) {
+            old(value);
         }
-        let Location { size, cell } = arena.replace(place, &self.scratch, PADDING);
+        let Location { size, cell } = arena.replace(location, &self.scratch, PADDING);
         *slot = Slot::Encoded { size, cell };
         if value.is_none() {
             self.emptied.push(id);
@@ -306,7 +299,7 @@ impl SeriesTable {
     /// Removes the series that [`State::put_window`] left empty.
     pub(super) fn remove_emptied(&mut self) {
         while let Some(id) = self.emptied.pop() {
-            if self.storage.encoded(id.0).is_some_and(|resting| resting.is_empty()) {
+            if self.storage.encoded(id.0).is_some_and(|encoded| encoded.is_empty()) {
                 self.remove(id);
             }
         }
@@ -358,7 +351,7 @@ impl SeriesTable {
     /// to discard the changes. Empty series are removed unless `is_needed` returns `true`.
     pub(super) fn end_batch<'a>(
         &mut self,
-        piece: impl Fn(usize) -> Option<&'a [u8]>,
+        content: impl Fn(usize) -> Option<&'a [u8]>,
         is_needed: impl Fn(SeriesId) -> bool,
     ) {
         let mut used = std::mem::take(&mut self.storage.used);
@@ -374,15 +367,15 @@ impl SeriesTable {
             }
             let SeriesStorage { slots, arena, copies, spare, .. } = &mut self.storage;
             let series = &mut copies[*index as usize];
-            let (id, piece) = (series.id, piece(number));
-            let place = piece.map_or(series.location, |piece| arena.replace(series.location, piece, PADDING));
-            let is_empty = EncodedSeries::read(arena.get(place)).is_none_or(|resting| resting.is_empty());
-            if piece.is_some() && !is_empty {
-                series.mark_committed(place, arena);
+            let (id, content) = (series.id, content(number));
+            let location = content.map_or(series.location, |content| arena.replace(series.location, content, PADDING));
+            let is_empty = EncodedSeries::read(arena.get(location)).is_none_or(|encoded| encoded.is_empty());
+            if content.is_some() && !is_empty {
+                series.mark_committed(location, arena);
                 continue;
             }
             if let Some(slot) = slots.get_mut(id.index()) {
-                *slot = Slot::Encoded { size: place.size, cell: place.cell };
+                *slot = Slot::Encoded { size: location.size, cell: location.cell };
             }
             spare.push(*index);
             if is_empty && !is_needed(id) {
@@ -418,8 +411,8 @@ impl SeriesTable {
         let Some(EncodedSeries { device, metric, .. }) = self.storage.encoded(id.0) else { return };
         let hash = self.storage.hashed_key(device, metric).hash;
         self.index.remove(hash, |it| it.slot == id.0);
-        if let Some(moves) = &mut self.events {
-            moves.push(SeriesEvent { device_hash: xxh3_64(device), series: id, is_added: false });
+        if let Some(events) = &mut self.events {
+            events.push(SeriesEvent { device_hash: xxh3_64(device), series: id, is_added: false });
         }
         self.names.release(metric);
         if let Some(slot) = self.storage.slots.get_mut(id.index())
@@ -435,11 +428,11 @@ impl SeriesTable {
         if self.events.is_some() {
             return;
         }
-        let come = |(slot, _): (u32, &Slot)| {
+        let added = |(slot, _): (u32, &Slot)| {
             let (device, _) = self.storage.name(slot)?;
             Some(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true })
         };
-        self.events = Some((0..).zip(&self.storage.slots).filter_map(come).collect());
+        self.events = Some((0..).zip(&self.storage.slots).filter_map(added).collect());
     }
 
     pub(super) fn take_events(&mut self) -> Vec<SeriesEvent> {
@@ -467,12 +460,12 @@ impl SeriesTable {
 
     /// Returns the encoded series as of the last commit, ignoring the open batch.
     pub(super) fn committed_bytes(&self, slot: u32) -> Option<&[u8]> {
-        let place = match *self.storage.slots.get(slot as usize)? {
+        let location = match *self.storage.slots.get(slot as usize)? {
             Slot::Free => return None,
             Slot::Encoded { size, cell } => Location { size, cell },
             Slot::Loaded(index) => self.storage.copies.get(index as usize)?.location,
         };
-        Some(self.storage.arena.get(place))
+        Some(self.storage.arena.get(location))
     }
 
     pub(super) fn device(&self, id: SeriesId) -> Option<&str> {
@@ -481,25 +474,25 @@ impl SeriesTable {
 
     /// Calls `each` with every series in encoded form, in arbitrary order. Includes the open batch.
     pub(super) fn for_each(&self, mut each: impl FnMut(SeriesId, SeriesKey<'_>, &EncodedSeries<'_>)) {
-        let (mut piece, mut value) = (Vec::new(), Vec::new());
+        let (mut content, mut value) = (Vec::new(), Vec::new());
         for (id, slot) in (0..).zip(&self.storage.slots) {
-            let piece = match *slot {
+            let content = match *slot {
                 Slot::Free => continue,
                 Slot::Encoded { size, cell } => self.storage.arena.get(Location { size, cell }),
                 Slot::Loaded(index) => {
                     let series = &self.storage.copies[index as usize];
                     if series.is_used {
-                        piece.clear();
-                        series.write(&mut piece, &mut value, |_, _, _| {});
-                        &piece
+                        content.clear();
+                        series.write(&mut content, &mut value, |_, _, _| {});
+                        &content
                     } else {
                         self.storage.arena.get(series.location)
                     }
                 }
             };
-            let Some(resting) = EncodedSeries::read(piece) else { continue };
-            let Some(metric) = self.names.get(resting.metric) else { continue };
-            each(SeriesId(id), SeriesKey { device: resting.device(), metric }, &resting);
+            let Some(encoded) = EncodedSeries::read(content) else { continue };
+            let Some(metric) = self.names.get(encoded.metric) else { continue };
+            each(SeriesId(id), SeriesKey { device: encoded.device(), metric }, &encoded);
         }
     }
 }

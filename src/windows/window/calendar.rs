@@ -3,11 +3,25 @@
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
-
-use crate::settings::CalendarUnit;
+use serde::{Deserialize, Serialize};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
+
+/// The units of calendar windows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CalendarUnit {
+    /// Whole hours of the local clock.
+    Hour,
+    /// Local calendar days.
+    Day,
+    /// Weeks that start on Monday.
+    Week,
+    /// Calendar months.
+    Month,
+}
 
 /// Windows that follow the local time of a zone.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,10 +1,8 @@
 //! Validates the configuration tables and compiles them into [`Semantics`].
 
-mod output;
-mod window;
-
+use super::output::OutputRules;
 use super::rules::Rules;
-use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, tables};
+use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, tables, window};
 use crate::checks::Errors;
 use crate::formats::{Input, InputSection};
 
@@ -16,20 +14,20 @@ pub(super) fn compile(
     let mut errors = Errors::default();
     let input_rules = Input::compile(input, &mut errors);
     let window_rules = window::compile(window, &mut errors);
-    let output_rules = output::compile(output, &input.label, &mut errors);
+    let output_rules = OutputRules::compile(output, &input.label, &mut errors);
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
     if has_kind(WindowKind::Session) && output.emit == Emit::Changes {
-        errors.add("output.emit", "sessions change their start and end, so they are shown when they are final only");
+        errors.add("output.emit", "must be \"final\" with session windows, because their bounds can still change");
     }
     if let Some(Input { rules, .. }) = &input_rules
         && has_kind(WindowKind::Calendar)
         && rules.time_min_ms < 0
     {
-        let message = "calendar windows need times of 1970 or later, for older zone rules are unsure";
+        let message = "calendar windows need times of 1970 or later, because older time zone data is unreliable";
         errors.add("input.limits.min_time", message);
     }
-    match (input_rules, window_rules, output_rules) {
-        (Some(input_rules), Some((windows, retention_ms)), Some(output_rules)) if errors.0.is_empty() => {
+    match (input_rules, window_rules) {
+        (Some(input_rules), Some((windows, retention_ms))) if errors.0.is_empty() => {
             let mut semantics = Semantics {
                 topic: input.topic.clone(),
                 input: input_rules,

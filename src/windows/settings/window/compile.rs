@@ -1,7 +1,7 @@
 //! Validates and compiles the window definitions.
 
-use super::Errors;
-use crate::settings::{WindowKind, WindowRules, WindowSection, WindowsSection};
+use super::{WindowKind, WindowRules, WindowSection, WindowsSection};
+use crate::checks::Errors;
 use crate::window::{Calendar, Shape};
 
 /// The maximum number of hopping windows that can contain one reading.
@@ -11,7 +11,7 @@ const WINDOWS_PER_READING_MAX: i64 = 1000;
 const DEFINITIONS_MAX: usize = 16;
 
 /// Returns the window definitions and their common retention in milliseconds.
-pub(super) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<(Vec<WindowRules>, Option<i64>)> {
+pub(crate) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<(Vec<WindowRules>, Option<i64>)> {
     let sections = sections.0.as_slice();
     if sections.is_empty() || sections.len() > DEFINITIONS_MAX {
         errors.add("window", format!("there are {} tables; there must be 1 to {DEFINITIONS_MAX}", sections.len()));
@@ -22,7 +22,7 @@ pub(super) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<
     let compiled: Vec<_> = compiled.into_iter().collect::<Option<_>>()?;
     let retention_ms = compiled.first()?.1;
     if compiled.iter().any(|(_, other_ms)| *other_ms != retention_ms) {
-        errors.add("window.retention", "must be the same in all [[window]], for a series is forgotten as a whole");
+        errors.add("window.retention", "must be the same in every [[window]], because a series expires as a whole");
     }
     Some((compiled.into_iter().map(|(rules, _)| rules).collect(), retention_ms))
 }
@@ -34,7 +34,7 @@ fn check_names(sections: &[WindowSection], errors: &mut Errors) {
         if name == Some("") || (name.is_none() && sections.len() > 1) {
             errors.add("window.name", format!("is required for each [[window]], and number {} has none", index + 1));
         } else if let Some(name) = name.filter(|_| sections[..index].iter().any(|other| other.name == section.name)) {
-            errors.add("window.name", format!("{name:?} is there twice; names must be unique"));
+            errors.add("window.name", format!("{name:?} is used twice; names must be unique"));
         }
     }
 }
@@ -75,14 +75,14 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
 fn check_keys(section: &WindowSection, errors: &mut Errors) {
     let kind = section.kind;
     let has_size = matches!(kind, WindowKind::Tumbling | WindowKind::Hopping);
-    for (key, is_set, has_it, belongs_to) in [
+    for (key, is_set, is_allowed, belongs_to) in [
         ("window.size", section.size.is_some(), has_size, "tumbling and hopping windows"),
         ("window.advance", section.advance.is_some(), kind == WindowKind::Hopping, "kind = \"hopping\""),
         ("window.gap", section.gap.is_some(), kind == WindowKind::Session, "kind = \"session\""),
         ("window.unit", section.unit.is_some(), kind == WindowKind::Calendar, "kind = \"calendar\""),
         ("window.zone", section.zone.is_some(), kind == WindowKind::Calendar, "kind = \"calendar\""),
     ] {
-        errors.out_of_place(key, is_set && !has_it, belongs_to);
+        errors.out_of_place(key, is_set && !is_allowed, belongs_to);
     }
 }
 

@@ -6,6 +6,8 @@
 
 use std::cmp::Ordering;
 
+use hotspare_types::bytes::{Reader, write_bytes, write_varint};
+
 /// The number of 64-bit limbs that fits any sum: 2098 bits for a double, 64 bits for up to 2^64 additions, and a sign
 /// bit.
 const LIMBS: usize = 35;
@@ -38,7 +40,7 @@ impl ExactSum {
     /// Adds a finite double.
     pub(crate) fn add(&mut self, value: f64) {
         let (mantissa, shift) = magnitude(value);
-        self.add_part(&Addend::new(value.is_sign_negative(), mantissa, shift));
+        self.accumulate(&Addend::new(value.is_sign_negative(), mantissa, shift));
     }
 
     /// Adds `value * factor` exactly. The value must be finite.
@@ -48,43 +50,43 @@ impl ExactSum {
         #[allow(clippy::cast_possible_truncation, reason = "the halves of 128 bits")]
         for (half, shift) in [(product as u64, shift), ((product >> 64) as u64, shift + 64)] {
             if half != 0 {
-                self.add_part(&Addend::new(value.is_sign_negative(), half, shift));
+                self.accumulate(&Addend::new(value.is_sign_negative(), half, shift));
             }
         }
     }
 
     #[inline]
-    fn add_part(&mut self, part: &Addend) {
+    fn accumulate(&mut self, addend: &Addend) {
         match &mut self.0 {
             Form::Large(limbs) => {
-                part.add_to(&mut limbs[..], part.limb);
+                addend.add_to(&mut limbs[..], addend.limb);
             }
             Form::Small { base, limbs } => {
                 let lowest = usize::from(*base);
                 let mut sum = *limbs;
-                if part.limb >= lowest
-                    && part.limb + 1 < lowest + SMALL_LIMBS
-                    && part.add_to(&mut sum, part.limb - lowest)
+                if addend.limb >= lowest
+                    && addend.limb + 1 < lowest + SMALL_LIMBS
+                    && addend.add_to(&mut sum, addend.limb - lowest)
                 {
                     *limbs = sum;
                 } else {
-                    self.add_slow(part);
+                    self.add_slow(addend);
                 }
             }
         }
     }
 
     /// Handles an addend that does not fit the small form, by moving its base or switching to the large form.
-    fn add_slow(&mut self, part: &Addend) {
+    fn add_slow(&mut self, addend: &Addend) {
         let mut limbs = self.all_limbs();
-        part.add_to(&mut limbs, part.limb);
+        addend.add_to(&mut limbs, addend.limb);
         *self = Self::from_limbs(&limbs);
     }
 
     pub(crate) fn merge(&mut self, other: &ExactSum) {
         let (mut limbs, mut carry) = (self.all_limbs(), false);
         for (limb, other) in limbs.iter_mut().zip(other.all_limbs()) {
-            (*limb, carry) = add_with_carry(*limb, other, carry);
+            (*limb, carry) = limb.carrying_add(other, carry);
         }
         *self = Self::from_limbs(&limbs);
     }
@@ -140,8 +142,8 @@ impl ExactSum {
         let base = (zeros / 8).saturating_sub(1).min(LIMBS - SMALL_LIMBS);
         let mut small = [sign; SMALL_LIMBS * 8];
         let skipped = zeros - base * 8;
-        if let Some(place) = small.get_mut(skipped..skipped + bytes.len()) {
-            place.copy_from_slice(bytes);
+        if let Some(target) = small.get_mut(skipped..skipped + bytes.len()) {
+            target.copy_from_slice(bytes);
             small[..skipped].fill(0);
             return Some(Self(Form::Small { base: u8::try_from(base).ok()?, limbs: to_limbs(&small) }));
         }
@@ -149,6 +151,14 @@ impl ExactSum {
         all[..zeros].fill(0);
         all[zeros..zeros + bytes.len()].copy_from_slice(bytes);
         Some(Self::from_limbs(&to_limbs(&all)))
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        self.with_canonical(|zeros, bytes| write_canonical(out, zeros, bytes));
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        Self::from_canonical(reader.length()?, reader.bytes()?)
     }
 
     fn all_limbs(&self) -> [u64; LIMBS] {
@@ -184,6 +194,18 @@ impl ExactSum {
     }
 }
 
+/// Writes a canonical sum: the number of omitted low zero bytes, then the remaining bytes with their length.
+pub(super) fn write_canonical(out: &mut Vec<u8>, zeros: usize, bytes: &[u8]) {
+    write_varint(out, zeros as u64);
+    write_bytes(out, bytes);
+}
+
+impl Default for ExactSum {
+    fn default() -> Self {
+        Self::ZERO
+    }
+}
+
 impl PartialEq for ExactSum {
     fn eq(&self, other: &Self) -> bool {
         self.all_limbs() == other.all_limbs()
@@ -211,17 +233,14 @@ impl Addend {
         let was_negative = is_negative(limbs);
         let mut carry = false;
         for (index, limb) in limbs.iter_mut().enumerate().skip(at) {
-            let part = match index - at {
+            let addend = match index - at {
                 0 => self.low,
                 1 => self.high,
                 _ if carry => 0,
                 _ => break,
             };
-            (*limb, carry) = if self.is_negative {
-                subtract_with_borrow(*limb, part, carry)
-            } else {
-                add_with_carry(*limb, part, carry)
-            };
+            (*limb, carry) =
+                if self.is_negative { limb.borrowing_sub(addend, carry) } else { limb.carrying_add(addend, carry) };
         }
         was_negative != self.is_negative || is_negative(limbs) == was_negative
     }
@@ -236,18 +255,6 @@ pub(super) fn magnitude(value: f64) -> (u64, usize) {
     if exponent == 0 { (fraction, 0) } else { (fraction | 1 << 52, exponent as usize - 1) }
 }
 
-fn add_with_carry(limb: u64, other: u64, carry: bool) -> (u64, bool) {
-    let (sum, first) = limb.overflowing_add(other);
-    let (sum, second) = sum.overflowing_add(u64::from(carry));
-    (sum, first || second)
-}
-
-fn subtract_with_borrow(limb: u64, other: u64, borrow: bool) -> (u64, bool) {
-    let (difference, first) = limb.overflowing_sub(other);
-    let (difference, second) = difference.overflowing_sub(u64::from(borrow));
-    (difference, first || second)
-}
-
 fn is_negative(limbs: &[u64]) -> bool {
     limbs.last().is_some_and(|limb| limb >> 63 != 0)
 }
@@ -255,7 +262,7 @@ fn is_negative(limbs: &[u64]) -> bool {
 fn negate(limbs: &mut [u64]) {
     let mut carry = true;
     for limb in limbs {
-        (*limb, carry) = add_with_carry(!*limb, 0, carry);
+        (*limb, carry) = (!*limb).carrying_add(0, carry);
     }
 }
 
@@ -281,9 +288,9 @@ fn divide(limbs: &mut [u64], divisor: u64) -> u64 {
     for at in (0..limbs.len()).rev() {
         if wanted == 0 {
             let rest = &mut limbs[..=at];
-            let is_left = remainder != 0 || rest.iter().any(|limb| *limb != 0);
+            let is_inexact = remainder != 0 || rest.iter().any(|limb| *limb != 0);
             rest.fill(0);
-            return u64::from(is_left);
+            return u64::from(is_inexact);
         }
         let limb = limbs[at];
         let quotient = if remainder == 0 {

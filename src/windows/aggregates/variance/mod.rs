@@ -1,25 +1,86 @@
 //! Variance and standard deviation, rounded once. SEMANTICS 6.
 
+mod squares;
+
 use std::cmp::Ordering;
 
+use hotspare_types::bytes::Reader;
 use num_bigint::{BigInt, BigUint};
+use serde::{Deserialize, Serialize};
+pub(super) use squares::ExactSquares;
 
-use super::exact_sum::round;
-use super::{ExactSquares, ExactSum};
+use super::basic::Basic;
+use super::exact_sum::{round, write_canonical};
+use super::fields::{FieldSink, Value, name};
+use super::part::{Part, Sample};
+use crate::fingerprint::Canonical;
+
+pub(super) const FIELDS: &[&str] = &["variance", "stddev"];
 
 /// Exact sums count in units of 2^-1074.
 const UNIT_EXPONENT: u64 = 1074;
 
-/// Variance and standard deviation. Each is `None` if it overflows a double.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Spread {
-    pub(crate) variance: Option<f64>,
-    pub(crate) stddev: Option<f64>,
+/// The kind of variance in the outputs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Variance {
+    /// No variance.
+    #[default]
+    None,
+    /// The sample variance, which divides by count - 1.
+    Sample,
+    /// The population variance, which divides by count.
+    Population,
 }
 
-/// Computes the spread of `count` readings from their sum and their sum of squares. The sum of squared deviations is
-/// divided by `divisor`. Returns `None` if the sums are inconsistent or the divisor is 0.
-pub(super) fn spread(count: u64, sum: &ExactSum, squares: &ExactSquares, divisor: u64) -> Option<Spread> {
+impl Variance {
+    pub(crate) fn fingerprint(self, canonical: &mut Canonical) {
+        if self != Self::None {
+            canonical.text("output.variance", &format!("{self:?}"));
+        }
+    }
+
+    pub(super) fn write_fields<'a>(self, sink: &mut impl FieldSink<'a>, basic: &Basic, squares: &ExactSquares) {
+        let spread = spread(basic, squares, self);
+        sink.field(name!("variance"), spread.map_or(Value::Undefined, |spread| Value::Double(spread.variance)));
+        sink.field(name!("stddev"), spread.map_or(Value::Undefined, |spread| Value::Double(spread.stddev)));
+    }
+}
+
+impl Part for ExactSquares {
+    fn add_sample(&mut self, sample: Sample<'_>) {
+        self.add(sample.value);
+    }
+
+    fn merge(&mut self, other: &Self, _: bool) {
+        self.add_sum(other);
+    }
+
+    fn encode(&self, out: &mut Vec<u8>, _: i64) {
+        self.with_canonical(|zeros, bytes| write_canonical(out, zeros, bytes));
+    }
+
+    fn decode(reader: &mut Reader<'_>, _: i64) -> Option<Self> {
+        Self::from_canonical(reader.length()?, reader.bytes()?)
+    }
+
+    fn is_consistent(&self, basic: &Basic) -> bool {
+        spread(basic, self, Variance::Population).is_some()
+    }
+}
+
+/// Variance and standard deviation. Each is `None` if it overflows a double.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Spread {
+    variance: Option<f64>,
+    stddev: Option<f64>,
+}
+
+/// Returns `None` for the sample variance of one reading, and if no readings could have produced these sums.
+fn spread(basic: &Basic, squares: &ExactSquares, kind: Variance) -> Option<Spread> {
+    let (count, sum) = (basic.count, &basic.sum);
+    let divisor = count.saturating_sub(u64::from(kind == Variance::Sample));
     if divisor == 0 {
         return None;
     }
@@ -67,16 +128,13 @@ fn quarters(is_zero: bool, to_half: Ordering) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Accumulator;
-    use super::Spread;
-    use crate::settings::{Parts, Variance};
-    use crate::window::Point;
+    use super::{Basic, ExactSquares, Spread, Variance};
 
     fn spread(values: &[f64], kind: Variance) -> Option<Spread> {
-        let point = |value: f64| Point { time_ms: 0, value };
-        let mut aggregate = Accumulator::of(point(values[0]), &[], Parts { squares: true, ..Parts::default() });
-        values[1..].iter().for_each(|value| aggregate.add(point(*value), &[]));
-        aggregate.spread(kind)
+        let (mut basic, mut squares) = (Basic::new(0, values[0]), ExactSquares::default());
+        values[1..].iter().for_each(|value| basic.add(0, *value));
+        values.iter().for_each(|value| squares.add(*value));
+        super::spread(&basic, &squares, kind)
     }
 
     fn found(values: &[f64], kind: Variance) -> (f64, f64) {

@@ -6,6 +6,8 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::window::CalendarUnit;
+
 /// One table `[window]`, or several tables `[[window]]` over the same readings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WindowsSection(pub Vec<WindowSection>);
@@ -129,19 +131,4 @@ pub enum WindowKind {
     Session,
     /// Hours, days, weeks or months of a time zone.
     Calendar,
-}
-
-/// The units of calendar windows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum CalendarUnit {
-    /// Whole hours of the local clock.
-    Hour,
-    /// Local calendar days.
-    Day,
-    /// Weeks that start on Monday.
-    Week,
-    /// Calendar months.
-    Month,
 }

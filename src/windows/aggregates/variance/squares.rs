@@ -5,7 +5,7 @@
 
 use num_bigint::BigUint;
 
-use super::exact_sum::magnitude;
+use crate::aggregates::exact_sum::magnitude;
 
 /// One square needs 4196 bits, and summing up to 2^64 squares needs 64 more.
 const BYTES_MAX: usize = 67 * 8;
@@ -30,7 +30,7 @@ impl ExactSquares {
         self.add_limbs(limb, &[low as u64, (low >> 64) as u64, high as u64]);
     }
 
-    pub(crate) fn merge(&mut self, other: &ExactSquares) {
+    pub(crate) fn add_sum(&mut self, other: &ExactSquares) {
         self.add_limbs(other.base, &other.limbs);
     }
 
@@ -141,7 +141,7 @@ mod tests {
             prop_assert_eq!(whole.units(), reference_sum(&values));
             let (some, others) = values.split_at(cut.index(values.len() + 1));
             let mut joined = sum_of(others);
-            joined.merge(&sum_of(some));
+            joined.add_sum(&sum_of(some));
             prop_assert_eq!(&joined, &whole);
             whole.with_canonical(|zeros, bytes| {
                 assert_eq!(ExactSquares::from_canonical(zeros, bytes).as_ref(), Some(&whole));

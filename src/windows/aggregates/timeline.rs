@@ -1,0 +1,127 @@
+//! Sorts the readings of a window by event time, for the aggregates that need this order. SEMANTICS 6.
+//!
+//! Readings more than the grace behind the watermark are late. Older points therefore have a final order, and are folded
+//! into running totals.
+
+use hotspare_types::bytes::{Reader, write_f64, write_signed, write_varint};
+
+use super::fields::FieldSink;
+use super::part::{Part, Sample};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Point {
+    pub(crate) time_ms: i64,
+    pub(crate) value: f64,
+}
+
+/// The half-open time range of a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Bounds {
+    pub(crate) start_ms: i64,
+    pub(crate) end_ms: i64,
+}
+
+/// The running total of a time-ordered aggregate.
+pub(crate) trait Fold: Clone + Default {
+    type Settings: Copy;
+
+    /// Adds the interval between two consecutive readings. `from` may precede the window, and `to` is `None` for the
+    /// interval from the last reading to the end of the window.
+    fn step(&mut self, from: Point, to: Option<Point>, bounds: Bounds, settings: Self::Settings);
+    fn write_fields<'a>(&self, sink: &mut impl FieldSink<'a>, settings: Self::Settings);
+    fn encode(&self, out: &mut Vec<u8>);
+    fn decode(reader: &mut Reader<'_>) -> Option<Self>;
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Timeline<Totals> {
+    /// The last point in the totals, or else the last point before the window.
+    previous: Option<Point>,
+    totals: Totals,
+    /// The points within the grace, sorted by time.
+    pending: Vec<Point>,
+}
+
+impl<Totals: Fold> Timeline<Totals> {
+    /// Adds a reading of the window, and folds the points before `final_ms` into the totals.
+    pub(crate) fn add(&mut self, point: Point, final_ms: i64, bounds: Bounds, settings: Totals::Settings) {
+        let index = self.pending.partition_point(|other| other.time_ms < point.time_ms);
+        match self.pending.get_mut(index) {
+            // Among readings with equal times, the last one in the input wins.
+            Some(other) if other.time_ms == point.time_ms => *other = point,
+            _ => self.pending.insert(index, point),
+        }
+        let settled = self.pending.partition_point(|point| point.time_ms < final_ms);
+        for point in self.pending.drain(..settled) {
+            if let Some(from) = self.previous.replace(point) {
+                self.totals.step(from, Some(point), bounds, settings);
+            }
+        }
+    }
+
+    /// Offers a reading from before the window. The latest such reading starts the first interval.
+    pub(crate) fn precede(&mut self, point: Point) {
+        if self.previous.is_none_or(|previous| previous.time_ms <= point.time_ms) {
+            self.previous = Some(point);
+        }
+    }
+
+    pub(crate) fn last_before(&self, time_ms: i64) -> Option<Point> {
+        self.previous.iter().chain(&self.pending).rfind(|point| point.time_ms < time_ms).copied()
+    }
+
+    /// Returns the totals of the whole window, including the pending points.
+    pub(super) fn totals(&self, bounds: Bounds, settings: Totals::Settings) -> Totals {
+        let (mut totals, mut previous) = (self.totals.clone(), self.previous);
+        for point in &self.pending {
+            if let Some(from) = previous.replace(*point) {
+                totals.step(from, Some(*point), bounds, settings);
+            }
+        }
+        if let Some(last) = previous {
+            totals.step(last, None, bounds, settings);
+        }
+        totals
+    }
+}
+
+impl<Totals: Fold> Part for Timeline<Totals> {
+    /// Does nothing. The store calls [`Timeline::add`] instead, because only the store knows the watermark.
+    fn add_sample(&mut self, _: Sample<'_>) {}
+
+    /// The later session has no totals yet, because the reading that joins the two sessions was still within the grace.
+    fn merge(&mut self, other: &Self, is_later: bool) {
+        let later = if is_later { other } else { &std::mem::replace(self, other.clone()) };
+        self.pending.extend_from_slice(&later.pending);
+    }
+
+    fn encode(&self, out: &mut Vec<u8>, start_ms: i64) {
+        let write_points = |out: &mut Vec<u8>, points: &[Point]| {
+            write_varint(out, points.len() as u64);
+            for point in points {
+                write_signed(out, point.time_ms.wrapping_sub(start_ms));
+                write_f64(out, point.value);
+            }
+        };
+        write_points(out, self.previous.as_slice());
+        self.totals.encode(out);
+        write_points(out, &self.pending);
+    }
+
+    fn decode(reader: &mut Reader<'_>, start_ms: i64) -> Option<Self> {
+        let read_point = |reader: &mut Reader<'_>| {
+            Some(Point { time_ms: start_ms.checked_add(reader.signed()?)?, value: reader.double()? })
+        };
+        let previous = match reader.varint()? {
+            0 => None,
+            1 => Some(read_point(reader)?),
+            _ => return None,
+        };
+        let (totals, mut pending) = (Totals::decode(reader)?, Vec::new());
+        for _ in 0..reader.length()? {
+            pending.push(read_point(reader)?);
+        }
+        let is_sorted = previous.iter().chain(&pending).is_sorted_by(|one, next| one.time_ms < next.time_ms);
+        is_sorted.then_some(Self { previous, totals, pending })
+    }
+}

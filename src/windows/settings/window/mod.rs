@@ -1,0 +1,115 @@
+//! Window definitions, including the earlier graces and zone data that still apply to older windows.
+
+mod compile;
+mod section;
+
+pub(super) use compile::compile;
+pub use section::{WindowKind, WindowSection, WindowsSection};
+use serde::{Deserialize, Serialize};
+
+use super::rules::Rules;
+use crate::window::Shape;
+use crate::zones;
+
+/// One compiled window definition. Changelog keys refer to it by index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WindowRules {
+    /// The value of the `window` field in outputs.
+    pub(crate) name: Option<String>,
+    pub shape: Shape,
+    /// The grace of new windows. Older windows may differ: see [`WindowRules::grace_of`].
+    pub(super) grace_ms: i64,
+    /// The earlier grace settings, oldest first.
+    pub(super) eras: Vec<GraceEra>,
+    /// Calendar windows with older zone data, the oldest first.
+    pub(super) zone_eras: Vec<ZoneEra>,
+    /// Only windows that start after this time exist. Set when a definition is added to a running cluster.
+    pub(crate) since_ms: i64,
+    /// The idle log time after which the open windows of a series close, or `None` for never.
+    pub(crate) idle_close_ms: Option<i64>,
+}
+
+/// The windows that started under an earlier grace. `until_ms` and `last_due_ms` never decrease from one era to the
+/// next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct GraceEra {
+    /// The era covers windows that start at or before this time.
+    pub(super) until_ms: i64,
+    pub(super) grace_ms: i64,
+    /// The watermark at which the era's last window closes. No later window closes earlier.
+    pub(super) last_due_ms: i64,
+}
+
+/// Calendar windows that began before the data of their zone changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ZoneEra {
+    /// The end of the last of these windows.
+    end_ms: i64,
+    /// The zone data; `None` for the baseline.
+    data: Option<String>,
+}
+
+impl WindowRules {
+    /// Inherits the history of the previous definition, so that windows that have already started keep their grace.
+    pub(super) fn inherit(&mut self, before: &Self, newest_ms: i64) {
+        self.since_ms = before.since_ms;
+        self.eras.clone_from(&before.eras);
+        if self.grace_ms == before.grace_ms || newest_ms == i64::MIN {
+            return;
+        }
+        let mut last_due_ms = i64::MIN;
+        before.shape.windows_of(newest_ms, &mut |start_ms, end_ms| {
+            last_due_ms = last_due_ms.max(before.due_ms(start_ms, end_ms));
+        });
+        let last_due_ms = self.eras.last().map_or(last_due_ms, |last| last.last_due_ms.max(last_due_ms));
+        match self.eras.last_mut() {
+            Some(last) if last.until_ms >= newest_ms => last.last_due_ms = last_due_ms,
+            _ => self.eras.push(GraceEra { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms }),
+        }
+    }
+
+    /// The zone eras after a change of rules: windows that began up to `begun_ms` keep their bounds.
+    pub(super) fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
+        let mut eras = self.zone_eras.clone();
+        if let Shape::Calendar(calendar) = &self.shape
+            && old.data_of(&calendar.zone) != new.data_of(&calendar.zone)
+            && let Some((_, end_ms)) = calendar.window_of(begun_ms)
+            && eras.last().is_none_or(|last| last.end_ms < end_ms)
+        {
+            eras.push(ZoneEra { end_ms, data: old.data_of(&calendar.zone).map(str::to_owned) });
+        }
+        eras
+    }
+
+    /// `None` if the zone data of an era is invalid.
+    pub(super) fn set_zone_eras(&mut self, eras: Vec<ZoneEra>) -> Option<()> {
+        if let Shape::Calendar(calendar) = &mut self.shape {
+            let load = |era: &ZoneEra| Some((era.end_ms, zones::load(&calendar.zone, era.data.as_deref())?));
+            calendar.earlier = eras.iter().map(load).collect::<Option<_>>()?;
+        }
+        self.zone_eras = eras;
+        Some(())
+    }
+
+    /// The index of the era of the window with this start; the number of eras if the window has the current grace.
+    #[inline]
+    fn era_of(&self, start_ms: i64) -> usize {
+        self.eras.partition_point(|era| start_ms > era.until_ms)
+    }
+
+    /// Returns the grace of the window that starts at `start_ms`.
+    #[inline]
+    pub(crate) fn grace_of(&self, start_ms: i64) -> i64 {
+        self.eras.get(self.era_of(start_ms)).map_or(self.grace_ms, |era| era.grace_ms)
+    }
+
+    /// The watermark at which a window closes.
+    #[inline]
+    pub fn due_ms(&self, start_ms: i64, end_ms: i64) -> i64 {
+        if self.eras.is_empty() {
+            return end_ms.saturating_add(self.grace_ms);
+        }
+        let before = self.eras[..self.era_of(start_ms)].last();
+        end_ms.saturating_add(self.grace_of(start_ms)).max(before.map_or(i64::MIN, |era| era.last_due_ms))
+    }
+}

@@ -1,0 +1,49 @@
+//! The aggregate state of one open window.
+
+use crate::aggregates::{Basic, PartSet, Parts, Point, Sample, Timeline};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Accumulator {
+    pub(crate) basic: Basic,
+    /// Boxed, so that windows without optional aggregates stay small.
+    pub(crate) parts: Option<Box<Parts>>,
+}
+
+impl Accumulator {
+    /// Starts a window with its first reading.
+    pub(crate) fn new(Point { time_ms, value }: Point, labels: &[u8], set: PartSet) -> Self {
+        let mut parts = (set != PartSet::NONE).then(|| Box::new(Parts::new(set)));
+        if let Some(parts) = &mut parts {
+            parts.add_sample(Sample { value, labels, is_latest: true });
+        }
+        Self { basic: Basic::new(time_ms, value), parts }
+    }
+
+    /// Adds a reading. Readings must be added in input order.
+    pub(crate) fn add(&mut self, Point { time_ms, value }: Point, labels: &[u8]) {
+        self.basic.add(time_ms, value);
+        if let Some(parts) = &mut self.parts {
+            parts.add_sample(Sample { value, labels, is_latest: time_ms == self.basic.last_ms });
+        }
+    }
+
+    /// Merges a session that does not overlap this one.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        if let (Some(parts), Some(others)) = (&mut self.parts, &other.parts) {
+            parts.merge(others, other.basic.first_ms > self.basic.first_ms);
+        }
+        self.basic.merge(&other.basic);
+    }
+
+    pub(crate) fn timeline(&self) -> Option<&Timeline> {
+        self.parts.as_ref()?.timeline.as_ref()
+    }
+
+    pub(crate) fn timeline_mut(&mut self) -> Option<&mut Timeline> {
+        self.parts.as_mut()?.timeline.as_mut()
+    }
+
+    pub(crate) fn last_point(&self) -> Point {
+        Point { time_ms: self.basic.last_ms, value: self.basic.last }
+    }
+}

@@ -1,0 +1,125 @@
+//! The output formats, one module each. To add a format, write its module and extend the matches here. SEMANTICS 8.
+
+mod connect;
+mod influx;
+mod json;
+mod view;
+
+use serde::{Deserialize, Serialize};
+pub(crate) use view::WindowView;
+
+/// The format of the output records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum OutputFormat {
+    /// A JSON object.
+    #[default]
+    Json,
+    /// A JSON object with its schema, for the JsonConverter of Kafka Connect.
+    Connect,
+    /// InfluxDB line protocol.
+    Influx,
+}
+
+impl OutputFormat {
+    pub(crate) fn write(self, text: &mut Vec<u8>, window: &WindowView<'_>) {
+        match self {
+            Self::Json => json::write(text, window),
+            Self::Connect => connect::write(text, &window.fields()),
+            Self::Influx => influx::write(text, window),
+        }
+    }
+
+    /// Returns an error message if the format cannot carry a label with this name.
+    pub(crate) fn label_error(self, name: &str) -> Option<String> {
+        match self {
+            Self::Json | Self::Connect => None,
+            Self::Influx => influx::label_error(name),
+        }
+    }
+}
+
+/// Reads the `final` field of an output. Returns `None` if the bytes are not an output in this format.
+pub fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
+    match format {
+        OutputFormat::Json => json::is_final(output),
+        OutputFormat::Connect => connect::is_final(output),
+        OutputFormat::Influx => influx::is_final(output),
+    }
+}
+
+/// Identifies one output among all outputs of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutputKey<'a> {
+    /// Two outputs have the same value here if and only if they belong to the same window.
+    pub window: [&'a str; 2],
+    pub count: u64,
+    pub is_final: bool,
+}
+
+impl<'a> OutputKey<'a> {
+    /// Returns `None` if the bytes are not an output in this format.
+    pub fn of(format: OutputFormat, output: &'a [u8]) -> Option<Self> {
+        let is_final = is_final(format, output)?;
+        let output = std::str::from_utf8(output).ok()?;
+        let (window, rest) = match format {
+            OutputFormat::Json | OutputFormat::Connect => json::split_key(output)?,
+            OutputFormat::Influx => influx::split_key(output)?,
+        };
+        let count = rest.split(|character: char| !character.is_ascii_digit()).next()?;
+        Some(Self { window, count: count.parse().ok()?, is_final })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hotspare_types::PartitionId;
+
+    use super::{OutputFormat, OutputKey, WindowView};
+    use crate::aggregates::fields::OwnedName;
+    use crate::aggregates::{Aggregates, Bounds, Point};
+    use crate::text::as_string;
+    use crate::window::accumulator::Accumulator;
+
+    fn render(format: OutputFormat, start_ms: i64, values: &[f64], is_final: bool) -> String {
+        let aggregates = &Aggregates { labels: ["site", "type"].map(OwnedName::new).into(), ..Aggregates::default() };
+        let (device, metric, labels) = ("a, b\\", "m=\n", b"\xffx y\t\\\"");
+        let point = |value| Point { time_ms: 1500, value };
+        let accumulator = &mut Accumulator::new(point(values[0]), labels, aggregates.parts_of(metric));
+        values[1..].iter().for_each(|value| accumulator.add(point(*value), labels));
+        let (partition, bounds) = (PartitionId(3), Bounds { start_ms, end_ms: 2000 });
+        let window = WindowView { device, metric, partition, name: None, bounds, accumulator, aggregates, is_final };
+        as_string(|text| format.write(text, &window))
+    }
+
+    #[test]
+    fn line_protocol_has_tags_fields_and_the_start_in_nanoseconds() {
+        let wanted = "window,device=a\\,\\ b_,metric=m\\=_,type=x\\ y__\",partition=3 window_end_ms=2000i,count=2i,\
+            mean=1e+308,min=1e+308,max=1e+308,first=1e+308,first_ms=1500i,last=1e+308,last_ms=1500i,overflow=true,\
+            final=true 1000000000";
+        assert_eq!(render(OutputFormat::Influx, 1000, &[1e308; 2], true), wanted);
+        assert!(render(OutputFormat::Influx, 0, &[1.0], true).ends_with(",overflow=false,final=true 0"));
+    }
+
+    #[test]
+    fn connect_has_a_schema_for_each_field() {
+        let value: serde_json::Value = render(OutputFormat::Connect, 0, &[1.0], true).parse().unwrap();
+        let (fields, payload) = (value["schema"]["fields"].as_array().unwrap(), value["payload"].as_object().unwrap());
+        assert_eq!(fields.len(), payload.len());
+        assert!(fields.iter().all(|field| payload.contains_key(field["field"].as_str().unwrap())));
+        assert_eq!(payload["overflow"], false);
+    }
+
+    #[test]
+    fn outputs_of_one_window_have_one_key() {
+        for format in [OutputFormat::Json, OutputFormat::Connect, OutputFormat::Influx] {
+            let texts = [(1000, 3, true), (1000, 2, false), (1001, 3, true)]
+                .map(|(start_ms, count, is_final)| render(format, start_ms, &vec![1.0; count], is_final));
+            let [closed, open, other] = texts.each_ref().map(|text| OutputKey::of(format, text.as_bytes()).unwrap());
+            assert_eq!((closed.count, closed.is_final, open.count, open.is_final), (3, true, 2, false));
+            assert!(closed.window == open.window && closed.window != other.window);
+            assert_eq!(OutputKey::of(format, b"{}"), None);
+        }
+    }
+}

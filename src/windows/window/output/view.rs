@@ -1,0 +1,63 @@
+//! The fields of an output, independent of its format. SEMANTICS 8.
+
+use hotspare_types::PartitionId;
+
+use crate::aggregates::fields::{FieldSink, Name, Value, name};
+use crate::aggregates::{Aggregates, Bounds};
+use crate::window::accumulator::Accumulator;
+
+pub(super) type Field<'a> = (Name<'a>, Value<'a>);
+
+/// Everything needed to render a window.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WindowView<'a> {
+    pub(crate) device: &'a str,
+    pub(crate) metric: &'a str,
+    pub(crate) partition: PartitionId,
+    /// The name of the window definition.
+    pub(crate) name: Option<&'a str>,
+    pub(crate) bounds: Bounds,
+    pub(crate) accumulator: &'a Accumulator,
+    pub(crate) aggregates: &'a Aggregates,
+    pub(crate) is_final: bool,
+}
+
+impl<'a> WindowView<'a> {
+    /// The output fields that do not belong to an aggregate.
+    pub(crate) const FIELDS: [&'static str; 8] =
+        ["device", "metric", "window", "partition", "window_start_ms", "window_end_ms", "overflow", "final"];
+
+    /// Writes all fields except the last two, `overflow` and `final`.
+    #[inline]
+    pub(super) fn write_fields(&self, sink: &mut impl FieldSink<'a>) {
+        sink.field(name!("device"), Value::Key(self.device));
+        sink.field(name!("metric"), Value::Key(self.metric));
+        if let Some(name) = self.name {
+            sink.field(name!("window"), Value::Key(name));
+        }
+        sink.field(name!("partition"), Value::Partition(self.partition.0));
+        sink.field(name!("window_start_ms"), Value::Time(self.bounds.start_ms));
+        sink.field(name!("window_end_ms"), Value::Time(self.bounds.end_ms));
+        let Accumulator { basic, parts } = self.accumulator;
+        basic.write_fields(sink);
+        if let Some(parts) = parts {
+            self.aggregates.write_fields(sink, self.metric, basic, parts, self.is_final.then_some(self.bounds));
+        }
+    }
+
+    /// Returns all fields. `overflow` is included even if it is false, because databases update rows field by field and
+    /// would keep an earlier `true`.
+    pub(super) fn fields(&self) -> Vec<Field<'a>> {
+        let mut fields: Vec<Field<'a>> = Vec::new();
+        self.write_fields(&mut fields);
+        let has_overflow = fields.iter().any(|(_, value)| matches!(value, Value::Double(None)));
+        fields.extend([(name!("overflow"), Value::Flag(has_overflow)), (name!("final"), Value::Flag(self.is_final))]);
+        fields
+    }
+}
+
+impl<'a> FieldSink<'a> for Vec<Field<'a>> {
+    fn field(&mut self, name: Name<'a>, value: Value<'a>) {
+        self.push((name, value));
+    }
+}
