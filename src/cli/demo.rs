@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::kafka::KafkaArgs;
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct DemoArgs {
+pub(crate) struct DemoArgs {
     #[command(flatten)]
     pub kafka: KafkaArgs,
     /// Number of nodes.
@@ -98,7 +98,7 @@ impl DemoArgs {
 }
 
 /// Prints progress to standard output, the result to `out` and errors to `err`.
-pub async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
+pub(crate) async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let options = match args.options() {
         Ok(options) => options,
         Err(error) => {

@@ -20,7 +20,7 @@ use hotspare_validation::outage::OutputReader;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Clone, Debug, clap::Subcommand)]
-pub enum DrillCommand {
+pub(crate) enum DrillCommand {
     /// Inject faults and check that the cluster meets its objectives. Needs `drill.enabled = true` on all nodes.
     ///
     /// Exit codes: 0 passed, 6 failed, 7 inconclusive, 3 the cluster is not fit for a drill.
@@ -33,7 +33,7 @@ pub enum DrillCommand {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct RunArgs {
+pub(crate) struct RunArgs {
     /// Scenarios to run, in order.
     #[arg(value_enum, required = true, value_name = "SCENARIO")]
     pub scenarios: Vec<Scenario>,
@@ -67,7 +67,12 @@ pub struct RunArgs {
 }
 
 /// Prints results to `out`, and progress and errors to `err`.
-pub async fn run(command: &DrillCommand, config: Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
+pub(crate) async fn run(
+    command: &DrillCommand,
+    config: Config,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> io::Result<Exit> {
     match command {
         DrillCommand::Watch => watch(&config, out, err),
         DrillCommand::Run(args) => drill(args, config, out, err).await,

@@ -20,7 +20,7 @@ use crate::kafka::KafkaArgs;
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("to").required(true).multiple(true).args(["kafka", "kafka_properties", "config"]))]
-pub struct GenerateArgs {
+pub(crate) struct GenerateArgs {
     #[command(flatten)]
     pub kafka: KafkaArgs,
     /// The input topic. It is created if it does not exist.
@@ -95,7 +95,7 @@ struct Job {
 }
 
 /// Prints the summary to `out`, and progress and errors to `err`.
-pub async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
+pub(crate) async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let Job { mut source, options } = match job(args) {
         Ok(job) => job,
         Err(error) => {

@@ -9,7 +9,7 @@ const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
 const ADDRESS: &str = "bootstrap.servers";
 
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct KafkaArgs {
+pub(crate) struct KafkaArgs {
     /// Address HOST:PORT of a broker [default: the one in --kafka-properties, otherwise 127.0.0.1:9092].
     #[arg(long, value_name = "ADDR")]
     pub kafka: Option<String>,

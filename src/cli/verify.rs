@@ -18,7 +18,7 @@ use hotspare_validation::verify::{ComparedTopics, Options, VerifyError, show};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Format {
+pub(crate) enum Format {
     /// A table.
     Table,
     /// One JSON document.
@@ -26,7 +26,7 @@ pub enum Format {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Part {
+pub(crate) enum Part {
     /// The output topic.
     Output,
     /// The state in the changelog.
@@ -36,7 +36,7 @@ pub enum Part {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub struct VerifyArgs {
+pub(crate) struct VerifyArgs {
     /// The configuration file of the nodes.
     #[arg(long, default_value = DEFAULT_PATH)]
     pub config: PathBuf,
@@ -69,7 +69,7 @@ pub struct VerifyArgs {
 }
 
 /// One end of an offset range. `None` is unbounded.
-pub type Bound = Option<Offset>;
+pub(crate) type Bound = Option<Offset>;
 
 fn from(text: &str) -> Result<Bound, String> {
     bound(text, "start")
@@ -111,7 +111,7 @@ impl VerifyArgs {
 }
 
 /// Prints the result to `out` and errors to `err`.
-pub async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
+pub(crate) async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let config = match hotspare_validation::librdkafka::load_config(&args.config, &args.sets) {
         Ok(config) => config,
         Err(errors) => {
