@@ -28,7 +28,6 @@ pub(crate) enum StateCommand {
     Kafka(KafkaCommand),
 }
 
-/// The commands that need Kafka.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum KafkaCommand {
     /// Write a backup of all partitions. The cluster can keep running.
@@ -47,7 +46,7 @@ pub(crate) enum KafkaCommand {
         #[command(flatten)]
         common: RecoverArgs,
     },
-    /// Start partitions whose changelog is lost with an empty state. Their open windows are lost.
+    /// Reset partitions to an empty state after their changelog was lost. Their open windows are lost.
     Discard {
         /// Where the input resumes.
         #[arg(long, value_enum)]
@@ -74,7 +73,6 @@ pub(crate) struct ImportArgs {
     confirm: ConfirmArgs,
 }
 
-/// Arguments of `reseed` and `discard`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecoverArgs {
     /// Only this partition. Can be repeated.

@@ -61,7 +61,8 @@ fn verify_passes_after_both_spellings_of_restart_input_on_a_shorter_topic() {
         } else {
             cluster.nodes[0].start();
             cluster.wait_until("the input is restarted", WITHIN, |cluster| {
-                (tokens.run(cluster, "alice", &["restart-input", "0", "--from", "start"]).0 == 0).then_some(())
+                let arguments = ["restart-input", "--node", "hotspare-0", "--from", "start"];
+                (tokens.run(cluster, "alice", &arguments).0 == 0).then_some(())
             });
         }
         cluster.broker.produce(&cluster.topic, &workload.chunk(400));

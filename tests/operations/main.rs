@@ -408,3 +408,11 @@ fn open_windows_are_told_by_every_node_and_never_older_than_asked() {
     let shown = String::from_utf8(shown.expect("the command runs").stdout).expect("text");
     assert!(shown.contains("value") && shown.contains("2023-11-14T22:14:20.000Z"), "{shown}");
 }
+
+#[test]
+fn the_version_names_the_commit_and_the_format_level() {
+    let output = Command::new(env!("CARGO_BIN_EXE_hotspare")).arg("--version").output().expect("the command runs");
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("HOTSPARE_BUILD_COMMIT"));
+    let expected = format!("hotspare {version} (commit {commit}, format level {})\n", hotspare_types::FORMAT_LEVEL);
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+}

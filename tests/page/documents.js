@@ -20,7 +20,7 @@ export function withPartitions(status, count) {
     return { ...like, partition, state: partition === count - 1 ? /** @type {const} */ ("no_active") : like.state };
   });
   const text = `no active for ${count - 1}`;
-  const findings = [{ health: /** @type {const} */ ("outage"), text, runbook_url: null }];
+  const findings = [{ health: /** @type {const} */ ("outage"), code: null, text, runbook_url: null }];
   return { ...status, partitions, health: "outage", problems: [text], findings };
 }
 
@@ -33,7 +33,7 @@ export function withNastyNames(status) {
   const nasty = JSON.stringify(status).replaceAll('"hotspare-2"', JSON.stringify(NASTY));
   const pause = { by: NASTY, reason: NASTY, at: status.at, until: status.at };
   const text = `paused by ${NASTY}`;
-  const findings = [{ health: /** @type {const} */ ("degraded"), text, runbook_url: null }];
+  const findings = [{ health: /** @type {const} */ ("degraded"), code: null, text, runbook_url: null }];
   return { ...JSON.parse(nasty), cluster: NASTY, pause, health: "degraded", problems: [text], findings };
 }
 

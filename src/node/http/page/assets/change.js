@@ -107,13 +107,14 @@ export function lastChange(state, chosen) {
  * @param {Change[]} changes newest first
  */
 function waterfall(state, change, changes) {
+  /** @type {Record<string, number>} */
   const known = { ...change.phases_ms, ...state.phases.get(change.seq) };
   const like = changes
     .filter((other) => other.kind === change.kind && other.result === "success" && other.seq < change.seq)
     .slice(0, MEDIAN_OF);
   const median = (/** @type {string} */ phase) =>
     quantile(
-      like.map((other) => other.phases_ms[phase] ?? 0),
+      like.map((other) => /** @type {Record<string, number>} */ (other.phases_ms)[phase] ?? 0),
       0.5,
     ) ?? 0;
   const optional = change.kind === "failover" ? OPTIONAL : [...OPTIONAL, ...OF_FAILURES];
