@@ -4,7 +4,6 @@ use std::io::Write;
 
 use hotspare_api::Exit;
 use hotspare_config::Config;
-use hotspare_kafka::Topics as _;
 use hotspare_node::maintenance::settings::{Comparison, differences, plan_apply, read_settings};
 
 use crate::failure::CommandResult;

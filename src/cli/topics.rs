@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use hotspare_api::Exit;
 use hotspare_api::operations::{AdoptPartitions, parse_partition};
 use hotspare_config::Config;
-use hotspare_kafka::{KafkaLog, Topics as _};
+use hotspare_kafka::KafkaLog;
 use hotspare_node::maintenance::amend::{self, Goal};
 use hotspare_node::maintenance::{self, MaintenanceError};
 use hotspare_node::topics::{ClusterDescription, RepairPlan, Severity, TopicProblem, create, ensure, repair, wanted};

@@ -192,7 +192,7 @@ fn of_two_operators_the_second_looks_again_and_what_needs_another_state_is_refus
     let first = ended(&ask("grace = \"7s\"\n"));
     assert!(first.0 == "done" && first.1.contains("from input offset 100 on"), "{first:?}");
     let second = ended(&ask("grace = \"9s\"\n"));
-    assert!(second.0 == "failed" && second.1.contains("changed since they were looked at"), "{second:?}");
+    assert!(second.0 == "failed" && second.1.contains("changed since they were compared"), "{second:?}");
     let (code, said, _) = tokens.run(
         &cluster,
         "alice",
