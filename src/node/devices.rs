@@ -86,27 +86,27 @@ impl Devices {
     }
 
     /// Records the devices that the store has added or removed, and returns the newly split devices.
-    fn note(&self, store: &mut Store) -> Vec<SplitDevice> {
-        let moves = store.take_series_events();
-        if moves.is_empty() {
+    fn record(&self, store: &mut Store) -> Vec<SplitDevice> {
+        let events = store.take_series_events();
+        if events.is_empty() {
             return Vec::new();
         }
-        let (partition, mut book, mut found) = (number_of(store.partition()), self.lock(), Vec::new());
-        book.first.reserve(moves.iter().filter(|it| it.is_added).count());
-        for moves in moves.chunks(PREFETCH_BATCH) {
-            for SeriesEvent { device_hash, .. } in moves {
-                book.first.prefetch(hash_prefix(book.hash(*device_hash)));
+        let (partition, mut index, mut found) = (number_of(store.partition()), self.lock(), Vec::new());
+        index.first.reserve(events.iter().filter(|it| it.is_added).count());
+        for events in events.chunks(PREFETCH_BATCH) {
+            for SeriesEvent { device_hash, .. } in events {
+                index.first.prefetch(hash_prefix(index.hash(*device_hash)));
             }
-            for SeriesEvent { device_hash, series, is_added: has_come } in moves {
-                let hash = book.hash(*device_hash);
+            for SeriesEvent { device_hash, series, is_added: has_come } in events {
+                let hash = index.hash(*device_hash);
                 if !has_come {
-                    book.remove_series(hash, partition);
-                } else if book.add_series(hash, partition)
-                    && book.names.len() < NAMED_MAX
+                    index.remove_series(hash, partition);
+                } else if index.add_series(hash, partition)
+                    && index.names.len() < NAMED_MAX
                     && let Some(device) = store.device_of(*series, *device_hash)
                 {
-                    book.names.insert(hash, device.to_owned());
-                    found.extend(book.split(hash));
+                    index.names.insert(hash, device.to_owned());
+                    found.extend(index.split(hash));
                 }
             }
         }
@@ -116,21 +116,24 @@ impl Devices {
     /// Removes all devices of a partition whose replica has left this node.
     fn forget(&self, partition: PartitionId) {
         let partition = number_of(partition);
-        let mut book = self.lock();
-        let hashes: Vec<u64> =
-            book.placements().filter(|place| place.partition == partition).map(|place| place.hash).collect();
+        let mut index = self.lock();
+        let hashes: Vec<u64> = index
+            .placements()
+            .filter(|placement| placement.partition == partition)
+            .map(|placement| placement.hash)
+            .collect();
         for hash in hashes {
-            book.remove_placement(hash, partition);
+            index.remove_placement(hash, partition);
         }
     }
 
     /// Returns the number of split devices, and up to `NAMED_MAX` of them sorted by name.
     #[must_use]
     pub fn split(&self) -> (usize, Vec<SplitDevice>) {
-        let book = self.lock();
-        let mut named: Vec<_> = book.names.keys().filter_map(|hash| book.split(*hash)).collect();
+        let index = self.lock();
+        let mut named: Vec<_> = index.names.keys().filter_map(|hash| index.split(*hash)).collect();
         named.sort_by(|a, b| a.device.cmp(&b.device));
-        (book.others.len(), named)
+        (index.others.len(), named)
     }
 }
 
@@ -141,7 +144,7 @@ impl StateObserver<Store> for Devices {
 
     fn committed(&self, store: &mut Store) {
         let describe = |SplitDevice { device, partitions }| format!("{device:?} on {partitions:?}");
-        let split: Vec<_> = self.note(store).into_iter().map(describe).collect();
+        let split: Vec<_> = self.record(store).into_iter().map(describe).collect();
         if !split.is_empty() {
             tracing::warn!(
                 event = "device_on_two_partitions",
@@ -166,16 +169,16 @@ impl DeviceIndex {
     }
 
     fn first(&self, hash: u64) -> Option<&Placement> {
-        self.first.find(hash_prefix(hash), |place| place.hash == hash)
+        self.first.find(hash_prefix(hash), |placement| placement.hash == hash)
     }
 
     fn first_mut(&mut self, hash: u64) -> Option<&mut Placement> {
-        self.first.find_mut(hash_prefix(hash), |place| place.hash == hash)
+        self.first.find_mut(hash_prefix(hash), |placement| placement.hash == hash)
     }
 
     fn split(&self, hash: u64) -> Option<SplitDevice> {
-        let mut partitions: Vec<_> = self.others.get(&hash)?.iter().map(|place| place.partition).collect();
-        partitions.extend(self.first(hash).map(|place| place.partition));
+        let mut partitions: Vec<_> = self.others.get(&hash)?.iter().map(|placement| placement.partition).collect();
+        partitions.extend(self.first(hash).map(|placement| placement.partition));
         partitions.sort_unstable();
         let partitions = partitions.into_iter().map(|partition| PartitionId(partition.into())).collect();
         Some(SplitDevice { device: self.names.get(&hash)?.clone(), partitions })
@@ -186,30 +189,30 @@ impl DeviceIndex {
         if is_first {
             return self.first_mut(hash);
         }
-        self.others.get_mut(&hash)?.iter_mut().find(|place| place.partition == partition)
+        self.others.get_mut(&hash)?.iter_mut().find(|placement| placement.partition == partition)
     }
 
     /// Counts a new series. Returns true if a known device thereby appears on another partition.
     fn add_series(&mut self, hash: u64, partition: PartitionNumber) -> bool {
-        let place = Placement { hash, partition, series: 1 };
-        let Some(first) = self.first.find_or_insert(place, |first| first.hash == hash) else { return false };
+        let placement = Placement { hash, partition, series: 1 };
+        let Some(first) = self.first.find_or_insert(placement, |first| first.hash == hash) else { return false };
         if first.partition == partition {
             first.series = first.series.saturating_add(1);
             return false;
         }
         let others = self.others.entry(hash).or_default();
-        if let Some(place) = others.iter_mut().find(|place| place.partition == partition) {
-            place.series = place.series.saturating_add(1);
+        if let Some(placement) = others.iter_mut().find(|placement| placement.partition == partition) {
+            placement.series = placement.series.saturating_add(1);
             return false;
         }
-        others.push(place);
+        others.push(placement);
         true
     }
 
     fn remove_series(&mut self, hash: u64, partition: PartitionNumber) {
-        let Some(place) = self.placement_mut(hash, partition) else { return };
-        if place.series > 1 {
-            place.series -= 1;
+        let Some(placement) = self.placement_mut(hash, partition) else { return };
+        if placement.series > 1 {
+            placement.series -= 1;
         } else {
             self.remove_placement(hash, partition);
         }
@@ -217,11 +220,11 @@ impl DeviceIndex {
 
     fn remove_placement(&mut self, hash: u64, partition: PartitionNumber) {
         let mut others = self.others.remove(&hash).unwrap_or_default();
-        others.retain(|place| place.partition != partition);
+        others.retain(|placement| placement.partition != partition);
         if let Some(first) = self.first_mut(hash).filter(|first| first.partition == partition) {
             match others.pop() {
-                Some(place) => *first = place,
-                None => self.first.remove(hash_prefix(hash), |place| place.hash == hash),
+                Some(placement) => *first = placement,
+                None => self.first.remove(hash_prefix(hash), |placement| placement.hash == hash),
             }
         }
         if others.is_empty() {
@@ -276,26 +279,26 @@ mod tests {
         for device in ["a", "b"] {
             read(&mut first, device, 0);
         }
-        assert_eq!(devices.note(&mut first), []);
+        assert_eq!(devices.record(&mut first), []);
         for device in ["b", "c"] {
             read(&mut second, device, 0);
         }
-        assert_eq!(devices.note(&mut second), [split("b", &[0, 3])]);
+        assert_eq!(devices.record(&mut second), [split("b", &[0, 3])]);
         assert_eq!(devices.split(), (1, vec![split("b", &[0, 3])]));
         // A record that is rolled back and applied again counts only once.
         second.undo();
-        assert_eq!(devices.note(&mut second), []);
+        assert_eq!(devices.record(&mut second), []);
         assert_eq!(devices.split(), (0, vec![]));
         read(&mut second, "b", 0);
-        assert_eq!(devices.note(&mut second), [split("b", &[0, 3])]);
+        assert_eq!(devices.record(&mut second), [split("b", &[0, 3])]);
         // Device "b" falls silent on the first partition and expires there.
         read(&mut first, "a", 3 * 3_600_000);
         first.batch(Epoch(1), Offset(1));
         first.committed();
-        devices.note(&mut first);
+        devices.record(&mut first);
         assert_eq!(devices.split(), (0, vec![]));
         read(&mut first, "b", 3 * 3_600_000);
-        assert_eq!(devices.note(&mut first), [split("b", &[0, 3])]);
+        assert_eq!(devices.record(&mut first), [split("b", &[0, 3])]);
         devices.forget(PartitionId(3));
         assert_eq!(devices.split(), (0, vec![]));
     }

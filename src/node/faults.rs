@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use hotspare_cluster::Fault;
 use hotspare_config::sections::DrillSection;
-use hotspare_replica::drilled;
+use hotspare_replica::drill_hook;
 use rustix::process::Signal;
 
 /// The delay before a fault starts, so that the caller receives the response first and knows the fault's time.
@@ -51,13 +51,13 @@ fn trigger(fault: &Fault, duration: Duration) -> io::Result<()> {
         Fault::Freeze { .. } => freeze(duration)?,
         Fault::CutKafka { .. } => hotspare_kafka::cut(duration),
         Fault::ExitInPromotion { at, partition, epoch, .. } => {
-            drilled::arm(Some((*at, *partition, *epoch, exit)));
+            drill_hook::arm(Some((*at, *partition, *epoch, exit)));
             std::thread::sleep(duration);
-            drilled::arm(None);
+            drill_hook::arm(None);
         }
         Fault::Heal => {
             hotspare_kafka::cut(Duration::ZERO);
-            drilled::arm(None);
+            drill_hook::arm(None);
         }
     }
     Ok(())

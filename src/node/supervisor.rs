@@ -86,10 +86,10 @@ pub(super) struct SupervisorOptions {
 }
 
 pub(super) struct Supervisor {
-    parts: SupervisorOptions,
+    options: SupervisorOptions,
     me: NodeId,
     standbys: Standbys,
-    held: BTreeMap<PartitionId, SupervisedReplica>,
+    replicas: BTreeMap<PartitionId, SupervisedReplica>,
     events: UnboundedSender<SupervisorEvent>,
     inbox: UnboundedReceiver<SupervisorEvent>,
     warm: Vec<PartitionId>,
@@ -98,18 +98,18 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     /// Starts the standby thread. Fails if the changelog reader cannot be created.
-    pub(super) fn new(parts: SupervisorOptions) -> Result<Self, LogError> {
-        let (news, inbox) = unbounded_channel();
-        let tell = news.clone();
-        let told = move |told| drop(tell.send(SupervisorEvent::Standby(told)));
-        let standbys = Standbys::start(Arc::clone(&parts.log), parts.statuses.clone(), told)?;
-        let me = parts.cluster.identity().node_id;
+    pub(super) fn new(options: SupervisorOptions) -> Result<Self, LogError> {
+        let (events, inbox) = unbounded_channel();
+        let sender = events.clone();
+        let on_event = move |event| drop(sender.send(SupervisorEvent::Standby(event)));
+        let standbys = Standbys::start(Arc::clone(&options.log), options.statuses.clone(), on_event)?;
+        let me = options.cluster.identity().node_id;
         Ok(Self {
-            parts,
+            options,
             me,
             standbys,
-            held: BTreeMap::new(),
-            events: news,
+            replicas: BTreeMap::new(),
+            events,
             inbox,
             warm: Vec::new(),
             warmed_at: Instant::now(),
@@ -119,19 +119,19 @@ impl Supervisor {
     /// Runs until `stop` resolves, then stops all replica threads. Actives first commit the input that they have read.
     pub(super) async fn run(mut self, stop: impl Future<Output = ()>) {
         tokio::pin!(stop);
-        let mut assignments = self.parts.cluster.assignments();
+        let mut assignments = self.options.cluster.assignments();
         let mut tick = tokio::time::interval(TICK);
         // The handover receiver can be taken only once. There is only one supervisor, so the spare channel is never
         // used.
         let (_spare, spare) = tokio::sync::mpsc::channel(1);
-        let mut words = self.parts.cluster.take_handovers().unwrap_or(spare);
+        let mut messages = self.options.cluster.take_handovers().unwrap_or(spare);
         let mut stopping: Option<Instant> = None;
-        while stopping.is_none_or(|since| self.is_handing_over() && since.elapsed() < self.parts.handover_timeout) {
+        while stopping.is_none_or(|since| self.is_handing_over() && since.elapsed() < self.options.handover_timeout) {
             tokio::select! {
                 () = &mut stop, if stopping.is_none() => stopping = Some(Instant::now()),
-                Some((from, word)) = words.recv() => self.on_handover_message(from, &word),
+                Some((from, message)) = messages.recv() => self.on_handover_message(from, &message),
                 changed = assignments.changed() => if changed.is_err() { break },
-                news = self.inbox.recv() => if let Some(news) = news { self.handle_event(news) },
+                event = self.inbox.recv() => if let Some(event) = event { self.handle_event(event) },
                 _ = tick.tick() => {}
             }
             let now = assignments.borrow_and_update().clone();
@@ -141,15 +141,15 @@ impl Supervisor {
     }
 
     async fn stop(&mut self) {
-        for held in self.held.values() {
+        for held in self.replicas.values() {
             held.wanted.store(false, Ordering::Release);
             if let State::Tenure { control, .. } = &held.state {
                 control.finish();
             }
         }
-        while self.held.values().any(|held| matches!(held.state, State::Tenure { .. })) {
+        while self.replicas.values().any(|held| matches!(held.state, State::Tenure { .. })) {
             match self.inbox.recv().await {
-                Some(news) => self.handle_event(news),
+                Some(event) => self.handle_event(event),
                 None => break,
             }
         }
@@ -158,14 +158,14 @@ impl Supervisor {
 
     /// Compares the assignments with the local replicas and takes the next step for each partition.
     fn reconcile(&mut self, assignments: &Assignments) {
-        self.me = self.parts.cluster.identity().node_id;
+        self.me = self.options.cluster.identity().node_id;
         if self.me == NodeId(0) {
             return;
         }
         let mine =
             |assignment: &Assignment| assignment.active == Some(self.me) || assignment.standbys.contains(&self.me);
         let gone: Vec<_> = self
-            .held
+            .replicas
             .iter()
             .filter(|(partition, _)| !assignments.by_partition.get(partition).is_some_and(mine))
             .map(|(partition, _)| *partition)
@@ -173,7 +173,7 @@ impl Supervisor {
         for partition in gone {
             self.release(partition);
         }
-        let (me, mut tasks) = (self.me, self.parts.cluster.tasks());
+        let (me, mut tasks) = (self.me, self.options.cluster.tasks());
         for (partition, assignment) in &assignments.by_partition {
             if assignment.active == Some(me) || assignment.standbys.contains(&me) {
                 self.advance(*partition, assignment, tasks.remove(partition));
@@ -183,23 +183,23 @@ impl Supervisor {
     }
 
     fn advance(&mut self, partition: PartitionId, assignment: &Assignment, task: Option<Task>) {
-        if !self.held.contains_key(&partition) {
+        if !self.replicas.contains_key(&partition) {
             self.restore(partition);
         }
         let ordered = assignment.active == Some(self.me);
-        let view = ordered.then(|| self.parts.cluster.view());
+        let view = ordered.then(|| self.options.cluster.view());
         let knows_rules = view.as_ref().is_some_and(all_nodes_know_rules);
         let alone = view.is_some_and(|view| !has_live_standby(&view, assignment));
-        let Some(held) = self.held.get_mut(&partition) else { return };
+        let Some(held) = self.replicas.get_mut(&partition) else { return };
         match &held.state {
             State::Tenure { epoch, control, .. } => {
-                let handed = assignment
+                let is_handed_over = assignment
                     .order
                     .as_ref()
                     .is_some_and(|order| order.kind == EventKind::Switchover && order.from == Some(self.me));
                 if ordered && assignment.epoch > *epoch {
                     control.finish();
-                } else if !ordered && !handed {
+                } else if !ordered && !is_handed_over {
                     control.stop();
                 }
                 control.set_checkpoint(alone);
@@ -213,7 +213,7 @@ impl Supervisor {
                 let new = assignment.epoch > held.attempted_epoch;
                 let may_restart =
                     task.as_ref().is_some_and(|task| matches!(task.act, OperationKind::RestartInput { .. }));
-                let is_free = || self.parts.statuses.get(partition).is_none_or(|status| status.barred.is_none());
+                let is_free = || self.options.statuses.get(partition).is_none_or(|status| status.barred.is_none());
                 let renewed = held.renew_at.is_some_and(|at| at <= Instant::now()) && (may_restart || is_free());
                 if new || renewed {
                     self.promote(partition, assignment, task, !new);
@@ -235,19 +235,19 @@ impl Supervisor {
             leaving: None,
             dispatched_operation: None,
         };
-        self.held.insert(partition, held);
+        self.replicas.insert(partition, held);
         self.restore_again(partition);
     }
 
     fn restore_again(&mut self, partition: PartitionId) {
-        let Some(held) = self.held.get_mut(&partition) else { return };
+        let Some(held) = self.replicas.get_mut(&partition) else { return };
         held.state = State::Restoring;
         let wanted = Arc::clone(&held.wanted);
-        let (restore, link, news) = (self.parts.restore.clone(), self.standbys.link(), self.events.clone());
+        let (restore, link, events) = (self.options.restore.clone(), self.standbys.link(), self.events.clone());
         thread::spawn(move || {
             if let Some(replica) = restore.run(partition, || wanted.load(Ordering::Acquire)) {
                 link.follow(replica);
-                drop(news.send(SupervisorEvent::Restored(partition)));
+                drop(events.send(SupervisorEvent::Restored(partition)));
             }
         });
     }
@@ -255,7 +255,7 @@ impl Supervisor {
     fn promote(&mut self, partition: PartitionId, assignment: &Assignment, task: Option<Task>, renewed: bool) {
         let epoch = assignment.epoch;
         let predecessor = self.predecessor(partition, assignment).filter(|_| !renewed);
-        let Some(held) = self.held.get_mut(&partition) else { return };
+        let Some(held) = self.replicas.get_mut(&partition) else { return };
         let control = Arc::new(TenureControl::default());
         held.state = State::Tenure { epoch, control: Arc::clone(&control), since: Instant::now() };
         held.attempted_epoch = epoch;
@@ -263,29 +263,29 @@ impl Supervisor {
         held.dispatched_operation = task.as_ref().map(|task| task.operation);
         task.into_iter().for_each(|task| submit_task(&control, task));
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed, "promoting");
-        let input_start = if assignment.adopted { StartPosition::Earliest } else { self.parts.rules.input_start };
+        let input_start = if assignment.adopted { StartPosition::Earliest } else { self.options.rules.input_start };
         let tenure = Tenure {
             partition,
             epoch,
             renewed,
             had_state: assignment.had_state,
             writer: Origin {
-                cluster_id: self.parts.cluster.identity().cluster_id,
-                node: self.parts.name.clone(),
+                cluster_id: self.options.cluster.identity().cluster_id,
+                node: self.options.name.clone(),
                 ..Origin::default()
             },
-            log: Arc::clone(&self.parts.log),
+            log: Arc::clone(&self.options.log),
             standbys: self.standbys.link(),
-            rules: ActiveOptions { input_start, ..self.parts.rules },
-            statuses: self.parts.statuses.clone(),
+            rules: ActiveOptions { input_start, ..self.options.rules },
+            statuses: self.options.statuses.clone(),
             control,
             predecessor,
         };
-        let news = self.events.clone();
+        let events = self.events.clone();
         let spawned = thread::Builder::new().name(format!("active-{partition}")).spawn(move || {
-            let told = news.clone();
-            let end = tenure.run(move |what| {
-                drop(told.send(match what {
+            let sender = events.clone();
+            let end = tenure.run(move |event| {
+                drop(sender.send(match event {
                     TenureEvent::Started(begun) => SupervisorEvent::Begun(partition, epoch, begun),
                     TenureEvent::Finished(left) => SupervisorEvent::Left(partition, left),
                     TenureEvent::TaskEnded(operation, result) => {
@@ -293,7 +293,7 @@ impl Supervisor {
                     }
                 }));
             });
-            drop(news.send(SupervisorEvent::Ended(partition, epoch, end)));
+            drop(events.send(SupervisorEvent::Ended(partition, epoch, end)));
         });
         if let Err(error) = spawned {
             drop(self.events.send(SupervisorEvent::Ended(partition, epoch, TenureEnd::Failed(error.to_string()))));
@@ -301,7 +301,7 @@ impl Supervisor {
     }
 
     fn release(&mut self, partition: PartitionId) {
-        let Some(held) = self.held.get_mut(&partition) else { return };
+        let Some(held) = self.replicas.get_mut(&partition) else { return };
         held.wanted.store(false, Ordering::Release);
         if let State::Tenure { control, .. } = &held.state {
             // The active first becomes a standby; a later call releases the replica.
@@ -309,35 +309,37 @@ impl Supervisor {
             return;
         }
         self.standbys.forget(partition);
-        self.parts.statuses.remove(partition);
-        self.held.remove(&partition);
+        self.options.statuses.remove(partition);
+        self.replicas.remove(&partition);
     }
 
-    fn handle_event(&mut self, news: SupervisorEvent) {
-        match news {
-            SupervisorEvent::Restored(partition) => match self.held.get_mut(&partition) {
+    fn handle_event(&mut self, event: SupervisorEvent) {
+        match event {
+            SupervisorEvent::Restored(partition) => match self.replicas.get_mut(&partition) {
                 Some(held) => held.state = State::Following,
                 None => self.standbys.forget(partition),
             },
-            SupervisorEvent::Begun(partition, epoch, begun) => self.parts.cluster.report_promotion(PromotionOutcome {
-                partition,
-                epoch,
-                result: PromotionResult::Ok,
-                phases_ms: begun.phases,
-                records_caught_up: begun.records_caught_up,
-                readings_replayed: begun.readings_replayed,
-                pause_ms: begun.pause.map(|pause| pause.as_secs_f64() * 1000.0),
-            }),
+            SupervisorEvent::Begun(partition, epoch, begun) => {
+                self.options.cluster.report_promotion(PromotionOutcome {
+                    partition,
+                    epoch,
+                    result: PromotionResult::Ok,
+                    phases_ms: begun.phases,
+                    records_caught_up: begun.records_caught_up,
+                    readings_replayed: begun.readings_replayed,
+                    pause_ms: begun.pause.map(|pause| pause.as_secs_f64() * 1000.0),
+                })
+            }
             SupervisorEvent::Left(partition, left) => self.on_active_stopped(partition, left),
             SupervisorEvent::TaskEnded(partition, operation, result) => {
-                self.parts.cluster.report_task(operation, partition, result);
+                self.options.cluster.report_task(operation, partition, result);
             }
             SupervisorEvent::Ended(partition, epoch, end) => self.on_tenure_ended(partition, epoch, end),
-            SupervisorEvent::Standby(StandbyEvent::Rebuild { partition, distrust, was_in_sync: was_level }) => {
-                self.rebuild(partition, distrust, was_level);
+            SupervisorEvent::Standby(StandbyEvent::Rebuild { partition, distrust, was_in_sync }) => {
+                self.rebuild(partition, distrust, was_in_sync);
             }
             SupervisorEvent::Standby(StandbyEvent::Unusable(partition)) => {
-                if let Some(held) = self.held.get_mut(&partition) {
+                if let Some(held) = self.replicas.get_mut(&partition) {
                     held.state = State::Unusable;
                 }
             }
@@ -345,7 +347,7 @@ impl Supervisor {
     }
 
     fn on_tenure_ended(&mut self, partition: PartitionId, epoch: Epoch, end: TenureEnd) {
-        let Some(held) = self.held.get_mut(&partition) else { return };
+        let Some(held) = self.replicas.get_mut(&partition) else { return };
         // A tenure that ends right after it starts must not be retried immediately.
         let had_lasted = matches!(held.state, State::Tenure { since, .. } if since.elapsed() >= RENEW_AFTER);
         // In any other state, the standby thread has already dropped the replica and reported a more precise reason.
@@ -353,7 +355,7 @@ impl Supervisor {
         if has_replica {
             held.state = State::Following;
         }
-        let cluster = &self.parts.cluster;
+        let cluster = &self.options.cluster;
         let outcome = |result| PromotionOutcome {
             partition,
             epoch,
@@ -366,24 +368,24 @@ impl Supervisor {
         match end {
             TenureEnd::Stopped => {}
             TenureEnd::Interrupted(reason) => {
-                self.parts.statuses.update(partition, |status| status.failure = Some(reason));
+                self.options.statuses.update(partition, |status| status.failure = Some(reason));
                 held.renew_at = Some(Instant::now() + if had_lasted { Duration::ZERO } else { TICK });
             }
             TenureEnd::Fenced { reason, timed_out } => {
                 let cause = fence_cause(cluster, partition, epoch, timed_out);
-                self.parts.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);
+                self.options.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);
                 tracing::warn!(event_id = %EventId(partition, epoch), %partition, %epoch, reason, "fenced");
                 held.renew_at = Some(Instant::now() + RENEW_AFTER);
                 if cause == "unknown" {
                     let failure = format!("kafka refused the active's writer: {reason}");
-                    self.parts.statuses.update(partition, |status| status.failure = Some(failure));
+                    self.options.statuses.update(partition, |status| status.failure = Some(failure));
                 }
                 cluster.report_fenced(partition, epoch, had_lasted);
             }
             TenureEnd::Barred(bar) => {
                 tracing::error!(event_id = %EventId(partition, epoch), %partition, %epoch, why = bar.why, "must not be active");
                 let error = bar.why.clone();
-                self.parts.statuses.update(partition, |status| status.barred = Some(bar));
+                self.options.statuses.update(partition, |status| status.barred = Some(bar));
                 held.renew_at = Some(Instant::now() + RENEW_AFTER);
                 cluster.report_promotion(outcome(PromotionResult::Failed { error }));
             }
@@ -394,7 +396,7 @@ impl Supervisor {
             TenureEnd::Failed(error) => {
                 tracing::error!(event_id = %EventId(partition, epoch), %partition, %epoch, error, "tenure failed");
                 if has_replica {
-                    self.parts.statuses.update(partition, |status| status.failure = Some(error.clone()));
+                    self.options.statuses.update(partition, |status| status.failure = Some(error.clone()));
                 }
                 held.renew_at = Some(Instant::now() + RENEW_AFTER);
                 cluster.report_promotion(outcome(PromotionResult::Failed { error }));
@@ -404,12 +406,12 @@ impl Supervisor {
 
     /// Schedules a rebuild: immediately if the replica had caught up, otherwise with exponential backoff, because the
     /// rebuild is likely to fail again.
-    fn rebuild(&mut self, partition: PartitionId, distrust: bool, was_level: bool) {
-        let Some(held) = self.held.get_mut(&partition) else { return };
-        held.rebuild_backoff = next_backoff(held.rebuild_backoff, was_level);
+    fn rebuild(&mut self, partition: PartitionId, distrust: bool, was_in_sync: bool) {
+        let Some(held) = self.replicas.get_mut(&partition) else { return };
+        held.rebuild_backoff = next_backoff(held.rebuild_backoff, was_in_sync);
         held.state = State::BackingOff(Instant::now() + held.rebuild_backoff);
         if distrust {
-            self.parts.restore.distrust(partition);
+            self.options.restore.distrust(partition);
         }
     }
 
@@ -421,7 +423,7 @@ impl Supervisor {
             .map(|(partition, _)| *partition)
             .collect();
         if wanted != self.warm || self.warmed_at.elapsed() > WARM_EVERY {
-            self.parts.log.keep_warm(&wanted);
+            self.options.log.keep_warm(&wanted);
             self.warm = wanted;
             self.warmed_at = Instant::now();
         }
@@ -467,9 +469,9 @@ fn fence_cause(cluster: &Cluster, partition: PartitionId, epoch: Epoch, timed_ou
     }
 }
 
-fn next_backoff(last: Duration, was_level: bool) -> Duration {
+fn next_backoff(last: Duration, was_in_sync: bool) -> Duration {
     let (first, longest) = REBUILD_AFTER;
-    if was_level { Duration::ZERO } else { (last * 2).clamp(first, longest) }
+    if was_in_sync { Duration::ZERO } else { (last * 2).clamp(first, longest) }
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use promotion::PromotionResult;
 use recovery::EndWatch;
 
 use crate::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent};
-use crate::drilled;
+use crate::drill_hook;
 use crate::machine::{ApplyPanic, Replica};
 use crate::standby::{OwnedReplica, StandbyHandle};
 use crate::status::{PromotionBar, Statuses};
@@ -119,7 +119,7 @@ struct ActiveLoop<M: StateMachine> {
     /// When the last commit began.
     committed_at: Instant,
     reported_at: Instant,
-    quiet: IdleClock,
+    idle_clock: IdleClock,
     watch: EndWatch,
     /// Timestamp of the oldest record since the last commit.
     oldest_ms: Option<i64>,
@@ -139,7 +139,7 @@ enum ReadOutcome {
 
 impl<M: StateMachine> Tenure<M> {
     /// Runs the tenure until it ends.
-    pub fn run(self, tell: impl Fn(TenureEvent)) -> TenureEnd {
+    pub fn run(self, report: impl Fn(TenureEvent)) -> TenureEnd {
         let (partition, epoch) = (self.partition, self.epoch);
         let role_before = self.statuses.all().get(&partition).map_or(Role::Standby, |status| status.role);
         let standbys = self.standbys.clone();
@@ -156,7 +156,7 @@ impl<M: StateMachine> Tenure<M> {
                 end
             }
             Ok((mut running, promoted)) => {
-                let end = running.run(&promoted, &tell);
+                let end = running.run(&promoted, &report);
                 running.hand_back(&end);
                 end
             }
@@ -171,8 +171,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         &mut self.owned.0
     }
 
-    fn run(&mut self, promoted: &PromotionResult, tell: &impl Fn(TenureEvent)) -> TenureEnd {
-        let end = self.run_loop(promoted, tell);
+    fn run(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> TenureEnd {
+        let end = self.run_loop(promoted, report);
         // The final input position is known only after the in-flight commit has finished.
         match self.await_commit().err().unwrap_or(end) {
             TenureEnd::Interrupted(reason) => self.tenure.await_kafka(reason),
@@ -180,8 +180,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
     }
 
-    fn run_loop(&mut self, promoted: &PromotionResult, tell: &impl Fn(TenureEvent)) -> TenureEnd {
-        let readings = match self.first_commit(promoted, tell) {
+    fn run_loop(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> TenureEnd {
+        let readings = match self.first_commit(promoted, report) {
             Ok(readings) => readings,
             Err(end) => return end,
         };
@@ -192,39 +192,39 @@ impl<M: StateMachine> ActiveLoop<M> {
                 return TenureEnd::Stopped;
             }
             if self.tenure.control.finishing() {
-                return self.finish(tell);
+                return self.finish(report);
             }
             fail_point!("active_turn");
-            if let Err(end) = self.do_task(tell).and_then(|()| self.step(POLL, false)) {
+            if let Err(end) = self.run_task(report).and_then(|()| self.step(POLL, false)) {
                 return end;
             }
         }
     }
 
     /// Commits the open batch and reports the next input offset for the successor.
-    fn finish(&mut self, tell: &impl Fn(TenureEvent)) -> TenureEnd {
+    fn finish(&mut self, report: &impl Fn(TenureEvent)) -> TenureEnd {
         let stopped_at = Instant::now();
         fail_point!("handover_before_last_commit");
         let pending = !self.replica().pending().is_empty();
         let end = if pending { self.commit(true) } else { self.await_commit() }.err().unwrap_or(TenureEnd::Stopped);
         fail_point!("handover_after_last_commit");
         let next_input = Some(self.batch_begin).filter(|_| matches!(end, TenureEnd::Stopped));
-        tell(TenureEvent::Finished(HandoverResult { next_input, stopped_at, last_commit: stopped_at.elapsed() }));
+        report(TenureEvent::Finished(HandoverResult { next_input, stopped_at, last_commit: stopped_at.elapsed() }));
         end
     }
 
-    fn first_commit(&mut self, promoted: &PromotionResult, tell: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
+    fn first_commit(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
         let readings = self.step(FIRST_POLL, true)?;
         if let Some((operation, restart)) = &promoted.restarted {
             let words = restart.describe(self.first_record_ms);
             tracing::warn!(partition = %self.tenure.partition, words, "input lost");
             self.tenure.control.take_task();
-            tell(TenureEvent::TaskEnded(*operation, Ok(words)));
+            report(TenureEvent::TaskEnded(*operation, Ok(words)));
         }
-        drilled::trigger(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch);
+        drill_hook::trigger(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch);
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
         let Handover { prepare, last_commit, stopped_at, .. } = promoted.handover;
-        tell(TenureEvent::Started(PromotionStats {
+        report(TenureEvent::Started(PromotionStats {
             phases: PromotionPhases {
                 prepare: ms(prepare),
                 last_commit: ms(last_commit),
@@ -289,7 +289,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (replica, next_input) = (&mut self.owned.0, &mut self.next_input);
         let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
         let (batch_begin, timers_max) = (self.batch_begin, self.tenure.rules.commit_entries_max);
-        let (quiet, oldest_ms, underway) = (&mut self.quiet, &mut self.oldest_ms, self.in_flight.is_some());
+        let (idle_clock, oldest_ms, in_flight) = (&mut self.idle_clock, &mut self.oldest_ms, self.in_flight.is_some());
         let mut outcome = ReadOutcome::More;
         self.input.poll(wait, &mut |event| {
             if !matches!(outcome, ReadOutcome::More) {
@@ -301,7 +301,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                     outcome = ReadOutcome::Full;
                 }
                 Event::Record(_, record) => {
-                    quiet.mark_unread();
+                    idle_clock.mark_unread();
                     if let Some(key) = record.later_key {
                         replica.state_mut().prefetch(key);
                     }
@@ -321,19 +321,19 @@ impl<M: StateMachine> ActiveLoop<M> {
                 }
                 Event::End(_, end) => {
                     *next_input = (*next_input).max(end);
-                    quiet.reached_end();
-                    let pending = underway || !replica.pending().is_empty();
+                    idle_clock.reached_end();
+                    let pending = in_flight || !replica.pending().is_empty();
                     statuses.update(partition, |status| {
                         status.input_lag_records = Some(0);
                         status.waiting_since = status.waiting_since.filter(|_| pending);
                     });
                 }
-                Event::Undecided(_, offset) => quiet.blocked_by_transaction(offset, Instant::now()),
+                Event::Undecided(_, offset) => idle_clock.blocked_by_transaction(offset, Instant::now()),
                 Event::Error(_, LogError::Truncated { offset }) => outcome = ReadOutcome::Truncated(Offset(offset)),
                 // The next promotion diagnoses the topic and reports the repair.
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::TopicRecreated { .. })) => {
                     outcome = ReadOutcome::Lost(format!(
-                        "the input cannot be read on at offset {next_input}: {error}. Repair: hotspare restart-input"
+                        "the input cannot be resumed at offset {next_input}: {error}. Repair: hotspare restart-input"
                     ));
                 }
                 Event::Error(_, error) => {
@@ -344,7 +344,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 }
             }
         });
-        let undecided = self.quiet.undecided();
+        let undecided = self.idle_clock.undecided();
         self.tenure.statuses.update(partition, |status| {
             (status.looped_at, status.open_transaction) = (Instant::now(), undecided);
         });
@@ -355,7 +355,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     fn advance_idle_time(&mut self) {
         let (next, timers_max) = (self.next_input, self.tenure.rules.commit_entries_max);
         let log_time_ms = self.replica().state().summary().log_time_ms;
-        let now_ms = self.quiet.tick(log_time_ms, Instant::now(), wall_clock_ms());
+        let now_ms = self.idle_clock.tick(log_time_ms, Instant::now(), wall_clock_ms());
         if let Some(now_ms) = now_ms {
             self.replica().state_mut().tick(next, now_ms, timers_max);
         }
@@ -363,7 +363,7 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     fn seek(&mut self, to: Offset) -> Result<(), TenureEnd> {
         self.next_input = to;
-        self.quiet.mark_unread();
+        self.idle_clock.mark_unread();
         let partition = self.tenure.partition;
         let leader_epoch = self.input.leader_epoch(partition, to);
         self.input.resume(partition, to, leader_epoch).map_err(|error| TenureEnd::Failed(error.to_string()))

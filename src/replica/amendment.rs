@@ -33,9 +33,9 @@ impl InputRestart {
         origin: Option<&Origin>,
         topic_id: &str,
         (first, end): (Offset, Offset),
-        place: InputPosition,
+        position: InputPosition,
     ) -> Option<Self> {
-        let restart = Self::new(progress, origin, topic_id, (first, end), place);
+        let restart = Self::new(progress, origin, topic_id, (first, end), position);
         (!restart.is_same_topic || !(first..=end).contains(&restart.from)).then_some(restart)
     }
 
@@ -46,11 +46,11 @@ impl InputRestart {
         origin: Option<&Origin>,
         topic_id: &str,
         (first, end): (Offset, Offset),
-        place: InputPosition,
+        position: InputPosition,
     ) -> Self {
         let from = progress.next_input_offset;
         let is_same_topic = origin.is_none_or(|origin| origin.topic_mismatch(topic_id, from).is_none());
-        let to = match place {
+        let to = match position {
             InputPosition::Start => first,
             InputPosition::End => end,
         };
@@ -77,7 +77,7 @@ impl InputRestart {
         let Self { from, to, since_ms, is_same_topic } = *self;
         let (since, until) = (WallTime(since_ms), WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms)));
         let what = match self.lost() {
-            _ if !is_same_topic => format!("the input topic was created anew after offset {from}"),
+            _ if !is_same_topic => format!("the input topic was recreated after offset {from}"),
             0 => format!("the input ends before offset {from}"),
             lost => format!("{lost} input records from offset {from} on were deleted unread"),
         };
@@ -117,9 +117,7 @@ mod tests {
              and 2023-11-14T22:14:20.000Z may lack readings"
         );
         assert!(
-            InputRestart { is_same_topic: false, ..lost }
-                .describe(None)
-                .starts_with("the input topic was created anew")
+            InputRestart { is_same_topic: false, ..lost }.describe(None).starts_with("the input topic was recreated")
         );
         assert!(InputRestart { to: Offset(50), ..lost }.describe(None).starts_with("the input ends before offset 100"));
     }

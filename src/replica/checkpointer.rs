@@ -35,7 +35,7 @@ pub struct CheckpointOptions {
 
 /// Takes the checkpoints of one partition.
 pub struct Checkpointer<M: StateMachine> {
-    rules: CheckpointOptions,
+    rules: Box<CheckpointOptions>,
     directory: Arc<Directory>,
     identity: LogIdentity,
     partition: PartitionId,
@@ -58,7 +58,7 @@ impl<M: StateMachine> Checkpointer<M> {
         let directory = Directory::open::<M::Counters>(rules.folder.join(partition.to_string()), rules.files)?;
         Ok(Self {
             directory: Arc::new(directory),
-            rules: rules.clone(),
+            rules: Box::new(rules.clone()),
             identity,
             partition,
             busy: Arc::default(),
@@ -87,7 +87,7 @@ impl<M: StateMachine> Checkpointer<M> {
 
     /// The changelog was reseeded or replaced: sets the existing files aside and makes the next checkpoint due at once. An empty
     /// id leaves the topic id as it is.
-    pub fn changelog_changed(&mut self, changelog_topic_id: &str) {
+    pub(crate) fn changelog_changed(&mut self, changelog_topic_id: &str) {
         if !changelog_topic_id.is_empty() {
             changelog_topic_id.clone_into(&mut self.identity.changelog_topic_id);
         }
@@ -98,7 +98,7 @@ impl<M: StateMachine> Checkpointer<M> {
     /// Writes the state of the replica's last commit among the set-aside files. Blocks, and only logs a failure.
     ///
     /// The file carries the origin at every format level, because older programs never look into that folder.
-    pub fn save_aside(&self, replica: &Replica<M>) {
+    pub(crate) fn save_aside(&self, replica: &Replica<M>) {
         let Some(header) = self.header(replica) else { return };
         let (partition, state) = (self.partition, replica.state());
         match self.directory.write_aside(&header, |sink| state.for_each_entry(|key, value| sink.entry(key, value))) {
@@ -120,7 +120,7 @@ impl<M: StateMachine> Checkpointer<M> {
 
     /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
     /// commit boundary, and also periodically while the changelog is idle.
-    pub fn take_if_due(&self, replica: &Replica<M>) {
+    pub(crate) fn take_if_due(&self, replica: &Replica<M>) {
         if self.is_due(replica) {
             self.take(replica);
         }
@@ -128,13 +128,13 @@ impl<M: StateMachine> Checkpointer<M> {
 
     pub(super) fn is_due(&self, replica: &Replica<M>) -> bool {
         let (at, offset) = *self.last.lock();
-        let news = replica.next().0.saturating_sub(offset.0);
-        (news > 0 || self.failed.load(Ordering::Acquire))
-            && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || news >= self.rules.changelog_records)
+        let new_records = replica.next().0.saturating_sub(offset.0);
+        (new_records > 0 || self.failed.load(Ordering::Acquire))
+            && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || new_records >= self.rules.changelog_records)
     }
 
     /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
-    pub(super) fn take_too_early(&self, replica: &Replica<M>) {
+    pub(super) fn take_uncommitted(&self, replica: &Replica<M>) {
         fail::fail_point!("checkpoint_before_commit", |_| self.take_if_due(replica));
     }
 
@@ -186,8 +186,8 @@ impl<M: StateMachine> Checkpointer<M> {
 
     /// The time since the replica was last caught up. Tombstones written since then may expire unread.
     fn staleness_ms(&self) -> i64 {
-        let level_at = self.statuses.all().get(&self.partition).and_then(|status| status.caught_up_at);
-        level_at.map_or(0, |at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX))
+        let caught_up_at = self.statuses.all().get(&self.partition).and_then(|status| status.caught_up_at);
+        caught_up_at.map_or(0, |at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX))
     }
 }
 

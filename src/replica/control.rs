@@ -77,8 +77,8 @@ impl TenureControl {
     }
 
     /// Makes the active take checkpoints, for a partition without a standby.
-    pub fn set_checkpoint(&self, alone: bool) {
-        self.checkpoint.store(alone, Ordering::Release);
+    pub fn set_checkpoint(&self, is_enabled: bool) {
+        self.checkpoint.store(is_enabled, Ordering::Release);
     }
 
     /// Sets whether every node of the cluster supports this program's rules.

@@ -25,16 +25,16 @@ pub trait Peers: Send + Sync {
 
     /// Requests a chunk of a checkpoint. Returns `None` if the peer lacks the file, and an error if the peer does not
     /// respond.
-    fn chunk(&self, from: &str, ask: ChunkRequest) -> Result<Option<CheckpointChunk>, String>;
+    fn chunk(&self, from: &str, request: ChunkRequest) -> Result<Option<CheckpointChunk>, String>;
 }
 
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
-    #[error("nobody wants it any more")]
+    #[error("the restore was cancelled")]
     Cancelled,
-    #[error("{from} has given nothing for {} s: {why}", STALL_TIMEOUT.as_secs())]
+    #[error("{from} has sent no data for {} s: {why}", STALL_TIMEOUT.as_secs())]
     Stalled { from: String, why: String },
-    #[error("{from} gave another piece than was asked for")]
+    #[error("{from} sent a chunk that does not match the request")]
     UnexpectedChunk { from: String },
     #[error("cannot write {path}: {error}")]
     Io { path: String, error: io::Error },
@@ -59,13 +59,13 @@ pub(super) fn fetch(
     partition: PartitionId,
     folder: &Path,
     wanted: &dyn Fn() -> bool,
-    mut good: impl FnMut() -> bool,
+    mut accept: impl FnMut() -> bool,
 ) -> bool {
-    let ask = ChunkRequest { partition, file: None, at: 0, bytes_max: 0 };
-    let newest = |from: String| match peers.chunk(&from, ask.clone()) {
+    let request = ChunkRequest { partition, file: None, at: 0, bytes_max: 0 };
+    let newest = |from: String| match peers.chunk(&from, request.clone()) {
         Ok(newest) => newest.map(|newest| Offer { from, newest }),
         Err(why) => {
-            tracing::info!(%partition, from, why, "no answer to the question for a checkpoint");
+            tracing::info!(%partition, from, why, "no response to the checkpoint request");
             None
         }
     };
@@ -80,7 +80,7 @@ pub(super) fn fetch(
             Ok(()) => {
                 let took_ms = begin.elapsed().as_millis();
                 tracing::info!(%partition, from = offer.from, bytes = offer.newest.total, took_ms, "checkpoint fetched");
-                if good() {
+                if accept() {
                     return true;
                 }
             }
@@ -102,28 +102,28 @@ fn download(
     let io = |error| FetchError::Io { path: path.display().to_string(), error };
     let mut file = AtomicFile::create(&path).map_err(io)?;
     let (mut at, total) = (0, offer.newest.total);
-    let mut heard_at = Instant::now();
+    let mut received_at = Instant::now();
     while at < total {
         if !wanted() {
             return Err(FetchError::Cancelled);
         }
-        let ask = ChunkRequest { partition, file: Some(offer.newest.file.clone()), at, bytes_max: CHUNK_BYTES_MAX };
-        let why = match peers.chunk(&offer.from, ask) {
-            Ok(Some(piece)) => {
-                let length = piece.bytes.len() as u64;
-                let fits = piece.total == total && piece.at == at && piece.file == offer.newest.file;
+        let request = ChunkRequest { partition, file: Some(offer.newest.file.clone()), at, bytes_max: CHUNK_BYTES_MAX };
+        let why = match peers.chunk(&offer.from, request) {
+            Ok(Some(chunk)) => {
+                let length = chunk.bytes.len() as u64;
+                let fits = chunk.total == total && chunk.at == at && chunk.file == offer.newest.file;
                 if !fits || length == 0 || length > total - at || length > u64::from(CHUNK_BYTES_MAX) {
                     return Err(FetchError::UnexpectedChunk { from: offer.from.clone() });
                 }
-                file.write_all(&piece.bytes).map_err(io)?;
+                file.write_all(&chunk.bytes).map_err(io)?;
                 at += length;
-                heard_at = Instant::now();
+                received_at = Instant::now();
                 continue;
             }
-            Ok(None) => "it has no such file, or too much to send".to_owned(),
+            Ok(None) => "the peer lacks the file or is overloaded".to_owned(),
             Err(why) => why,
         };
-        if heard_at.elapsed() >= STALL_TIMEOUT {
+        if received_at.elapsed() >= STALL_TIMEOUT {
             return Err(FetchError::Stalled { from: offer.from.clone(), why });
         }
         thread::sleep(RETRY_AFTER);
@@ -146,97 +146,104 @@ mod tests {
 
     /// Test peers that lose responses and eventually die.
     struct FlakyPeers {
-        lenders: BTreeMap<String, CheckpointServer>,
+        servers: BTreeMap<String, CheckpointServer>,
         /// How many requests each peer serves before it dies. Every third response is lost.
-        answers: Mutex<BTreeMap<String, u32>>,
-        asked: Mutex<Vec<(String, u64)>>,
+        responses: Mutex<BTreeMap<String, u32>>,
+        requests: Mutex<Vec<(String, u64)>>,
     }
 
     impl Peers for FlakyPeers {
         fn holders(&self, _: PartitionId) -> Vec<String> {
-            self.lenders.keys().cloned().collect()
+            self.servers.keys().cloned().collect()
         }
 
-        fn chunk(&self, from: &str, ask: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
-            self.asked.lock().push((from.to_owned(), ask.at));
-            let mut answers = self.answers.lock();
-            let left = answers.get_mut(from).unwrap();
+        fn chunk(&self, from: &str, request: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
+            self.requests.lock().push((from.to_owned(), request.at));
+            let mut responses = self.responses.lock();
+            let left = responses.get_mut(from).unwrap();
             *left = left.saturating_sub(1);
             match *left {
                 0 => Err("dead".to_owned()),
-                left if left % 3 == 0 && ask.bytes_max > 0 => Err("the connection broke".to_owned()),
-                _ => Ok(self.lenders[from].chunk(&ask)),
+                left if left % 3 == 0 && request.bytes_max > 0 => Err("the connection broke".to_owned()),
+                _ => Ok(self.servers[from].chunk(&request)),
             }
         }
     }
 
-    fn lender(dir: &Path, slot: &str, name: &str, content: &[u8]) -> (String, CheckpointServer) {
+    fn server(dir: &Path, slot: &str, name: &str, content: &[u8]) -> (String, CheckpointServer) {
         let folder = dir.join(slot);
         std::fs::create_dir_all(folder.join("0")).unwrap();
         std::fs::write(folder.join("0").join(name), content).unwrap();
         (slot.to_owned(), CheckpointServer::new(folder, 0))
     }
 
-    fn run(peers: &FlakyPeers, into: &Path, good: impl FnMut() -> bool) -> bool {
-        fetch(peers, PartitionId(0), into, &|| true, good)
+    fn run(peers: &FlakyPeers, into: &Path, accept: impl FnMut() -> bool) -> bool {
+        fetch(peers, PartitionId(0), into, &|| true, accept)
     }
 
     #[test]
     fn a_download_resumes_and_falls_back_to_the_next_peer() {
         let dir = tempfile::tempdir().unwrap();
         let content: Vec<u8> = (0..2_000_000_u32).map(|n| (n % 251) as u8).collect();
-        let (a, b) = (lender(dir.path(), "a", NAME, &content), lender(dir.path(), "b", OLDER, &content[1..]));
-        let answers = BTreeMap::from([("a".to_owned(), 5), ("b".to_owned(), 1000)]);
-        let peers =
-            FlakyPeers { lenders: BTreeMap::from([a, b]), answers: Mutex::new(answers), asked: Mutex::default() };
+        let (a, b) = (server(dir.path(), "a", NAME, &content), server(dir.path(), "b", OLDER, &content[1..]));
+        let responses = BTreeMap::from([("a".to_owned(), 5), ("b".to_owned(), 1000)]);
+        let peers = FlakyPeers {
+            servers: BTreeMap::from([a, b]),
+            responses: Mutex::new(responses),
+            requests: Mutex::default(),
+        };
         let into = tempfile::tempdir().unwrap();
         assert!(run(&peers, into.path(), || true));
         assert_eq!(std::fs::read(into.path().join(OLDER)).unwrap(), content[1..]);
         assert!(!into.path().join(NAME).exists(), "a half one never gets the name");
-        let asked = peers.asked.lock();
-        let of_b: Vec<u64> = asked.iter().filter(|(slot, _)| slot == "b").map(|(_, at)| *at).collect();
+        let requests = peers.requests.lock();
+        let of_b: Vec<u64> = requests.iter().filter(|(slot, _)| slot == "b").map(|(_, at)| *at).collect();
         assert!(of_b.windows(2).all(|two| two[0] <= two[1]), "nothing is sent twice but for what was lost: {of_b:?}");
-        assert!(asked.iter().any(|(slot, at)| slot == "a" && *at > 0), "the newest is asked for first");
+        assert!(requests.iter().any(|(slot, at)| slot == "a" && *at > 0), "the newest is asked for first");
     }
 
     #[test]
     fn a_refused_checkpoint_is_followed_by_the_next_offer() {
         let dir = tempfile::tempdir().unwrap();
-        let (a, b) = (lender(dir.path(), "a", NAME, b"new"), lender(dir.path(), "b", OLDER, b"old"));
-        let answers = BTreeMap::from([("a".to_owned(), 1000), ("b".to_owned(), 1000)]);
-        let peers =
-            FlakyPeers { lenders: BTreeMap::from([a, b]), answers: Mutex::new(answers), asked: Mutex::default() };
+        let (a, b) = (server(dir.path(), "a", NAME, b"new"), server(dir.path(), "b", OLDER, b"old"));
+        let responses = BTreeMap::from([("a".to_owned(), 1000), ("b".to_owned(), 1000)]);
+        let peers = FlakyPeers {
+            servers: BTreeMap::from([a, b]),
+            responses: Mutex::new(responses),
+            requests: Mutex::default(),
+        };
         let into = tempfile::tempdir().unwrap();
-        let mut looks = 0;
+        let mut offers = 0;
         assert!(run(&peers, into.path(), || {
-            looks += 1;
-            looks == 2
+            offers += 1;
+            offers == 2
         }));
         assert!(!run(&peers, into.path(), || false));
-        let none = FlakyPeers { lenders: BTreeMap::new(), answers: Mutex::default(), asked: Mutex::default() };
+        let none = FlakyPeers { servers: BTreeMap::new(), responses: Mutex::default(), requests: Mutex::default() };
         assert!(!run(&none, into.path(), || true));
     }
 
     #[test]
     fn a_peer_serves_only_checkpoints_and_respects_its_rate_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let (_, lender) = lender(dir.path(), "a", NAME, &[7; 100_000]);
+        let (_, server) = server(dir.path(), "a", NAME, &[7; 100_000]);
         std::fs::write(dir.path().join("secret"), "x").unwrap();
-        let ask = |file: &str| ChunkRequest { partition: PartitionId(0), file: Some(file.into()), at: 0, bytes_max: 9 };
+        let request =
+            |file: &str| ChunkRequest { partition: PartitionId(0), file: Some(file.into()), at: 0, bytes_max: 9 };
         for name in ["../../secret", "/etc/passwd", "lock", "../0/00000000000000000007-9.ckpt", ""] {
-            assert_eq!(lender.chunk(&ask(name)), None, "{name}");
+            assert_eq!(server.chunk(&request(name)), None, "{name}");
         }
         assert!(!checkpoint::is_file_name("../00000000000000000007-9.ckpt", Offset(7)));
-        assert_eq!(lender.chunk(&ask(NAME)).unwrap().bytes, [7; 9]);
+        assert_eq!(server.chunk(&request(NAME)).unwrap().bytes, [7; 9]);
         // A file that is deleted during a transfer stays readable.
         std::fs::remove_file(dir.path().join("a/0").join(NAME)).unwrap();
-        assert_eq!(lender.chunk(&ask(NAME)).unwrap().total, 100_000);
+        assert_eq!(server.chunk(&request(NAME)).unwrap().total, 100_000);
         let slow = CheckpointServer::new(dir.path().join("a"), 1_000_000);
         std::fs::write(dir.path().join("a/0").join(OLDER), [1; 200_000]).unwrap();
         let begin = Instant::now();
         for at in [0, 100_000, 199_999] {
-            let ask = ChunkRequest { at, bytes_max: 100_000, ..ask(OLDER) };
-            assert!(slow.chunk(&ask).is_some());
+            let request = ChunkRequest { at, bytes_max: 100_000, ..request(OLDER) };
+            assert!(slow.chunk(&request).is_some());
         }
         assert!(begin.elapsed() >= Duration::from_millis(199), "200,000 bytes before the last one, 1,000,000 a second");
     }

@@ -14,7 +14,7 @@ pub mod control;
 mod counter;
 #[cfg(test)]
 mod crash_tests;
-pub mod drilled;
+pub mod drill_hook;
 pub mod fetch;
 pub mod last_commit;
 pub mod machine;

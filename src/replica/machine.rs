@@ -199,13 +199,13 @@ impl<M: StateMachine> Replica<M> {
 
     /// Whether the state is complete, at a commit boundary and verified, so that a checkpoint may be taken.
     #[must_use]
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.following && self.at_commit && self.digest_equal() == Some(true)
     }
 
     /// Whether the state without the open batch is known to be committed, so that queries may read it.
     #[must_use]
-    pub fn is_queryable(&self) -> bool {
+    pub(crate) fn is_queryable(&self) -> bool {
         !self.is_in_flight && (self.is_settled() || (self.following && self.progress().is_none()))
     }
 

@@ -138,19 +138,19 @@ impl<M: StateMachine> Queries<M> {
         let (begin, mut found) = (Instant::now(), None);
         while found.is_none() && begin.elapsed() < TAIL_TIMEOUT {
             reader.poll(TAIL_TIMEOUT, &mut |event| {
-                let is_level = match event {
+                let is_caught_up = match event {
                     Event::Record(..) => Ok(false),
                     Event::End(..) => Ok(true),
                     Event::Undecided(..) => return,
                     Event::Error(_, error) => Err(error),
                 };
-                found.get_or_insert(is_level);
+                found.get_or_insert(is_caught_up);
             });
         }
-        let is_level = found.unwrap_or(Ok(false))?;
-        if is_level {
+        let is_caught_up = found.unwrap_or(Ok(false))?;
+        if is_caught_up {
             self.empty_ends.lock().insert(partition, (next, end));
         }
-        Ok(is_level)
+        Ok(is_caught_up)
     }
 }

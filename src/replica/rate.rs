@@ -48,6 +48,6 @@ mod tests {
         assert_eq!((note(0, 5_000), note(59, 10_000)), (0, 0));
         assert_eq!((note(60, 11_000), note(70, 90_000)), (100, 100));
         assert_eq!(note(160, 11_000 + 100 * 3), 3);
-        assert_eq!(note(300, 0), 0, "a replica that is built anew counts from 0");
+        assert_eq!(note(300, 0), 0, "a rebuilt replica counts from 0");
     }
 }

@@ -64,7 +64,7 @@ impl<M: StateMachine> Clone for Restorer<M> {
 impl<M: StateMachine> Restorer<M> {
     /// Restores a replica, retrying until it succeeds or `wanted` returns false.
     pub fn run(&self, partition: PartitionId, wanted: impl Fn() -> bool) -> Option<OwnedReplica<M>> {
-        let (mut said, begin) = (false, Instant::now());
+        let (mut has_logged, begin) = (false, Instant::now());
         while wanted() {
             match self.try_restore(partition, &wanted) {
                 Ok((mut restored, source)) => {
@@ -81,7 +81,7 @@ impl<M: StateMachine> Restorer<M> {
                     if matches!(error, RestoreError::Log(_)) {
                         self.statuses.meters().count(&KAFKA_ERRORS, &["queries", "retriable"]);
                     }
-                    if !std::mem::replace(&mut said, true) {
+                    if !std::mem::replace(&mut has_logged, true) {
                         tracing::warn!(%partition, %error, "cannot restore yet, trying again");
                     }
                     self.statuses.update(partition, |status| {
@@ -137,9 +137,9 @@ impl<M: StateMachine> Restorer<M> {
         if let Some(replica) = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref()) {
             return Ok(((restored(replica), checkpoints), "checkpoint"));
         }
-        let worth = log_end.0.saturating_sub(log_start.0) >= FETCH_RECORDS_MIN;
+        let is_large = log_end.0.saturating_sub(log_start.0) >= FETCH_RECORDS_MIN;
         let distrusted = self.distrusted().remove(&partition);
-        if let Some(peers) = self.peers.as_deref().filter(|_| worth && !distrusted) {
+        if let Some(peers) = self.peers.as_deref().filter(|_| is_large && !distrusted) {
             let mut replica = None;
             let folder = checkpoints.directory().path().to_owned();
             let fetched = fetch(peers, partition, &folder, wanted, || {
@@ -302,16 +302,16 @@ mod tests {
 
     #[test]
     fn peers_are_used_only_for_large_changelogs_and_not_after_a_divergence() {
-        let (kafka, asked) = (broker(), Arc::<CountingPeers>::default());
+        let (kafka, peers) = (broker(), Arc::<CountingPeers>::default());
         let mut node = Node::<Counter>::start(&kafka, NoSettings, 0, 0);
         node.standbys.stop();
-        let restorer = Restorer { peers: Some(asked.clone()), ..node.restore.clone() };
+        let restorer = Restorer { peers: Some(peers.clone()), ..node.restore.clone() };
         let record = NewRecord { key: Some("key".into()), value: Some("x".into()), ..NewRecord::default() };
         let append = |count: i64| kafka.lock().append("changelog", 0, &vec![record.clone(); count as usize]).unwrap();
         let partition = PartitionId(0);
         let run = |restore: &Restorer<Counter>| {
             restore.run(partition, || true).expect("it is wanted");
-            asked.0.load(Ordering::Relaxed)
+            peers.0.load(Ordering::Relaxed)
         };
         append(FETCH_RECORDS_MIN - 1);
         assert_eq!(run(&restorer), 0, "a short changelog is replayed");

@@ -68,7 +68,7 @@ impl<M: StateMachine> Standbys<M> {
     pub fn start(
         log: Arc<dyn Log>,
         statuses: Statuses<M>,
-        told: impl Fn(StandbyEvent) + Send + 'static,
+        on_event: impl Fn(StandbyEvent) + Send + 'static,
     ) -> Result<Self, LogError> {
         let (commands, inbox) = channel();
         let reader = log.reader(Topic::Changelog, "standby")?;
@@ -77,11 +77,11 @@ impl<M: StateMachine> Standbys<M> {
             log,
             inbox,
             statuses,
-            on_event: Box::new(told),
+            on_event: Box::new(on_event),
             replicas: BTreeMap::new(),
             retained: BTreeMap::new(),
             requested: BTreeMap::new(),
-            lso_asked_at: Instant::now(),
+            lso_refreshed_at: Instant::now(),
         };
         let (alive, ended) = oneshot::channel();
         let run = move || {
@@ -151,13 +151,13 @@ impl<M: StateMachine> StandbyHandle<M> {
     #[must_use]
     pub fn request(&self, partition: PartitionId, until: &Arc<OnceLock<Offset>>) -> Receiver<OwnedReplica<M>> {
         // Use a rendezvous channel, so that a replica cannot be lost in the buffer of a cancelled promotion.
-        let (reply, answer) = sync_channel(0);
+        let (reply, receiver) = sync_channel(0);
         let _ = self.0.send(Command::HandOver { partition, until: Arc::clone(until), reply });
-        answer
+        receiver
     }
 
     /// Cancels a [`Self::request`].
-    pub fn cancel_request(&self, partition: PartitionId) {
+    pub(crate) fn cancel_request(&self, partition: PartitionId) {
         let _ = self.0.send(Command::Keep(partition));
     }
 }
@@ -172,7 +172,7 @@ struct Worker<M: StateMachine> {
     /// Proven states that the changelog may lack. Their partitions are rebuilt in `replicas` meanwhile.
     retained: BTreeMap<PartitionId, Box<Replica<M>>>,
     requested: BTreeMap<PartitionId, ReplicaRequest<M>>,
-    lso_asked_at: Instant,
+    lso_refreshed_at: Instant,
 }
 
 enum FollowError {
@@ -256,7 +256,7 @@ impl<M: StateMachine> Worker<M> {
                 });
                 self.replicas.insert(partition, owned);
                 if is_detached {
-                    self.give_up(partition, FollowError::lost_commit());
+                    self.handle_error(partition, FollowError::lost_commit());
                 }
             }
             Command::HandOver { partition, until, reply } => {
@@ -276,7 +276,7 @@ impl<M: StateMachine> Worker<M> {
         if self.replicas.remove(&partition).is_some()
             && let Err(error) = self.reader.unassign(partition)
         {
-            tracing::warn!(%partition, %error, "changelog cannot be let go");
+            tracing::warn!(%partition, %error, "changelog cannot be unassigned");
         }
         self.statuses.remove(partition);
     }
@@ -285,7 +285,7 @@ impl<M: StateMachine> Worker<M> {
         let timeout = if self.requested.is_empty() { POLL } else { POLL_URGENT };
         let topic_id = self.reader.topic_id();
         let (replicas, retained, statuses) = (&mut self.replicas, &mut self.retained, &self.statuses);
-        let mut troubles: Vec<(PartitionId, FollowError)> = Vec::new();
+        let mut errors: Vec<(PartitionId, FollowError)> = Vec::new();
         let mut touched = Vec::new();
         self.reader.poll(timeout, &mut |event| {
             let partition = match &event {
@@ -295,7 +295,7 @@ impl<M: StateMachine> Worker<M> {
                 | Event::Error(partition, _) => *partition,
             };
             let Some(owned) = replicas.get_mut(&partition) else { return };
-            if troubles.iter().any(|(troubled, _)| *troubled == partition) {
+            if errors.iter().any(|(failed, _)| *failed == partition) {
                 return;
             }
             if touched.last() != Some(&partition) {
@@ -336,7 +336,7 @@ impl<M: StateMachine> Worker<M> {
                     Ok(())
                 }
             };
-            troubles.extend(result.err().map(|trouble| (partition, trouble)));
+            errors.extend(result.err().map(|error| (partition, error)));
         });
         for (partition, (replica, checkpoints)) in &self.replicas {
             let retained = self.retained.get(partition);
@@ -354,15 +354,15 @@ impl<M: StateMachine> Worker<M> {
                     .update(partition, |status| status.observe(self.retained.get(&partition).unwrap_or(replica)));
             }
         }
-        for (partition, trouble) in troubles {
-            self.give_up(partition, trouble);
+        for (partition, error) in errors {
+            self.handle_error(partition, error);
         }
     }
 
-    fn give_up(&mut self, partition: PartitionId, trouble: FollowError) {
-        let was_level = self.replicas.get(&partition).is_some_and(|(replica, _)| replica.is_following());
-        let rebuild = |distrust| StandbyEvent::Rebuild { partition, distrust, was_in_sync: was_level };
-        let (role, problem, told) = match trouble {
+    fn handle_error(&mut self, partition: PartitionId, error: FollowError) {
+        let was_in_sync = self.replicas.get(&partition).is_some_and(|(replica, _)| replica.is_following());
+        let rebuild = |distrust| StandbyEvent::Rebuild { partition, distrust, was_in_sync };
+        let (role, problem, event) = match error {
             FollowError::Diverged(found) => {
                 if let Err(violation) = invariants::digest_equal(found.commit, found.active, found.here) {
                     // Report without panicking: a disk fault can cause a divergence, and the rebuild repairs it.
@@ -388,7 +388,7 @@ impl<M: StateMachine> Worker<M> {
                 (Role::Divergent, Problem::ChangelogDamaged.report(reason), rebuild(false))
             }
             FollowError::OutdatedSettings => {
-                let reason = "built anew with the settings of the changelog".to_owned();
+                let reason = "rebuilding with the settings of the changelog".to_owned();
                 tracing::warn!(%partition, reason, "replica has other settings than the changelog");
                 (
                     Role::Restoring,
@@ -406,7 +406,7 @@ impl<M: StateMachine> Worker<M> {
             status.role = role;
             status.problem = Some(problem);
         });
-        (self.on_event)(told);
+        (self.on_event)(event);
     }
 
     fn hand_over(&mut self) {
@@ -422,8 +422,8 @@ impl<M: StateMachine> Worker<M> {
                 Ok((Role::Standby, _)) => {}
                 // Dropping `reply` makes the waiting promotion fail.
                 Ok(_) => continue,
-                Err(trouble) => {
-                    self.give_up(partition, trouble);
+                Err(error) => {
+                    self.handle_error(partition, error);
                     continue;
                 }
             }
@@ -434,7 +434,7 @@ impl<M: StateMachine> Worker<M> {
             }
             self.statuses.update(partition, |status| status.reseeding = false);
             if let Err(error) = self.reader.unassign(partition) {
-                tracing::warn!(%partition, %error, "changelog cannot be let go");
+                tracing::warn!(%partition, %error, "changelog cannot be unassigned");
             }
             if let Err(returned) = reply.send(owned) {
                 // The promotion was cancelled in the meantime.
@@ -445,10 +445,10 @@ impl<M: StateMachine> Worker<M> {
 
     /// Fetches the last stable offset for lagging standbys. Other standbys learn it when they reach the end.
     fn refresh_lso(&mut self) {
-        if self.lso_asked_at.elapsed() < LSO_EVERY {
+        if self.lso_refreshed_at.elapsed() < LSO_EVERY {
             return;
         }
-        self.lso_asked_at = Instant::now();
+        self.lso_refreshed_at = Instant::now();
         let lagging: Vec<_> = self.replicas.iter().filter(|(_, (r, _))| !r.is_following()).map(|(p, _)| *p).collect();
         if lagging.is_empty() {
             return;

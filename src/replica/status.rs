@@ -206,7 +206,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     }
 
     /// Records that the waiting input has been committed.
-    pub fn end_wait(&mut self) {
+    pub(crate) fn end_wait(&mut self) {
         let waited = self.waiting();
         self.waited.record(Instant::now(), waited);
         self.waiting_since = None;
@@ -304,21 +304,21 @@ impl<M: StateMachine> Statuses<M> {
         let status = self.get(partition).ok_or(QueryError::NotHere)?;
         let role =
             Some(status.role).filter(|role| matches!(role, Role::Active | Role::Standby)).ok_or(QueryError::NotHere)?;
-        let mut level_at = status.caught_up_at;
-        if level_at.is_none_or(|at| at.elapsed() > max_age) {
+        let mut caught_up_at = status.caught_up_at;
+        if caught_up_at.is_none_or(|at| at.elapsed() > max_age) {
             let (now, statuses) = (Instant::now(), self.clone());
             let check =
                 tokio::task::spawn_blocking(move || statuses.queries().is_caught_up(&*log, partition, status.applied));
             if let Ok(Ok(true)) = check.await {
-                level_at = level_at.max(Some(now));
+                caught_up_at = caught_up_at.max(Some(now));
                 self.update(partition, |status| status.caught_up_at = status.caught_up_at.max(Some(now)));
             }
         }
-        let stale = || QueryError::Stale(level_at.map(|at| at.elapsed()));
-        let level_at = level_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
+        let stale = || QueryError::Stale(caught_up_at.map(|at| at.elapsed()));
+        let caught_up_at = caught_up_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
         let answer = self.queries().submit(partition, read).await?;
         let lag_records = self.get(partition).map_or(0, |status| status.lag_records());
-        Ok(DatedResponse { answer, role, lag_records, age: level_at.elapsed() })
+        Ok(DatedResponse { answer, role, lag_records, age: caught_up_at.elapsed() })
     }
 
     /// The format level of the cluster. Outside a node, the newest level that this program knows.
@@ -444,19 +444,19 @@ mod tests {
     #[test]
     fn a_replica_of_an_idle_changelog_stays_caught_up() {
         let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(0));
-        let is_level = || statuses.is_caught_up(partition, Duration::from_millis(250));
+        let is_caught_up = || statuses.is_caught_up(partition, Duration::from_millis(250));
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60));
         statuses.update(partition, |status| {
             (status.role, status.applied, status.caught_up_at) = (Role::Standby, Offset(7), long_ago);
         });
-        assert!(!is_level(), "it was at the end long ago, and where that was is not known");
+        assert!(!is_caught_up(), "it was at the end long ago, and where that was is not known");
         statuses.update(partition, |status| status.end_seen = Some(Offset(7)));
-        assert!(is_level(), "nothing came since");
+        assert!(is_caught_up(), "nothing came since");
         statuses.update(partition, |status| status.applied = Offset(9));
-        assert!(!is_level(), "records came, and the end was not reached again");
+        assert!(!is_caught_up(), "records came, and the end was not reached again");
         statuses.update(partition, |status| status.caught_up_at = Some(Instant::now()));
-        assert!(is_level());
+        assert!(is_caught_up());
         statuses.update(partition, |status| (status.role, status.end_seen) = (Role::Restoring, Some(Offset(9))));
-        assert!(!is_level(), "one that restores is no standby");
+        assert!(!is_caught_up(), "one that restores is no standby");
     }
 }

@@ -105,8 +105,8 @@ impl<M: StateMachine> Node<M> {
         };
         let (statuses, troubles) = (Statuses::<M>::default(), Arc::<Mutex<Vec<String>>>::default());
         let events = Arc::clone(&troubles);
-        let tell = move |trouble| events.lock().push(format!("{trouble:?}"));
-        let standbys = Standbys::start(Arc::clone(&log), statuses.clone(), tell).expect("a thread");
+        let report = move |trouble| events.lock().push(format!("{trouble:?}"));
+        let standbys = Standbys::start(Arc::clone(&log), statuses.clone(), report).expect("a thread");
         let restore = Restorer {
             log: Arc::clone(&log),
             semantics: Arc::new(semantics),

@@ -47,6 +47,7 @@ static ARMED: AtomicBool = AtomicBool::new(false);
 
 /// A cheap check that lets hot paths skip the failpoint lookup.
 #[must_use]
+#[inline]
 pub fn are_armed() -> bool {
     ARMED.load(Ordering::Relaxed)
 }

@@ -1,3 +1,5 @@
+//! Replicas of the window store with unreadable or forged changelog records.
+
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
@@ -67,28 +69,28 @@ impl Pair {
 
     /// Restores a new replica from the fully compacted changelog.
     fn restored(&self) -> (Replica<Store>, SyncState) {
-        let newest = |place: usize| self.log[place + 1..].iter().all(|(key, _)| *key != self.log[place].0);
-        let compacted: Vec<_> = (0..self.log.len()).filter(|place| newest(*place)).collect();
+        let newest = |offset: usize| self.log[offset + 1..].iter().all(|(key, _)| *key != self.log[offset].0);
+        let compacted: Vec<_> = (0..self.log.len()).filter(|offset| newest(*offset)).collect();
         let mut replica = replica();
-        for place in compacted {
-            let (key, value) = &self.log[place];
-            replica.follow(Offset(i64::try_from(place).unwrap()), Some(key), value.as_deref()).expect("same rules");
+        for offset in compacted {
+            let (key, value) = &self.log[offset];
+            replica.follow(Offset(i64::try_from(offset).unwrap()), Some(key), value.as_deref()).expect("same rules");
         }
-        let worth = replica.reached_end(Offset(i64::try_from(self.log.len()).unwrap()));
-        (replica, worth)
+        let sync_state = replica.reached_end(Offset(i64::try_from(self.log.len()).unwrap()));
+        (replica, sync_state)
     }
 }
 
 fn follow(replica: &mut Replica<Store>, log: &[Record]) -> SyncState {
     let from = usize::try_from(replica.next().0).unwrap();
-    for (place, (key, value)) in log.iter().enumerate().skip(from) {
-        replica.follow(Offset(i64::try_from(place).unwrap()), Some(key), value.as_deref()).expect("same rules");
+    for (offset, (key, value)) in log.iter().enumerate().skip(from) {
+        replica.follow(Offset(i64::try_from(offset).unwrap()), Some(key), value.as_deref()).expect("same rules");
     }
     replica.reached_end(Offset(i64::try_from(log.len()).unwrap()))
 }
 
-fn expect_incomplete(worth: &SyncState) -> &str {
-    match worth {
+fn expect_incomplete(sync_state: &SyncState) -> &str {
+    match sync_state {
         SyncState::Incomplete(problem) => problem,
         other => panic!("not lacking: {other:?}"),
     }
@@ -104,10 +106,10 @@ fn an_unreadable_record_affects_only_replicas_without_the_previous_value() {
     // The standby still has the previous value, but a replica restored after compaction does not.
     assert_eq!(pair.follow(), SyncState::InSync);
     let warning = pair.standby.warning().expect("a warning");
-    let (restored, worth) = pair.restored();
-    for said in [&warning, expect_incomplete(&worth)] {
+    let (restored, sync_state) = pair.restored();
+    for message in [&warning, expect_incomplete(&sync_state)] {
         for part in ["offset 3", "version 7", "device \"d1\", metric \"a\"", "Repair: "] {
-            assert!(said.contains(part), "{part}: {said}");
+            assert!(message.contains(part), "{part}: {message}");
         }
     }
     assert!(!restored.is_following() && restored.unreadable_records() == 1);
@@ -143,8 +145,8 @@ fn an_unreadable_progress_record_prevents_promotion() {
     pair.commit(&["d1"]);
     assert_eq!(pair.follow(), SyncState::InSync);
     pair.write(Progress::key(), Some(b"\x01garbage"));
-    let worth = pair.follow();
-    assert!(expect_incomplete(&worth).contains("progress record"), "{worth:?}");
+    let sync_state = pair.follow();
+    assert!(expect_incomplete(&sync_state).contains("progress record"), "{sync_state:?}");
     assert_eq!(pair.standby.digest_equal(), Some(true), "the digest tells nothing of it");
     pair.commit(&["d2"]);
     assert_eq!(pair.follow(), SyncState::InSync);

@@ -24,7 +24,7 @@ impl Supervisor {
     pub(super) fn predecessor(&self, partition: PartitionId, assignment: &Assignment) -> Option<Predecessor> {
         let order = assignment.order.as_ref().filter(|order| order.kind == EventKind::Switchover)?;
         let from = order.from.filter(|from| *from != self.me)?;
-        let (cluster, watched, epoch) = (self.parts.cluster.clone(), self.parts.cluster.clone(), assignment.epoch);
+        let (cluster, watched, epoch) = (self.options.cluster.clone(), self.options.cluster.clone(), assignment.epoch);
         Some(Predecessor {
             send_ready: Box::new(move || {
                 cluster.send_handover(from, HandoverMessage { partition, epoch, step: HandoverStep::Ready });
@@ -35,25 +35,25 @@ impl Supervisor {
 
     /// Whether a local active is still waiting for its successor to become ready.
     pub(super) fn is_handing_over(&self) -> bool {
-        let assignments = self.parts.cluster.assignments();
+        let assignments = self.options.cluster.assignments();
         let known = assignments.borrow();
-        self.held.iter().any(|(partition, held)| {
-            let handed = known.by_partition.get(partition).is_some_and(|assignment| {
+        self.replicas.iter().any(|(partition, held)| {
+            let is_handed_over = known.by_partition.get(partition).is_some_and(|assignment| {
                 assignment.active != Some(self.me)
                     && assignment.order.as_ref().is_some_and(|order| order.from == Some(self.me))
             });
-            handed && matches!(held.state, State::Tenure { .. })
+            is_handed_over && matches!(held.state, State::Tenure { .. })
         })
     }
 
-    pub(super) fn on_handover_message(&mut self, from: NodeId, word: &HandoverMessage) {
-        let (partition, epoch) = (word.partition, word.epoch);
-        match word.step {
+    pub(super) fn on_handover_message(&mut self, from: NodeId, message: &HandoverMessage) {
+        let (partition, epoch) = (message.partition, message.epoch);
+        match message.step {
             HandoverStep::Ready => self.on_successor_ready(from, partition, epoch),
             HandoverStep::Left { next_input, stopped_ms, last_commit_ms } => {
                 let duration = |ms: f64| std::time::Duration::try_from_secs_f64(ms / 1000.0).unwrap_or_default();
                 if let Some(State::Tenure { epoch: own, control, .. }) =
-                    self.held.get(&partition).map(|held| &held.state)
+                    self.replicas.get(&partition).map(|held| &held.state)
                     && *own == epoch
                 {
                     let now = Instant::now();
@@ -69,7 +69,7 @@ impl Supervisor {
     }
 
     fn on_successor_ready(&mut self, successor: NodeId, partition: PartitionId, epoch: Epoch) {
-        let Some(held) = self.held.get_mut(&partition) else {
+        let Some(held) = self.replicas.get_mut(&partition) else {
             return self.notify_successor(successor, partition, epoch, None);
         };
         let left = match (&held.state, held.leaving) {
@@ -93,7 +93,7 @@ impl Supervisor {
 
     /// Records where the local active stopped and notifies the successor.
     pub(super) fn on_active_stopped(&mut self, partition: PartitionId, left: HandoverResult) {
-        let Some(leaving) = self.held.get_mut(&partition).and_then(|held| held.leaving.as_mut()) else { return };
+        let Some(leaving) = self.replicas.get_mut(&partition).and_then(|held| held.leaving.as_mut()) else { return };
         leaving.left = Some(left);
         let OutgoingHandover { successor, epoch, .. } = *leaving;
         self.notify_successor(successor, partition, epoch, Some(left));
@@ -105,6 +105,6 @@ impl Supervisor {
             stopped_ms: left.map_or(0.0, |left| left.stopped_at.elapsed().as_secs_f64() * 1000.0),
             last_commit_ms: left.map_or(0.0, |left| left.last_commit.as_secs_f64() * 1000.0),
         };
-        self.parts.cluster.send_handover(successor, HandoverMessage { partition, epoch, step });
+        self.options.cluster.send_handover(successor, HandoverMessage { partition, epoch, step });
     }
 }

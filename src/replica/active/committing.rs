@@ -115,7 +115,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.await_commit()?;
         // Commit synchronously if a checkpoint is due, because a checkpoint must not include the next batch.
         let takes_checkpoint = self.tenure.control.takes_checkpoints() && self.owned.1.is_due(&self.owned.0);
-        self.owned.1.take_too_early(&self.owned.0);
+        self.owned.1.take_uncommitted(&self.owned.0);
         let Some(writer) = self.writer.take() else { return Err(commit_thread_died()) };
         let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch, self.next_input);
         self.committed_at = Instant::now();
@@ -136,28 +136,28 @@ impl<M: StateMachine> ActiveLoop<M> {
         commit.transaction.origin.input_leader_epoch = self.input.leader_epoch(partition, next_input);
         commit.transaction.origin.format_level = self.tenure.statuses.format_level();
         self.batch_begin = next_input;
-        if at_once || takes_checkpoint || self.quiet.is_at_end() {
+        if at_once || takes_checkpoint || self.idle_clock.is_at_end() {
             return self.complete_commit(commit.run());
         }
-        let (tell, underway) = channel();
+        let (sender, in_flight) = channel();
         // The send cannot fail, because the active always waits for the result.
-        let run = move || drop(tell.send(commit.run()));
+        let run = move || drop(sender.send(commit.run()));
         let spawned = thread::Builder::new().name(format!("commit-{partition}")).spawn(run);
         spawned.map_err(|error| TenureEnd::Failed(format!("no thread for a commit: {error}")))?;
-        self.in_flight = Some(underway);
+        self.in_flight = Some(in_flight);
         Ok(())
     }
 
     /// Waits for the in-flight commit, if any.
     pub(super) fn await_commit(&mut self) -> Result<(), TenureEnd> {
-        let Some(underway) = self.in_flight.take() else { return Ok(()) };
-        self.complete_commit(underway.recv().map_err(|_| commit_thread_died())?)
+        let Some(in_flight) = self.in_flight.take() else { return Ok(()) };
+        self.complete_commit(in_flight.recv().map_err(|_| commit_thread_died())?)
     }
 
     /// Handles the result of the in-flight commit if it has finished. Does not block.
     pub(super) fn poll_commit(&mut self) -> Result<(), TenureEnd> {
-        let Some(underway) = &self.in_flight else { return Ok(()) };
-        match underway.try_recv() {
+        let Some(in_flight) = &self.in_flight else { return Ok(()) };
+        match in_flight.try_recv() {
             Err(TryRecvError::Empty) => Ok(()),
             Err(TryRecvError::Disconnected) => Err(commit_thread_died()),
             Ok(done) => {

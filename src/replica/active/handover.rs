@@ -42,8 +42,8 @@ pub(super) struct Handover {
 impl Handover {
     /// Logs an error if the old active reported a different input offset than the changelog holds.
     pub(super) fn compare(&self, partition: PartitionId, found: Offset) {
-        if let Some(told) = self.next_input.filter(|told| *told != found) {
-            tracing::error!(%partition, %told, %found, "the old active left the input at another place than the changelog says");
+        if let Some(reported) = self.next_input.filter(|reported| *reported != found) {
+            tracing::error!(%partition, %reported, %found, "the old active reported another input offset than the changelog holds");
         }
     }
 }
@@ -64,20 +64,20 @@ impl<M: StateMachine> Tenure<M> {
         fail_point!("handover_before_ready");
         // Leave half of the timeout for the promotion itself. After this deadline, fence the old active without a
         // handover.
-        let give_up_at = ordered_at + self.rules.promote_timeout / 2;
+        let deadline = ordered_at + self.rules.promote_timeout / 2;
         while !self.statuses.is_caught_up(partition, CAUGHT_UP_WITHIN) {
             if self.control.ending() {
                 return Err(TenureEnd::Stopped);
             }
-            if (predecessor.is_gone)() || Instant::now() >= give_up_at {
+            if (predecessor.is_gone)() || Instant::now() >= deadline {
                 return Ok(Handover { prepare: ordered_at.elapsed(), ..Handover::default() });
             }
             thread::sleep(CHECK_INTERVAL);
         }
         self.read_ahead(input)?;
-        let left = self.request_stop(predecessor, give_up_at)?;
+        let result = self.request_stop(predecessor, deadline)?;
         fail_point!("handover_after_left");
-        Ok(match left {
+        Ok(match result {
             Some(HandoverResult { next_input, stopped_at, last_commit }) => Handover {
                 prepare: stopped_at.saturating_duration_since(ordered_at),
                 last_commit,
@@ -88,21 +88,17 @@ impl<M: StateMachine> Tenure<M> {
         })
     }
 
-    fn request_stop(
-        &self,
-        predecessor: &Predecessor,
-        give_up_at: Instant,
-    ) -> Result<Option<HandoverResult>, TenureEnd> {
+    fn request_stop(&self, predecessor: &Predecessor, deadline: Instant) -> Result<Option<HandoverResult>, TenureEnd> {
         loop {
             (predecessor.send_ready)();
             fail_point!("handover_after_ready");
-            if let Some(left) = self.control.await_handover(RESEND_INTERVAL) {
-                return Ok(Some(left));
+            if let Some(result) = self.control.await_handover(RESEND_INTERVAL) {
+                return Ok(Some(result));
             }
             if self.control.ending() {
                 return Err(TenureEnd::Stopped);
             }
-            if (predecessor.is_gone)() || Instant::now() >= give_up_at {
+            if (predecessor.is_gone)() || Instant::now() >= deadline {
                 tracing::warn!(partition = %self.partition, epoch = %self.epoch, "the old active does not answer, fencing it");
                 return Ok(None);
             }

@@ -52,19 +52,20 @@ impl IdleClock {
     /// so a wall clock that jumps ahead fires no timers.
     pub(super) fn tick(&mut self, log_time_ms: i64, now: Instant, wall_ms: i64) -> Option<i64> {
         let (anchor_ms, at) = self.anchor;
-        let gone_ms = i64::try_from(now.saturating_duration_since(at).as_millis()).unwrap_or(i64::MAX);
-        let estimate_ms = anchor_ms.saturating_add(gone_ms);
+        let elapsed_ms = i64::try_from(now.saturating_duration_since(at).as_millis()).unwrap_or(i64::MAX);
+        let estimate_ms = anchor_ms.saturating_add(elapsed_ms);
         if log_time_ms > estimate_ms {
             self.anchor = (log_time_ms, now);
             return None;
         }
-        let tell_ms = estimate_ms.min(wall_ms);
-        let is_too_early = self.ticked_at.is_some_and(|told_at| now.saturating_duration_since(told_at) < TICK_INTERVAL);
-        if !self.is_at_end || self.undecided.is_some() || is_too_early || tell_ms <= log_time_ms {
+        let tick_ms = estimate_ms.min(wall_ms);
+        let is_too_early =
+            self.ticked_at.is_some_and(|ticked_at| now.saturating_duration_since(ticked_at) < TICK_INTERVAL);
+        if !self.is_at_end || self.undecided.is_some() || is_too_early || tick_ms <= log_time_ms {
             return None;
         }
         self.ticked_at = Some(now);
-        Some(tell_ms)
+        Some(tick_ms)
     }
 }
 
@@ -78,23 +79,23 @@ mod tests {
     fn log_time_advances_only_while_idle_and_by_the_slower_clock() {
         let begin = Instant::now();
         let after = |ms| begin + Duration::from_millis(ms);
-        let mut quiet = IdleClock::new(1_000_000, begin);
-        assert_eq!(quiet.tick(1_000_000, after(5_000), i64::MAX), None);
-        quiet.reached_end();
-        assert_eq!(quiet.tick(1_000_000, after(5_000), i64::MAX), Some(1_005_000));
+        let mut idle_clock = IdleClock::new(1_000_000, begin);
+        assert_eq!(idle_clock.tick(1_000_000, after(5_000), i64::MAX), None);
+        idle_clock.reached_end();
+        assert_eq!(idle_clock.tick(1_000_000, after(5_000), i64::MAX), Some(1_005_000));
         // Ticks are rate-limited and never pass the wall clock.
-        assert_eq!(quiet.tick(1_005_000, after(5_500), i64::MAX), None);
-        assert_eq!(quiet.tick(1_005_000, after(7_000), 1_006_000), Some(1_006_000));
-        assert_eq!(quiet.tick(1_006_000, after(9_000), 900_000), None);
-        quiet.mark_unread();
-        assert_eq!(quiet.tick(1_006_000, after(12_000), i64::MAX), None);
+        assert_eq!(idle_clock.tick(1_005_000, after(5_500), i64::MAX), None);
+        assert_eq!(idle_clock.tick(1_005_000, after(7_000), 1_006_000), Some(1_006_000));
+        assert_eq!(idle_clock.tick(1_006_000, after(9_000), 900_000), None);
+        idle_clock.mark_unread();
+        assert_eq!(idle_clock.tick(1_006_000, after(12_000), i64::MAX), None);
         // A producer's open transaction stops the clock.
-        quiet.reached_end();
-        quiet.blocked_by_transaction(Offset(7), after(12_000));
-        assert_eq!(quiet.tick(1_006_000, after(12_000), i64::MAX), None);
+        idle_clock.reached_end();
+        idle_clock.blocked_by_transaction(Offset(7), after(12_000));
+        assert_eq!(idle_clock.tick(1_006_000, after(12_000), i64::MAX), None);
         // A record with a later timestamp becomes the new anchor.
-        quiet.reached_end();
-        assert_eq!(quiet.tick(2_000_000, after(13_000), i64::MAX), None);
-        assert_eq!(quiet.tick(2_000_000, after(15_000), i64::MAX), Some(2_002_000));
+        idle_clock.reached_end();
+        assert_eq!(idle_clock.tick(2_000_000, after(13_000), i64::MAX), None);
+        assert_eq!(idle_clock.tick(2_000_000, after(15_000), i64::MAX), Some(2_002_000));
     }
 }

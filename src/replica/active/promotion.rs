@@ -18,7 +18,7 @@ use super::idle_clock::IdleClock;
 use super::recovery::EndWatch;
 use super::{ActiveLoop, POLL, RETRY_AFTER, StartPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
-use crate::drilled;
+use crate::drill_hook;
 use crate::machine::{Eligibility, Replica};
 use crate::standby::OwnedReplica;
 use crate::status::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
@@ -41,15 +41,15 @@ impl<M: StateMachine> Tenure<M> {
     /// Fences every earlier writer and takes the replica at the end of the changelog.
     pub(super) fn promote(self) -> Result<(ActiveLoop<M>, PromotionResult), TenureEnd> {
         let until = Arc::new(OnceLock::new());
-        let answer = self.standbys.request(self.partition, &until);
+        let receiver = self.standbys.request(self.partition, &until);
         let ordered_at = Instant::now();
-        drilled::trigger(PromotionPoint::Ordered, self.partition, self.epoch);
+        drill_hook::trigger(PromotionPoint::Ordered, self.partition, self.epoch);
         let mut input = self.retry_until_deadline(ordered_at, || self.log.input_reader(self.partition))?;
         // Check the changelog's owner before fencing, so that another cluster's active is never fenced.
-        let known = self.wait_for_end(ordered_at)?;
-        let known_next = known.progress.as_ref().map(|progress| progress.next_input_offset);
-        self.check_origin(known.origin.as_ref(), known_next, &*input)?;
-        let handed = match &self.predecessor {
+        let status = self.wait_for_end(ordered_at)?;
+        let next_input = status.progress.as_ref().map(|progress| progress.next_input_offset);
+        self.check_origin(status.origin.as_ref(), next_input, &*input)?;
+        let handover = match &self.predecessor {
             Some(predecessor) => self.take_over(predecessor, &mut *input, ordered_at)?,
             None => Handover::default(),
         };
@@ -60,14 +60,14 @@ impl<M: StateMachine> Tenure<M> {
         let FenceResult { mut writer, changelog_end: lso, method } =
             self.retry_until_deadline(begin, || self.log.fence(self.partition))?;
         fail_point!("after_fence");
-        drilled::trigger(PromotionPoint::Fenced, self.partition, self.epoch);
+        drill_hook::trigger(PromotionPoint::Fenced, self.partition, self.epoch);
         let fenced_at = Instant::now();
         // This is the only place that sets the offset, so the call cannot fail.
         let _ = until.set(lso);
         fail_point!("between_fence_and_catch_up");
-        let mut owned = self.wait_for_replica(&answer, begin, lso)?;
+        let mut owned = self.wait_for_replica(&receiver, begin, lso)?;
         let caught_up_at = Instant::now();
-        drilled::trigger(PromotionPoint::CaughtUp, self.partition, self.epoch);
+        drill_hook::trigger(PromotionPoint::CaughtUp, self.partition, self.epoch);
         if !owned.0.is_detached() {
             invariants::uphold(invariants::promoted_at_log_end(owned.0.next(), lso), Some(self.partition));
         }
@@ -78,7 +78,7 @@ impl<M: StateMachine> Tenure<M> {
         let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
         let started = self.check_origin(owned.0.origin(), owned.0.next_input(), &*input).and_then(|()| {
             self.recover(&mut owned, &mut *writer)?;
-            if restarts(known.origin.as_ref()) != restarts(owned.0.origin()) {
+            if restarts(status.origin.as_ref()) != restarts(owned.0.origin()) {
                 // The prefetched input belongs to obsolete offsets.
                 input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
             }
@@ -86,7 +86,7 @@ impl<M: StateMachine> Tenure<M> {
         });
         let (next_input, restarted) = match started {
             Ok((next, restarted)) => {
-                handed.compare(self.partition, next);
+                handover.compare(self.partition, next);
                 (next, restarted)
             }
             Err(end) => {
@@ -106,7 +106,7 @@ impl<M: StateMachine> Tenure<M> {
             fence: fenced_at - begin,
             catch_up: caught_up_at - fenced_at,
             caught_up_at,
-            handover: handed,
+            handover,
             records: u64::try_from(owned.0.next().0 - applied_before.0).unwrap_or(0),
             method,
             restarted,
@@ -132,7 +132,7 @@ impl<M: StateMachine> Tenure<M> {
             committed_input: next_input,
             committed_at: Instant::now(),
             reported_at: Instant::now(),
-            quiet: IdleClock::new(log_time_ms, Instant::now()),
+            idle_clock: IdleClock::new(log_time_ms, Instant::now()),
             watch: EndWatch::default(),
             oldest_ms: None,
             first_record_ms: None,
@@ -203,9 +203,9 @@ impl<M: StateMachine> Tenure<M> {
             input.assign(self.partition, start).map_err(failed)?;
             return Ok((start, None));
         };
-        if let Some((operation, place)) = self.control.requested_restart()
+        if let Some((operation, position)) = self.control.requested_restart()
             && let (Some(progress), origin) = (replica.progress(), replica.origin().map(Arc::as_ref))
-            && let Some(restart) = InputRestart::plan(progress, origin, &input.topic_id(), (first, end), place)
+            && let Some(restart) = InputRestart::plan(progress, origin, &input.topic_id(), (first, end), position)
         {
             input.assign(self.partition, restart.to).map_err(failed)?;
             return Ok((restart.to, Some((operation, restart))));
@@ -253,7 +253,7 @@ impl<M: StateMachine> Tenure<M> {
         begin: Instant,
         mut attempt: impl FnMut() -> Result<T, LogError>,
     ) -> Result<T, TenureEnd> {
-        let mut said = String::new();
+        let mut last_error = String::new();
         loop {
             match attempt() {
                 Ok(done) => return Ok(done),
@@ -261,9 +261,9 @@ impl<M: StateMachine> Tenure<M> {
                 Err(LogError::Unavailable(error)) if begin.elapsed() < self.rules.promote_timeout => {
                     self.statuses.meters().count(&KAFKA_ERRORS, &["writer", "retriable"]);
                     // Retries are frequent, so log only when the error changes.
-                    if said != error {
+                    if last_error != error {
                         tracing::warn!(partition = %self.partition, epoch = %self.epoch, error, "promotion waits for kafka");
-                        said = error;
+                        last_error = error;
                     }
                     thread::sleep(RETRY_AFTER);
                 }
@@ -297,12 +297,12 @@ impl<M: StateMachine> Tenure<M> {
 
     fn wait_for_replica(
         &self,
-        answer: &Receiver<OwnedReplica<M>>,
+        receiver: &Receiver<OwnedReplica<M>>,
         begin: Instant,
         lso: Offset,
     ) -> Result<OwnedReplica<M>, TenureEnd> {
         loop {
-            match answer.recv_timeout(POLL) {
+            match receiver.recv_timeout(POLL) {
                 Ok(owned) => return Ok(owned),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => {

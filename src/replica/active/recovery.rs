@@ -1,6 +1,6 @@
 //! How an active notices and repairs what Kafka has lost.
 //!
-//! Only a promotion repairs, right after its fence. A running active that finds damage ends with [`End::Interrupted`], and its node
+//! Only a promotion repairs, right after its fence. A running active that finds damage ends with [`TenureEnd::Interrupted`], and its node
 //! promotes it again in the same epoch.
 
 use std::sync::Arc;

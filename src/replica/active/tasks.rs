@@ -9,17 +9,17 @@ use crate::control::{TaskKind, TenureEvent};
 
 impl<M: StateMachine> ActiveLoop<M> {
     /// Runs the queued task, if any, and reports the result.
-    pub(super) fn do_task(&mut self, tell: &impl Fn(TenureEvent)) -> Result<(), TenureEnd> {
+    pub(super) fn run_task(&mut self, report: &impl Fn(TenureEvent)) -> Result<(), TenureEnd> {
         if self.tenure.control.take_rules_check() && self.owned.0.state().plan_upgrade(self.next_input).is_some() {
             self.upgrade_rules()?;
         }
         let Some(task) = self.tenure.control.take_task() else { return Ok(()) };
         let result = match &task.kind {
             TaskKind::Configure(request) => self.configure(request)?,
-            TaskKind::RestartInput(_) => Err("it reads its input, and lacks nothing of it".to_owned()),
+            TaskKind::RestartInput(_) => Err("the active can read its input, so no restart is needed".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
-        tell(TenureEvent::TaskEnded(task.operation, result));
+        report(TenureEvent::TaskEnded(task.operation, result));
         Ok(())
     }
 

@@ -125,7 +125,7 @@ impl CheckpointFile {
     }
 
     /// Compares the digest of the restored state with the digest in the header.
-    pub fn check_digest(&self, found: u128) -> Result<(), RefusedCheckpoint> {
+    pub(crate) fn check_digest(&self, found: u128) -> Result<(), RefusedCheckpoint> {
         let wanted = self.header.digest;
         if found == wanted { Ok(()) } else { Err(self.refused(RefusalReason::Digest { found, wanted })) }
     }
@@ -309,7 +309,7 @@ impl Directory {
     }
 
     /// Writes a checkpoint to the set-aside folder, without a rate limit.
-    pub fn write_aside(
+    pub(crate) fn write_aside(
         &self,
         header: &Header,
         fill: impl FnOnce(&mut EntrySink<'_>),
@@ -327,7 +327,7 @@ impl Directory {
     }
 
     /// Sets all checkpoints aside. A failure is logged.
-    pub fn set_all_aside(&self) {
+    pub(crate) fn set_all_aside(&self) {
         let mut state = self.state();
         for listed in self.list_or_log() {
             self.set_aside_locked(&mut state, &listed.path);

@@ -105,10 +105,7 @@ fn header<R: Read>(source: &mut Source<R>) -> Result<Header, RefusalReason> {
     let mut prefix = Vec::new();
     source.fill(&mut prefix, PREFIX_BYTES, part)?;
     if prefix[..MAGIC.len()] != MAGIC {
-        return Err(RefusalReason::Malformed {
-            at_byte: 0,
-            what: "the file does not begin as a checkpoint does".to_owned(),
-        });
+        return Err(RefusalReason::Malformed { at_byte: 0, what: "the magic bytes are missing".to_owned() });
     }
     let format = u32_at(&prefix, 8);
     // Check the version first, because another format may store the checksum elsewhere.
@@ -132,7 +129,7 @@ fn header<R: Read>(source: &mut Source<R>) -> Result<Header, RefusalReason> {
     source.whole.update(&rest);
     Header::from_json(json).ok_or_else(|| RefusalReason::Malformed {
         at_byte: PREFIX_BYTES as u64,
-        what: "the header is not one of this format".to_owned(),
+        what: "the header is invalid".to_owned(),
     })
 }
 

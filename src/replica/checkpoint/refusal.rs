@@ -96,7 +96,7 @@ pub enum RefusalReason {
     #[error("the file ends at byte {length}, in the middle of {part}: it was cut off")]
     Truncated { length: u64, part: String },
     /// The file does not have the structure of a checkpoint.
-    #[error("not a checkpoint's layout at byte {at_byte}: {what}")]
+    #[error("invalid checkpoint structure at byte {at_byte}: {what}")]
     Malformed { at_byte: u64, what: String },
     #[error("it holds {found} entries, its header says {wanted}: the file is damaged or was written wrongly")]
     Entries { found: u64, wanted: u64 },
@@ -111,25 +111,27 @@ pub enum RefusalReason {
         "it has format {found}, this version reads {FORMAT_OLDEST} to {supported}: it was written by another version of hotspare"
     )]
     Format { found: u32, supported: u32 },
-    #[error("it is of the cluster \"{found}\", this node is of \"{wanted}\": look at node.data_dir and cluster.name")]
+    #[error(
+        "it belongs to cluster \"{found}\", but this node belongs to \"{wanted}\": check node.data_dir and cluster.name"
+    )]
     Cluster { found: String, wanted: String },
     #[error(
-        "it is of the Kafka cluster {found}, this node is connected to {wanted}: look at kafka.properties \"bootstrap.servers\""
+        "it belongs to Kafka cluster {found}, this node is connected to {wanted}: check kafka.properties \"bootstrap.servers\""
     )]
     KafkaClusterId { found: String, wanted: String },
     #[error(
-        "it is of the changelog topic with id {found}, the topic has now id {wanted}: the topic was deleted and created again"
+        "it belongs to the changelog topic with id {found}, but the topic now has id {wanted}: the topic was deleted and created again"
     )]
     TopicId { found: String, wanted: String },
-    #[error("it is of partition {found}, wanted is partition {wanted}: the file was moved between folders")]
+    #[error("it belongs to partition {found}, not to partition {wanted}: the file was moved between folders")]
     Partition { found: PartitionId, wanted: PartitionId },
     #[error(
         "it was made with semantics {found:016x}, this node has {wanted:016x}: input, window or output were changed since"
     )]
     Semantics { found: u64, wanted: u64 },
-    #[error("it is {} old, the changelog keeps tombstones for {} (delete.retention.ms): deletions since may be lost to it", show_ms(*age_ms), show_ms(*age_max_ms))]
+    #[error("it is {} old, the changelog keeps tombstones for {} (delete.retention.ms): the checkpoint may have missed deletions", show_ms(*age_ms), show_ms(*age_max_ms))]
     Age { age_ms: u64, age_max_ms: u64 },
-    #[error("its time is {} ahead of this machine's clock, so that its age is not known: check the clock", show_ms(*ahead_ms))]
+    #[error("its time is {} ahead of this machine's clock, so its age is unknown: check the clock", show_ms(*ahead_ms))]
     FromTheFuture { ahead_ms: u64 },
     #[error(
         "it belongs to changelog offset {offset}, the changelog ends at {log_end}: the changelog lost records that were committed, or was created again"
@@ -187,7 +189,7 @@ impl RefusalReason {
 
     /// Whether the file is corrupt, as opposed to valid but unusable here.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
+    pub(crate) fn is_damage(&self) -> bool {
         self.label() == "checksum"
     }
 }

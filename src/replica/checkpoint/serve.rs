@@ -42,19 +42,19 @@ impl CheckpointServer {
 
     /// Reads a chunk, blocking for the rate limit. Returns `None` if the file is missing or the server is overloaded.
     #[must_use]
-    pub fn chunk(&self, ask: &ChunkRequest) -> Option<CheckpointChunk> {
-        match self.try_chunk(ask) {
-            Ok(piece) => piece,
+    pub fn chunk(&self, request: &ChunkRequest) -> Option<CheckpointChunk> {
+        match self.try_chunk(request) {
+            Ok(chunk) => chunk,
             Err(error) => {
-                tracing::warn!(partition = %ask.partition, file = ask.file, %error, "checkpoint cannot be lent");
+                tracing::warn!(partition = %request.partition, file = request.file, %error, "checkpoint cannot be served");
                 None
             }
         }
     }
 
-    fn try_chunk(&self, ask: &ChunkRequest) -> io::Result<Option<CheckpointChunk>> {
-        let folder = self.folder.join(ask.partition.to_string());
-        let name = match &ask.file {
+    fn try_chunk(&self, request: &ChunkRequest) -> io::Result<Option<CheckpointChunk>> {
+        let folder = self.folder.join(request.partition.to_string());
+        let name = match &request.file {
             Some(name) => name.clone(),
             None => match Directory::open_to_read(&folder).list() {
                 Ok(listed) => match listed.first().and_then(|newest| newest.path.file_name()?.to_str()) {
@@ -70,13 +70,13 @@ impl CheckpointServer {
         let Some((changelog_offset, _)) = parse_name(&path).filter(|_| !name.contains(['/', '\\'])) else {
             return Ok(None);
         };
-        let wanted = u64::from(ask.bytes_max.min(CHUNK_BYTES_MAX));
-        let mut piece =
-            CheckpointChunk { file: name.clone(), changelog_offset, total: 0, at: ask.at, bytes: Vec::new() };
+        let wanted = u64::from(request.bytes_max.min(CHUNK_BYTES_MAX));
+        let mut chunk =
+            CheckpointChunk { file: name.clone(), changelog_offset, total: 0, at: request.at, bytes: Vec::new() };
         {
             let mut open = self.opened();
             open.retain(|_, opened| opened.used_at.elapsed() < KEPT_OPEN);
-            let key = (ask.partition, name);
+            let key = (request.partition, name);
             if !open.contains_key(&key) {
                 let file = match File::open(&path) {
                     Ok(file) => file,
@@ -88,13 +88,13 @@ impl CheckpointServer {
             }
             if let Some(opened) = open.get_mut(&key) {
                 opened.used_at = Instant::now();
-                piece.total = opened.bytes;
-                let length = wanted.min(opened.bytes.saturating_sub(ask.at));
-                piece.bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-                opened.file.read_exact_at(&mut piece.bytes, ask.at)?;
+                chunk.total = opened.bytes;
+                let length = wanted.min(opened.bytes.saturating_sub(request.at));
+                chunk.bytes = vec![0; usize::try_from(length).unwrap_or(0)];
+                opened.file.read_exact_at(&mut chunk.bytes, request.at)?;
             }
         }
-        Ok(self.throttle(piece.bytes.len()).then_some(piece))
+        Ok(self.throttle(chunk.bytes.len()).then_some(chunk))
     }
 
     /// Blocks until the rate limit allows `bytes`. Returns false if the wait would exceed `WAIT_MAX`.

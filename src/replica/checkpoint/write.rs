@@ -178,17 +178,17 @@ impl FileWriter {
 /// Limits the average write rate, so that checkpoints do not starve the Raft log of disk bandwidth.
 struct Throttle {
     bytes_per_s_max: u64,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Throttle {
     /// A rate of 0 disables the limit.
     fn new(bytes_per_s_max: u64) -> Throttle {
-        Throttle { bytes_per_s_max, begun: Instant::now() }
+        Throttle { bytes_per_s_max, started_at: Instant::now() }
     }
 
     fn after(&self, bytes: u64) -> Duration {
-        pause(bytes, self.bytes_per_s_max, self.begun.elapsed())
+        pause(bytes, self.bytes_per_s_max, self.started_at.elapsed())
     }
 }
 

@@ -102,7 +102,7 @@ impl<M: StateMachine> Replica<M> {
     /// Adopts the active's settings if they are compatible successors of the current ones. Commits with earlier
     /// settings need no change.
     fn follow_settings(&mut self, found: u64) -> Result<(), SettingsMismatch> {
-        let is_whole = !std::mem::take(&mut self.has_skipped) && self.unreadable.is_empty();
+        let is_complete = !std::mem::take(&mut self.has_skipped) && self.unreadable.is_empty();
         let own = self.settings();
         if own.compatible_hashes().any(|hash| hash == found)
             || own.has_forgotten(self.origin.as_ref().map_or("", |origin| &origin.semantics))
@@ -113,8 +113,9 @@ impl<M: StateMachine> Replica<M> {
             (own.hash(), self.origin.as_ref().and_then(|origin| own.decode(&origin.semantics, found)));
         // If compaction removed the commit that changed the settings, records may have been decoded with the wrong
         // settings. The replica must then be rebuilt.
-        let next =
-            recorded.map(Arc::new).filter(|recorded| is_whole && recorded.compatible_hashes().any(|hash| hash == here));
+        let next = recorded
+            .map(Arc::new)
+            .filter(|recorded| is_complete && recorded.compatible_hashes().any(|hash| hash == here));
         let next = next.ok_or(SettingsMismatch { found, here })?;
         self.state.switch_settings(next, true);
         Ok(())
@@ -133,9 +134,9 @@ impl<M: StateMachine> Replica<M> {
     #[must_use]
     pub fn reached_end(&mut self, end: Offset) -> SyncState {
         self.next = self.next.max(end);
-        let worth = self.sync_state();
-        self.following |= worth == SyncState::InSync;
-        worth
+        let sync_state = self.sync_state();
+        self.following |= sync_state == SyncState::InSync;
+        sync_state
     }
 
     /// Evaluates the state once everything up to the last stable offset is applied. A digest mismatch is conclusive
@@ -145,7 +146,7 @@ impl<M: StateMachine> Replica<M> {
         if self.unreadable.has_overflowed() {
             return SyncState::Unreadable(format!(
                 "the changelog cannot be read: {}. Repair: upgrade this node if it is older than the active; else create \
-                 the changelog anew under a new cluster name",
+                 a new changelog under a new cluster name",
                 self.unreadable
             ));
         }
@@ -174,9 +175,9 @@ impl<M: StateMachine> Replica<M> {
     pub fn warning(&self) -> Option<String> {
         (!self.unreadable.is_empty()).then(|| {
             format!(
-                "a changelog record cannot be read: {}. This replica lacks nothing, for its digest is the active's, but one \
-                 that is built from the changelog may. Repair: stop the active in order (SIGTERM): the next one writes the \
-                 key anew",
+                "a changelog record cannot be read: {}. This replica is complete and has the active's digest, but one \
+                 that is rebuilt may lack the entry. Repair: stop the active gracefully (SIGTERM): the next one writes the \
+                 key again",
                 self.unreadable
             )
         })

@@ -19,19 +19,19 @@ impl<M: StateMachine> Replica<M> {
 
     /// The changelog offset of the last progress record; unknown for a state from a checkpoint.
     #[must_use]
-    pub fn progress_offset(&self) -> Option<Offset> {
+    pub(crate) fn progress_offset(&self) -> Option<Offset> {
         self.progress_offset
     }
 
     /// Whether the state is complete and has the digest of its commit.
     #[must_use]
-    pub fn is_proven(&self) -> bool {
+    pub(crate) fn is_proven(&self) -> bool {
         self.digest_equal() == Some(true) && !self.is_mid_commit && !self.is_reseeding
     }
 
     /// Whether the changelog lacks this state, so that the replica must reseed before it commits.
     #[must_use]
-    pub fn is_detached(&self) -> bool {
+    pub(crate) fn is_detached(&self) -> bool {
         self.is_detached
     }
 
@@ -41,14 +41,14 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Prepares a retained replica for its promotion. Keeps the rebuilt replica if a replay of the input leads from it to this state.
-    pub fn set_fallback(&mut self, rebuilt: Box<Self>) {
+    pub(crate) fn set_fallback(&mut self, rebuilt: Box<Self>) {
         let lineage = |replica: &Self| Some((replica.progress()?.semantics_hash, replica.origin()?.begun_anew_at));
         self.epoch_seen = self.epoch_seen.max(rebuilt.epoch_seen);
         self.fallback = Some(rebuilt).filter(|rebuilt| rebuilt.is_proven() && lineage(rebuilt) == lineage(self));
     }
 
     /// Takes the replica that [`Replica::set_fallback`] has kept.
-    pub fn take_fallback(&mut self) -> Option<Box<Self>> {
+    pub(crate) fn take_fallback(&mut self) -> Option<Box<Self>> {
         self.fallback.take()
     }
 
@@ -62,7 +62,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// Whether the first record after [`Replica::rewind`] is still to come.
     #[must_use]
-    pub fn is_unconfirmed(&self) -> bool {
+    pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_unconfirmed
     }
 
@@ -74,7 +74,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// An empty replica of the same partition that follows the changelog from its start offset.
     #[must_use]
-    pub fn empty_copy(&self, start: Offset) -> Self {
+    pub(crate) fn empty_copy(&self, start: Offset) -> Self {
         let state = M::empty(Arc::clone(self.settings()), self.partition(), &self.storage);
         Self::new(state, start).restored(&self.storage, self.reseeded_at)
     }

@@ -18,13 +18,14 @@ pub(super) fn is_best_copy<M: StateMachine>(replica: &Replica<M>, retained: Opti
 
 /// The role and the problem of a standby at the end of the changelog. Drops the retained replica if it is obsolete.
 pub(super) fn judge<M: StateMachine>(
-    worth: SyncState,
+    sync_state: SyncState,
     (replica, checkpoints): &mut OwnedReplica<M>,
     retained: &mut BTreeMap<PartitionId, Box<Replica<M>>>,
     changelog_topic_id: &str,
 ) -> Result<(Role, Option<String>), FollowError> {
     let partition = replica.partition();
-    if let Some(copy) = retained.get(&partition).filter(|copy| worth != SyncState::InSync || !replica.supersedes(copy))
+    if let Some(copy) =
+        retained.get(&partition).filter(|copy| sync_state != SyncState::InSync || !replica.supersedes(copy))
     {
         let commit = copy.progress().map_or(0, |progress| progress.commit);
         let problem = format!(
@@ -37,7 +38,7 @@ pub(super) fn judge<M: StateMachine>(
         replica.replace(*obsolete);
         checkpoints.changelog_changed(changelog_topic_id);
     }
-    match worth {
+    match sync_state {
         // The changelog has lost the commit that changed the settings.
         SyncState::InSync if replica.progress().is_some_and(|it| it.semantics_hash != replica.settings().hash()) => {
             Err(FollowError::OutdatedSettings)

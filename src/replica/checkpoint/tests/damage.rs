@@ -47,7 +47,7 @@ fn bytes_after_the_end_are_refused() {
     let (_, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
     assert_eq!(
         refused[0].reason.to_string(),
-        format!("not a checkpoint's layout at byte {length}: 1 bytes follow the end")
+        format!("invalid checkpoint structure at byte {length}: 1 bytes follow the end")
     );
 }
 

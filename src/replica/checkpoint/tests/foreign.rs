@@ -44,22 +44,22 @@ fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
         (
             found(|h| h.cluster = "other".into()),
             "cluster",
-            "it is of the cluster \"other\", this node is of \"plant\": look at node.data_dir and cluster.name",
+            "it belongs to cluster \"other\", but this node belongs to \"plant\": check node.data_dir and cluster.name",
         ),
         (
             found(|h| h.kafka_cluster_id = "kafka-b".into()),
             "kafka_cluster_id",
-            "it is of the Kafka cluster kafka-b, this node is connected to kafka-a: look at kafka.properties \"bootstrap.servers\"",
+            "it belongs to Kafka cluster kafka-b, this node is connected to kafka-a: check kafka.properties \"bootstrap.servers\"",
         ),
         (
             found(|h| h.changelog_topic_id = "topic-b".into()),
             "topic_id",
-            "it is of the changelog topic with id topic-b, the topic has now id topic-a: the topic was deleted and created again",
+            "it belongs to the changelog topic with id topic-b, but the topic now has id topic-a: the topic was deleted and created again",
         ),
         (
             found(|h| h.partition = PartitionId(4)),
             "partition",
-            "it is of partition 4, wanted is partition 3: the file was moved between folders",
+            "it belongs to partition 4, not to partition 3: the file was moved between folders",
         ),
         (
             found(|h| h.semantics_hash = 0xab),
@@ -69,12 +69,12 @@ fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
         (
             Header { created_at_ms: now - 90_060_001, ..h.clone() },
             "age",
-            "it is 1d 1h old, the changelog keeps tombstones for 1d (delete.retention.ms): deletions since may be lost to it",
+            "it is 1d 1h old, the changelog keeps tombstones for 1d (delete.retention.ms): the checkpoint may have missed deletions",
         ),
         (
             Header { created_at_ms: now + 300_001, ..h.clone() },
             "age",
-            "its time is 5m 1ms ahead of this machine's clock, so that its age is not known: check the clock",
+            "its time is 5m 1ms ahead of this machine's clock, so its age is unknown: check the clock",
         ),
         (
             Header { changelog_offset: Offset(501), ..h.clone() },

@@ -1,7 +1,7 @@
 //! Which set-aside files are kept.
 
 use super::*;
-use crate::counter::empty_progress;
+use crate::counter::{RecordCount, empty_progress};
 
 fn header_at(offset: i64, commit: u64, records: u64) -> Header {
     let mut progress = empty_progress(commit);
@@ -24,6 +24,20 @@ fn repeated_rebuilds_of_an_empty_state_do_not_push_out_the_last_good_copy() {
     }
     assert_eq!(offsets(&directory), [0; 0]);
     assert_eq!(all_offsets(&directory), [10, 9, 1]);
+}
+
+#[test]
+fn a_file_with_corrupt_counters_is_refused_and_ranks_last() {
+    let folder = tempfile::tempdir().unwrap();
+    let directory = open(folder.path());
+    let mut corrupt = header_at(1, 99, 4000);
+    corrupt.progress.pop();
+    let file = CheckpointFile::open(&directory.write_aside(&corrupt, |_| ()).unwrap()).unwrap();
+    assert!(file.progress::<RecordCount>().unwrap_err().reason.is_damage());
+    for offset in [2, 3] {
+        directory.write_aside(&header_at(offset, 5, 10), |_| ()).unwrap();
+    }
+    assert_eq!(all_offsets(&directory), [3, 2]);
 }
 
 #[test]
