@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use hotspare_types::batch::{Batch, BatchBuffers, Pending, Records};
 use hotspare_types::bytes::{Reader, write_varint};
@@ -45,9 +46,11 @@ pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {
 impl StateMachine for Counter {
     type Settings = NoSettings;
     type Counters = RecordCount;
-    type Storage = ();
+    /// Counts the states that a node has created.
+    type Storage = Arc<AtomicU32>;
 
-    fn empty(_: Arc<NoSettings>, _: PartitionId, (): &()) -> Self {
+    fn empty(_: Arc<NoSettings>, _: PartitionId, created: &Arc<AtomicU32>) -> Self {
+        created.fetch_add(1, Ordering::Relaxed);
         Self::default()
     }
 

@@ -41,8 +41,8 @@ fn feed(kafka: &Mutex<Kafka>, round: i64) {
     kafka.lock().append("readings", 0, &records).unwrap();
 }
 
-fn run_first_round(kafka: &Arc<Mutex<Kafka>>, seed: u64) -> ([Node<Counter>; 2], Running) {
-    let nodes = [seed, !seed].map(|seed| Node::start(kafka, NoSettings, seed, FAULTS_PERMILLE));
+fn run_first_round(kafka: &Arc<Mutex<Kafka>>, seed: u64, faults_permille: u32) -> ([Node<Counter>; 2], Running) {
+    let nodes = [seed, !seed].map(|seed| Node::start(kafka, NoSettings, seed, faults_permille));
     feed(kafka, 0);
     let running = nodes[0].promote(1);
     nodes[0].wait_consumed(1, ROUND, &running);
@@ -75,9 +75,9 @@ fn reconnect_and_stop(node: &Node<Counter>, running: Running) {
 
 #[test]
 fn failover_and_failback_around_a_commit_change_no_result() {
-    for seed in 0..24 {
+    for (seed, faults) in (0..24).flat_map(|seed| [(seed, 0), (seed, FAULTS_PERMILLE)]) {
         let kafka = broker();
-        let ([first, second], deposed) = run_first_round(&kafka, seed);
+        let ([first, second], deposed) = run_first_round(&kafka, seed, faults);
         crash_in_second_round(&kafka, &first, seed);
         let successor = second.promote(2);
         second.wait_consumed(2, 2 * ROUND, &successor);
@@ -86,6 +86,8 @@ fn failover_and_failback_around_a_commit_change_no_result() {
         assert_eq!(run_last_round(&kafka, &first, 3), *CLEAN_RUN, "seed {seed}");
         reconnect_and_stop(&second, successor);
         assert_eq!(committed(&kafka, "windows"), CLEAN_RUN.0, "seed {seed}");
+        // A rebuild would hide a faulty rollback. Only compaction, which is one of the faults, justifies a rebuild.
+        assert!(faults > 0 || first.restore.storage.load(Ordering::Relaxed) == 1, "seed {seed}: rebuilt");
     }
 }
 
@@ -93,7 +95,7 @@ fn failover_and_failback_around_a_commit_change_no_result() {
 fn a_restore_from_an_old_checkpoint_changes_no_result() {
     for seed in [3, 9, 15, 40] {
         let kafka = broker();
-        let ([first, mut second], deposed) = run_first_round(&kafka, seed);
+        let ([first, mut second], deposed) = run_first_round(&kafka, seed, FAULTS_PERMILLE);
         wait_known(&second, "a checkpoint", |status| status.checkpoint_at.is_some());
         second.standbys.stop();
         second.statuses.remove(P0);

@@ -9,7 +9,6 @@ mod unreadable;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use hotspare_kafka::Log;
 use hotspare_kafka::model::{Kafka, NewRecord, TopicConfig};
 use hotspare_replica::active::TenureEnd;
 use hotspare_replica::amendment::amend;
