@@ -80,6 +80,10 @@ mod tests {
             [input.limits]\nmax_future = \"off\"\nmax_device_id = 7\nmax_readings_per_record = 8\n\
             [window]\nsize = \"1m\"\ngrace = \"2m\"\n[output]\ndead_letter = [\"missing\"]\n";
         assert_eq!(hash(text), 10_906_864_865_857_025_702);
+        let text = "[[input.label]]\nname = \"q\"\npointer = \"/q\"\n[output]\nformat = \"influx\"\nvariance = \"sample\"\n\
+            [output.time_weighted_mean]\nhold = \"1h\"\nmetrics = [\"value\"]\n[output.increase]\nmax_step = 5\n\
+            [output.percentiles]\nof = [50, 99.9]\n";
+        assert_eq!(hash(text), 7_732_534_384_443_578_434);
     }
 
     #[test]

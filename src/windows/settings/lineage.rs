@@ -45,7 +45,7 @@ struct Summary {
 #[serde(deny_unknown_fields)]
 struct WindowSummary {
     since_ms: i64,
-    /// `until_ms`, `grace_ms` and `last_due_ms` of each [`Era`].
+    /// `until_ms`, `grace_ms` and `last_due_ms` of each [`GraceEra`].
     graces: Vec<[i64; 3]>,
     zones: Vec<ZoneEra>,
 }

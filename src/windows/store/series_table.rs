@@ -296,7 +296,7 @@ impl SeriesTable {
         }
     }
 
-    /// Removes the series that [`State::put_window`] left empty.
+    /// Removes the series that [`SeriesTable::put_window`] left empty.
     pub(super) fn remove_emptied(&mut self) {
         while let Some(id) = self.emptied.pop() {
             if self.storage.encoded(id.0).is_some_and(|encoded| encoded.is_empty()) {
