@@ -215,8 +215,14 @@ fn operations() -> Vec<OperationKind> {
     ]
 }
 
-fn request(act: OperationKind) -> OperationRequest {
-    OperationRequest { act, by: "alice".into(), reason: "rack 4".into(), request_id: Some("r1".into()), dry_run: false }
+fn request(kind: OperationKind) -> OperationRequest {
+    OperationRequest {
+        kind,
+        by: "alice".into(),
+        reason: "rack 4".into(),
+        request_id: Some("r1".into()),
+        dry_run: false,
+    }
 }
 
 fn commands() -> Vec<Command> {
@@ -277,7 +283,7 @@ fn commands() -> Vec<Command> {
             }),
         },
     ];
-    let begin = |act| Command::Begin { request: Box::new(request(act)), steps: vec![(P, Epoch(42))], at: AT };
+    let begin = |kind| Command::Begin { request: Box::new(request(kind)), steps: vec![(P, Epoch(42))], at: AT };
     all.extend(operations().into_iter().map(begin));
     all
 }

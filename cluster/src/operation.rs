@@ -126,7 +126,7 @@ pub struct Task {
     pub operation: OperationId,
     /// The requesting operator.
     pub by: String,
-    pub act: OperationKind,
+    pub kind: OperationKind,
 }
 
 /// The longest pause: a day.
@@ -176,7 +176,7 @@ impl OperationKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationRequest {
     #[serde(flatten)]
-    pub act: OperationKind,
+    pub kind: OperationKind,
     /// The name of the operator's token or certificate.
     pub by: String,
     /// The operator's reason. May be empty.
@@ -328,7 +328,7 @@ pub struct Step {
 pub struct Operation {
     pub id: OperationId,
     #[serde(flatten)]
-    pub act: OperationKind,
+    pub kind: OperationKind,
     /// The requesting operator.
     pub by: String,
     /// The operator's reason. May be empty.
@@ -357,7 +357,7 @@ impl Operation {
 
     #[must_use]
     pub fn is_running_drill(&self) -> bool {
-        self.is_running() && matches!(self.act, OperationKind::Drill { .. })
+        self.is_running() && matches!(self.kind, OperationKind::Drill { .. })
     }
 
     #[must_use]
@@ -407,10 +407,10 @@ mod tests {
 
     #[test]
     fn an_operation_survives_its_encoding() {
-        let act =
+        let kind =
             OperationKind::Switchover { which: PartitionSelector::Node(Slot("a".into())), to: None, allow_cold: false };
         let request =
-            OperationRequest { act, by: "alice".into(), reason: "rack 4".into(), request_id: None, dry_run: true };
+            OperationRequest { kind, by: "alice".into(), reason: "rack 4".into(), request_id: None, dry_run: true };
         let json = serde_json::to_value(&request).unwrap();
         assert_eq!((&json["kind"], &json["which"]["node"]), (&"switchover".into(), &"a".into()));
         assert_eq!(serde_json::from_value::<OperationRequest>(json).unwrap(), request);

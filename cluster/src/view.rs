@@ -79,7 +79,7 @@ pub struct View {
     pub meters: ControlPlaneMetrics,
 }
 
-/// Control plane metrics since the start of this process. The histograms use [`crate::SHORT_BOUNDS_S`].
+/// Control plane metrics since the start of this process. The histograms use `SHORT_BOUNDS_S`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ControlPlaneMetrics {
     /// Fsync latency of the Raft log.

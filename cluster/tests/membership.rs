@@ -35,8 +35,9 @@ fn voters(node: &Node) -> BTreeSet<NodeId> {
     node.view().voters.into_iter().collect()
 }
 
-async fn submit(node: &Node, act: OperationKind) -> Result<(), String> {
-    let request = OperationRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+async fn submit(node: &Node, kind: OperationKind) -> Result<(), String> {
+    let request =
+        OperationRequest { kind, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
     let id = match node.cluster.submit(request, Some(ALICE)).await {
         Ok(OperationResponse::Begun(id)) => id,
         Ok(other) => panic!("{other:?}"),
@@ -76,7 +77,8 @@ async fn voters_grow_and_shrink_and_a_removed_node_rejoins_only_on_request() {
                 .then_some(())
         })
         .await;
-        assert!(gone.cluster.assignments().borrow().by_partition.is_empty());
+        let assignments = gone.cluster.assignments();
+        wait("its assignments are cleared", || assignments.borrow().by_partition.is_empty().then_some(())).await;
         if slot == "e" {
             // A removed node stops working first and persists the removal shortly afterwards.
             wait("its disk says that it was removed", || {

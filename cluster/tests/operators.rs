@@ -6,8 +6,8 @@ use common::{ALICE, ClusterSpec, Node, wait};
 use hotspare_cluster::{OperationError, OperationKind, OperationRequest, OperationResponse, Options, TokenHash};
 
 fn pause(dry_run: bool) -> OperationRequest {
-    let act = OperationKind::Pause { partition: None, for_ms: 60_000 };
-    OperationRequest { act, by: "whoever".into(), reason: "test".into(), request_id: None, dry_run }
+    let kind = OperationKind::Pause { partition: None, for_ms: 60_000 };
+    OperationRequest { kind, by: "whoever".into(), reason: "test".into(), request_id: None, dry_run }
 }
 
 /// Starts three nodes at this format level. The first node returned is a follower.

@@ -6,8 +6,9 @@ use common::{ALICE, ClusterSpec, Node, settled, wait};
 use hotspare_cluster::{OperationKind, OperationRequest};
 
 async fn pause(node: &Node) -> bool {
-    let act = OperationKind::Pause { partition: None, for_ms: 600_000 };
-    let request = OperationRequest { act, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+    let kind = OperationKind::Pause { partition: None, for_ms: 600_000 };
+    let request =
+        OperationRequest { kind, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
     node.cluster.submit(request, Some(ALICE)).await.is_ok()
 }
 

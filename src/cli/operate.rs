@@ -151,18 +151,18 @@ fn watch(
 }
 
 fn progress(operation: &Operation) -> String {
-    let Operation { id, act, steps, detail, .. } = operation;
+    let Operation { id, kind, steps, detail, .. } = operation;
     let done = steps.iter().filter(|step| step.state == StepState::Done).count();
     let steps = if steps.is_empty() { String::new() } else { format!("  {done} of {} done", steps.len()) };
     let detail = detail.as_ref().map(|detail| format!("  {detail}")).unwrap_or_default();
-    format!("{id}  {}{steps}{detail}", act.name())
+    format!("{id}  {}{steps}{detail}", kind.name())
 }
 
 fn render(operation: &Operation) -> String {
     let mut text = String::new();
     let name = |node: &Option<hotspare_cluster::NodeRef>| node.as_ref().map_or("?", |node| &node.slot.0).to_owned();
     for Step { partition, from, to, epoch_before, epoch, state, phases_ms, pause_ms, detail } in &operation.steps {
-        if operation.act.runs_on_actives() {
+        if operation.kind.runs_on_actives() {
             let (what, detail) = (if *state == StepState::Done { "" } else { "not done: " }, detail.as_deref());
             writeln!(text, "{}  partition {partition}  {what}{}", operation.id, detail.unwrap_or("?")).ok();
             continue;
@@ -183,7 +183,7 @@ fn render(operation: &Operation) -> String {
         (OperationState::Failed, _, detail) => format!("failed: {}", detail.as_deref().unwrap_or("?")),
         (_, Some(ms), _) => format!("done: pause {ms:.0} ms"),
         // The old active did not report when it stopped, so the pause is unknown.
-        _ if matches!(operation.act, OperationKind::Switchover { .. }) => "done: pause ?".to_owned(),
+        _ if matches!(operation.kind, OperationKind::Switchover { .. }) => "done: pause ?".to_owned(),
         (_, None, Some(detail)) => format!("done: {detail}"),
         (_, None, None) => "done".to_owned(),
     };

@@ -212,7 +212,7 @@ impl Supervisor {
             State::Following if ordered => {
                 let new = assignment.epoch > held.attempted_epoch;
                 let may_restart =
-                    task.as_ref().is_some_and(|task| matches!(task.act, OperationKind::RestartInput { .. }));
+                    task.as_ref().is_some_and(|task| matches!(task.kind, OperationKind::RestartInput { .. }));
                 let is_free = || self.options.statuses.get(partition).is_none_or(|status| status.barred.is_none());
                 let renewed = held.renew_at.is_some_and(|at| at <= Instant::now()) && (may_restart || is_free());
                 if new || renewed {
@@ -439,8 +439,8 @@ fn all_nodes_know_rules(view: &View) -> bool {
         })
 }
 
-fn submit_task(control: &TenureControl, Task { operation, by, act }: Task) {
-    let kind = match act {
+fn submit_task(control: &TenureControl, Task { operation, by, kind }: Task) {
+    let kind = match kind {
         OperationKind::Configure { settings, before } => {
             TaskKind::Configure(SettingsRequest { settings, expected_hash: before })
         }

@@ -3,14 +3,14 @@
 pub mod batch;
 pub mod bytes;
 pub mod changelog;
+mod chunk;
 mod ids;
 pub mod invariants;
-mod longest;
 pub mod metrics;
 mod operation;
-mod piece;
 pub mod prefetch;
 mod problem;
+mod recent_max;
 pub mod record;
 mod report;
 pub mod state_machine;
@@ -21,11 +21,11 @@ pub mod text_file;
 pub mod units;
 mod wall_time;
 
+pub use chunk::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
-pub use longest::RecentMax;
 pub use operation::{InputPosition, OperationId};
-pub use piece::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
 pub use problem::{Problem, ProblemReport, Severity};
+pub use recent_max::RecentMax;
 pub use report::{IncidentKind, IncidentReport, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role};
 pub use wall_time::WallTime;
 
@@ -37,11 +37,10 @@ pub use wall_time::WallTime;
 /// Until then a rollback is possible; afterwards older programs refuse to start.
 ///
 /// - 1: the first release.
-/// - 2: acts `remove`, `replace` and `unsafe_recover`; checkpoints from peers.
-/// - 3: the cluster's level itself; the act `finalize`; automatic orders that meet a pause in the log are not given.
-/// - 4: drills: the acts `drill` and `finish`, and faults that peers ask for; changelog records of windows and series with the parts
-///   that several definitions, aggregates in order of time, percentiles and labels need. Only a configuration that older programs refuse
-///   writes those records. Whoever passes on what an operator asks for shows the operator's token (`TokenHash`). Settings that change while
-///   the state goes on, input that was lost, and partitions that were added: the acts `configure`, `restart-input` and `adopt-partitions`.
+/// - 2: the operations `remove`, `replace` and `unsafe_recover`; checkpoints from peers.
+/// - 3: the cluster's format level and `finalize`; a pause also cancels automatic orders that were already planned.
+/// - 4: drills; tokens on forwarded operations; `configure`, `restart-input` and `adopt-partitions`; changelog records for
+///   several window definitions, time-ordered aggregates, percentiles and labels. Only a configuration that older
+///   programs reject writes those records.
 /// - 5: reseeded changelogs, versioned rules, and incidents in the history.
 pub const FORMAT_LEVEL: u32 = 5;

@@ -130,7 +130,7 @@ fn one(dice: &mut Dice, shape: Shape) -> Deed {
     };
     let to = Some(slot(dice, shape)).filter(|_| dice.chance(400));
     let allow_cold = dice.chance(200);
-    let act = match dice.below(20) {
+    let kind = match dice.below(20) {
         0..8 => OperationKind::Switchover { which, to, allow_cold },
         8..10 => OperationKind::Failover { which, to, allow_cold, allow_nofailover: false },
         10..12 => OperationKind::Pause { partition: one, for_ms: 200 + dice.below(4_000) },
@@ -139,7 +139,7 @@ fn one(dice: &mut Dice, shape: Shape) -> Deed {
         15 => OperationKind::Undrain { slot: slot(dice, shape) },
         _ => return Deed::Stop(through),
     };
-    Deed::Ask(through, act)
+    Deed::Ask(through, kind)
 }
 
 /// The token of the only operator.
@@ -149,8 +149,8 @@ pub fn token_hash() -> TokenHash {
     TokenHash(Sha256::digest(TOKEN).into())
 }
 
-pub fn request(act: OperationKind) -> OperationRequest {
-    OperationRequest { act, by: "alice".to_owned(), reason: "simulated".to_owned(), request_id: None, dry_run: false }
+pub fn request(kind: OperationKind) -> OperationRequest {
+    OperationRequest { kind, by: "alice".to_owned(), reason: "simulated".to_owned(), request_id: None, dry_run: false }
 }
 
 /// Arms a failpoint to kill the first process that reaches it.

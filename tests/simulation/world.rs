@@ -318,7 +318,7 @@ impl World {
         self.simulation.note(&format!("{deed:?}"));
         tracing::info!(?deed);
         match deed {
-            Deed::Ask(host, act) => self.ask(host, act),
+            Deed::Ask(host, kind) => self.ask(host, kind),
             Deed::Configure(host, number) => {
                 let settings = operators::other_settings(self.configs[host.0].semantics().serialized(), number);
                 self.ask(host, OperationKind::Configure { settings, before: None });
@@ -340,10 +340,10 @@ impl World {
         }
     }
 
-    fn ask(&self, host: HostId, act: OperationKind) {
+    fn ask(&self, host: HostId, kind: OperationKind) {
         let Some(Seen { cluster, .. }) = self.seen(host) else { return };
         self.simulation.run_on(host, async move {
-            let answer = cluster.submit(operators::request(act), Some(operators::token_hash())).await;
+            let answer = cluster.submit(operators::request(kind), Some(operators::token_hash())).await;
             tracing::info!(?answer, "answered");
         });
     }
@@ -358,7 +358,7 @@ impl World {
         }
         let known = self.shape.hosts().find_map(|host| Some((host, self.seen(host)?)));
         if let Some((host, seen)) = known {
-            operators::tidy(&seen.cluster.view()).into_iter().for_each(|act| self.ask(host, act));
+            operators::tidy(&seen.cluster.view()).into_iter().for_each(|kind| self.ask(host, kind));
         }
     }
 
@@ -498,6 +498,6 @@ fn count_actives(seen: Option<Seen>) -> usize {
 fn tell_operations(seen: Option<Seen>) {
     for operation in seen.iter().flat_map(|seen| seen.cluster.operations()) {
         let steps: Vec<_> = operation.steps.iter().map(|step| (step.partition, step.state)).collect();
-        tracing::info!(name = operation.act.name(), state = ?operation.state, ?steps, detail = ?operation.detail, "operation");
+        tracing::info!(name = operation.kind.name(), state = ?operation.state, ?steps, detail = ?operation.detail, "operation");
     }
 }

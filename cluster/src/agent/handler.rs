@@ -173,7 +173,7 @@ async fn handle_forwarded(
     let ForwardedRequest { mut request, token } = forwarded;
     let needs_token = node.replicated.read().has_format_level(compat::TOKENS_SINCE);
     if needs_token && !request.dry_run {
-        let claimed = authorize(node, peer, token, request.act.name());
+        let claimed = authorize(node, peer, token, request.kind.name());
         request.by = claimed
             .map_err(|why| OperationError::refused(format!("the Raft leader {}: {why}", node.identity().slot)))?;
     }
@@ -181,12 +181,12 @@ async fn handle_forwarded(
 }
 
 /// Checks a token that a peer forwarded and returns the operator's name.
-fn authorize(node: &Node, peer: &Slot, token: Option<TokenHash>, act: &str) -> Result<String, String> {
+fn authorize(node: &Node, peer: &Slot, token: Option<TokenHash>, name: &str) -> Result<String, String> {
     let known = match token {
-        Some(token) => node.replicas.authorize(token, act),
-        None => Err(format!("{act} needs the token of an operator, but {peer} forwarded none")),
+        Some(token) => node.replicas.authorize(token, name),
+        None => Err(format!("{name} needs the token of an operator, but {peer} forwarded none")),
     };
-    known.inspect_err(|why| tracing::warn!(%peer, act, why, "operator_refused"))
+    known.inspect_err(|why| tracing::warn!(%peer, act = name, why, "operator_refused"))
 }
 
 /// Passes an operation request to the event loop and waits for the decision. Leader only.

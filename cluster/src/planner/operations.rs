@@ -13,7 +13,7 @@ const STEP_WAIT_MS: i64 = 60_000;
 
 /// The pending failover request for a partition, if any.
 pub(super) fn failover(state: &State, partition: PartitionId) -> Option<OperatorIntent> {
-    intent(state, partition, |act| match act {
+    intent(state, partition, |kind| match kind {
         OperationKind::Failover { to, allow_cold, allow_nofailover, .. } => {
             Some((to.as_ref(), *allow_cold, *allow_nofailover))
         }
@@ -23,7 +23,7 @@ pub(super) fn failover(state: &State, partition: PartitionId) -> Option<Operator
 
 /// The pending switchover request for a partition, if any.
 pub(super) fn switchover(state: &State, partition: PartitionId) -> Option<OperatorIntent> {
-    intent(state, partition, |act| match act {
+    intent(state, partition, |kind| match kind {
         OperationKind::Switchover { to, allow_cold, .. } => Some((to.as_ref(), *allow_cold, false)),
         _ => None,
     })
@@ -35,7 +35,7 @@ fn intent(
     wanted: impl Fn(&OperationKind) -> Option<(Option<&Slot>, bool, bool)>,
 ) -> Option<OperatorIntent> {
     state.operations.running().find_map(|operation| {
-        let (to, allow_cold, allow_nofailover) = wanted(&operation.act).filter(|_| operation.awaits(partition))?;
+        let (to, allow_cold, allow_nofailover) = wanted(&operation.kind).filter(|_| operation.awaits(partition))?;
         Some(OperatorIntent {
             operation: Some(operation.id),
             by: Some(operation.by.clone()),
@@ -65,14 +65,14 @@ pub(super) fn expire_drill(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
     let Some(drill) = state.running_drill().filter(|drill| drill.until.is_some_and(|until| until < facts.wall)) else {
         return;
     };
-    let OperationKind::Drill { scenarios, .. } = &drill.act else { return };
-    let act = OperationKind::FinishDrill {
+    let OperationKind::Drill { scenarios, .. } = &drill.kind else { return };
+    let kind = OperationKind::FinishDrill {
         drill: drill.id,
         verdicts: scenarios.iter().map(|scenario| (scenario.clone(), Verdict::Unknown)).collect(),
         detail: "unknown: whoever ran the drill is gone".to_owned(),
     };
     let request =
-        OperationRequest { act, by: drill.by.clone(), reason: String::new(), request_id: None, dry_run: false };
+        OperationRequest { kind, by: drill.by.clone(), reason: String::new(), request_id: None, dry_run: false };
     plan.commands.push(Command::Begin { request: Box::new(request), steps: Vec::new(), at: facts.wall });
 }
 

@@ -63,7 +63,7 @@ impl Operations {
     /// The steps of all running operations that move actives.
     fn steps_mut(&mut self) -> impl Iterator<Item = (OperationId, &mut Step)> {
         let running =
-            self.kept.iter_mut().filter(|operation| operation.is_running() && !operation.act.runs_on_actives());
+            self.kept.iter_mut().filter(|operation| operation.is_running() && !operation.kind.runs_on_actives());
         running.flat_map(|operation| {
             let id = operation.id;
             operation.steps.iter_mut().map(move |step| (id, step))
@@ -73,9 +73,10 @@ impl Operations {
     /// The pending task of each partition. The oldest operation takes precedence.
     pub(crate) fn tasks(&self) -> BTreeMap<PartitionId, Task> {
         let mut tasks = BTreeMap::new();
-        for Operation { id, by, act, steps, .. } in self.running().filter(|operation| operation.act.runs_on_actives()) {
+        for Operation { id, by, kind, steps, .. } in self.running().filter(|operation| operation.kind.runs_on_actives())
+        {
             for step in steps.iter().filter(|step| step.state == StepState::Waiting) {
-                let task = || Task { operation: *id, by: by.clone(), act: act.clone() };
+                let task = || Task { operation: *id, by: by.clone(), kind: kind.clone() };
                 tasks.entry(step.partition).or_insert_with(task);
             }
         }
@@ -83,11 +84,11 @@ impl Operations {
     }
 
     /// Records an operation that was completed offline.
-    pub(super) fn record(&mut self, act: OperationKind, by: String, reason: String, detail: String, at: WallTime) {
+    pub(super) fn record(&mut self, kind: OperationKind, by: String, reason: String, detail: String, at: WallTime) {
         self.newest += 1;
         self.push(Operation {
             id: OperationId(self.newest),
-            act,
+            kind,
             by,
             reason,
             request_id: None,
@@ -123,11 +124,11 @@ impl State {
         steps: Vec<(PartitionId, Epoch)>,
         at: WallTime,
     ) -> Vec<Effect> {
-        if let OperationKind::FinishDrill { drill, verdicts, detail } = request.act {
+        if let OperationKind::FinishDrill { drill, verdicts, detail } = request.kind {
             return vec![self.finish_drill(drill, &verdicts, detail, at)];
         }
         if let Some(known) = request.request_id.as_deref().and_then(|id| self.operations.find_by_request_id(id)) {
-            let (id, same) = (known.id, known.act == request.act);
+            let (id, same) = (known.id, known.kind == request.kind);
             if same {
                 self.renew_drill(id, at);
             }
@@ -137,10 +138,10 @@ impl State {
                 Effect::Ignored("the request id belongs to a different operation")
             }];
         }
-        if matches!(request.act, OperationKind::Drill { .. }) && self.running_drill().is_some() {
+        if matches!(request.kind, OperationKind::Drill { .. }) && self.running_drill().is_some() {
             return vec![Effect::Ignored("another drill is running")];
         }
-        if request.act.is_exclusive() && self.operations.running().any(|other| other.act.is_exclusive()) {
+        if request.kind.is_exclusive() && self.operations.running().any(|other| other.kind.is_exclusive()) {
             return vec![Effect::Ignored("another change of settings or partitions is running")];
         }
         if self.operations.running().count() >= RUNNING_MAX {
@@ -148,7 +149,7 @@ impl State {
         }
         // An epoch change does not invalidate a task, because the next active takes it over.
         let is_older = |(p, epoch): &(PartitionId, Epoch)| {
-            self.partitions.get(p).is_none_or(|entry| entry.epoch != *epoch && !request.act.runs_on_actives())
+            self.partitions.get(p).is_none_or(|entry| entry.epoch != *epoch && !request.kind.runs_on_actives())
         };
         if steps.iter().any(is_older) {
             return vec![Effect::Ignored("the cluster state changed in the meantime")];
@@ -166,7 +167,7 @@ impl State {
             pause_ms: None,
             detail: None,
         };
-        let OperationRequest { act, by, reason, request_id, .. } = request;
+        let OperationRequest { kind, by, reason, request_id, .. } = request;
         let operation = Operation {
             id,
             by,
@@ -178,10 +179,10 @@ impl State {
             detail: None,
             until: None,
             steps: steps.iter().map(step).collect(),
-            act: act.clone(),
+            kind: kind.clone(),
         };
         self.operations.push(operation);
-        match act {
+        match kind {
             OperationKind::Switchover { .. }
             | OperationKind::Failover { .. }
             | OperationKind::Configure { .. }
@@ -214,7 +215,7 @@ impl State {
     /// Extends the lease of a running drill by its requested duration.
     fn renew_drill(&mut self, id: OperationId, at: WallTime) {
         if let Some(operation) = self.operations.get_mut(id).filter(|operation| operation.is_running_drill())
-            && let OperationKind::Drill { for_ms, .. } = operation.act
+            && let OperationKind::Drill { for_ms, .. } = operation.kind
         {
             operation.until = Some(at.after(for_ms));
         }
@@ -228,7 +229,7 @@ impl State {
         detail: String,
         at: WallTime,
     ) -> Effect {
-        let drill = self.operations.get(id).filter(|operation| matches!(operation.act, OperationKind::Drill { .. }));
+        let drill = self.operations.get(id).filter(|operation| matches!(operation.kind, OperationKind::Drill { .. }));
         let Some(drill) = drill else { return Effect::Ignored("no such drill") };
         if drill.is_running() {
             self.history.totals.drills.record(verdicts, at);
@@ -284,11 +285,11 @@ impl State {
         detail: String,
         at: WallTime,
     ) -> Vec<Effect> {
-        let operation = self.operations.get_mut(id).filter(|operation| operation.act.runs_on_actives());
+        let operation = self.operations.get_mut(id).filter(|operation| operation.kind.runs_on_actives());
         let Some(operation) = operation.filter(|operation| operation.awaits(partition)) else {
             return vec![Effect::Ignored("no such task waits")];
         };
-        let is_restart = matches!(operation.act, OperationKind::RestartInput { .. });
+        let is_restart = matches!(operation.kind, OperationKind::RestartInput { .. });
         for step in operation.steps.iter_mut().filter(|step| step.partition == partition) {
             step.state = if is_done { StepState::Done } else { StepState::Failed };
             step.detail = Some(detail.clone());
@@ -315,13 +316,13 @@ impl State {
     fn next_drain(&mut self, at: WallTime) {
         let held = self.nodes.values().find_map(|node| Some((node.slot.clone(), node.drain.clone()?)));
         let waits = |operation: &&mut Operation| {
-            let is_drain = matches!(operation.act, OperationKind::Drain { .. });
+            let is_drain = matches!(operation.kind, OperationKind::Drain { .. });
             let begun = held.as_ref().is_some_and(|(_, drain)| drain.operation == operation.id);
             is_drain && operation.is_running() && !begun
         };
         let Some((holder, drain)) = &held else {
             let first = self.operations.kept.iter_mut().find(waits);
-            let Some(Operation { id, act: OperationKind::Drain { slot, evacuate }, by, reason, detail, .. }) = first
+            let Some(Operation { id, kind: OperationKind::Drain { slot, evacuate }, by, reason, detail, .. }) = first
             else {
                 return;
             };
@@ -340,7 +341,7 @@ impl State {
         );
         for operation in self.operations.kept.iter_mut().filter(waits) {
             // An earlier operation already drains this node.
-            let same = matches!(&operation.act, OperationKind::Drain { slot, .. } if slot == holder);
+            let same = matches!(&operation.kind, OperationKind::Drain { slot, .. } if slot == holder);
             if same {
                 operation.state = OperationState::Done;
                 (operation.detail, operation.ended_at) = (Some(format!("{holder} is drained already")), Some(at));
@@ -353,7 +354,8 @@ impl State {
     fn undrain(&mut self, id: OperationId, slot: &Slot, at: WallTime) {
         // Also cancel the node's running and queued drains.
         let of_slot = self.operations.running().filter(|operation| {
-            operation.id < id && matches!(&operation.act, OperationKind::Drain { slot: drained, .. } if drained == slot)
+            operation.id < id
+                && matches!(&operation.kind, OperationKind::Drain { slot: drained, .. } if drained == slot)
         });
         let of_slot: Vec<OperationId> = of_slot.map(|operation| operation.id).collect();
         for drain in of_slot {

@@ -26,7 +26,7 @@ impl State {
             let steps = operation.steps.iter().filter(|step: &&Step| step.state == state);
             steps.map(|step| step.partition).collect()
         };
-        match &operation.act {
+        match &operation.kind {
             OperationKind::Drain { slot, evacuate } => {
                 let node = self.holder(slot)?;
                 let held = |holds: &dyn Fn(&Partition) -> bool| -> Vec<PartitionId> {

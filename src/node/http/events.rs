@@ -200,7 +200,7 @@ impl ChangeTracker {
     }
 
     fn drill_changes(&mut self, operations: Vec<Operation>, encoded: &mut Vec<Bytes>) {
-        let drills = operations.into_iter().filter(|operation| operation.act.name() == "drill");
+        let drills = operations.into_iter().filter(|operation| operation.kind.name() == "drill");
         let drills: BTreeMap<_, _> = drills.map(|drill| (drill.id, drill)).collect();
         let changed = drills.iter().filter(|(id, drill)| self.drills.get(id) != Some(drill));
         encoded.extend(changed.map(|(_, drill)| encode("drill", None, drill)));

@@ -214,7 +214,7 @@ impl Source for Fake {
 
     /// Refuses partition 1, reports no leader for partition 2, and accepts everything else.
     fn submit(&self, request: OperationRequest, _: Option<TokenHash>) -> SubmitFuture<'_> {
-        let about = |p| matches!(&request.act, OperationKind::Switchover { which: PartitionSelector::Partitions(all), .. } if all.contains(&PartitionId(p)));
+        let about = |p| matches!(&request.kind, OperationKind::Switchover { which: PartitionSelector::Partitions(all), .. } if all.contains(&PartitionId(p)));
         let preflight = Preflight { allowed: !about(1), detail: "why".to_owned(), partitions: Vec::new() };
         let answer = match (about(1), about(2), request.dry_run) {
             (true, _, _) => Err(OperationError::Refused(Box::new(preflight))),

@@ -71,7 +71,7 @@ fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationReques
         })?;
         *settings = compiled.settings_json().to_string();
     }
-    Ok(OperationRequest { act: kind, by: String::new(), reason: body.reason, request_id: None, dry_run: body.dry_run })
+    Ok(OperationRequest { kind, by: String::new(), reason: body.reason, request_id: None, dry_run: body.dry_run })
 }
 
 async fn submit(shared: &Shared, request: OperationRequest, token: Option<TokenHash>) -> Result<Response, HttpError> {

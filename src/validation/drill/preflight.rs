@@ -23,7 +23,7 @@ pub(super) fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: 
         reasons.push(format!("{} is being drained. Repair: hotspare undrain {}", node.slot, node.slot));
     }
     for operation in status.operations.iter().filter(|operation| !operation.is_running_drill()) {
-        reasons.push(format!("{} by {} is still running as {}", operation.act.name(), operation.by, operation.id));
+        reasons.push(format!("{} by {} is still running as {}", operation.kind.name(), operation.by, operation.id));
     }
     if let Some(partition) = partition.filter(|wanted| status.partitions.iter().all(|part| part.partition != *wanted)) {
         reasons.push(format!("there is no partition {partition}; there are {}", status.partitions.len()));

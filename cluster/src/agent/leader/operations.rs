@@ -24,7 +24,7 @@ impl Leader {
         let known = request.request_id.as_deref().and_then(|id| {
             let state = self.node.replicated.read();
             let same =
-                |operation: &Operation| (operation.id, operation.act == request.act, operation.is_running_drill());
+                |operation: &Operation| (operation.id, operation.kind == request.kind, operation.is_running_drill());
             state.operations.find_by_request_id(id).map(same)
         });
         match known.filter(|_| !request.dry_run) {
@@ -37,7 +37,7 @@ impl Leader {
             }
             None => {}
         }
-        let checked = self.with_facts(self.node.now(), since, |facts, state| preflight(facts, state, &request.act));
+        let checked = self.with_facts(self.node.now(), since, |facts, state| preflight(facts, state, &request.kind));
         let Approval { preflight, steps } = match checked {
             Ok(resolved) => resolved,
             Err(error) => return drop(reply.send(Err(error))),

@@ -21,17 +21,17 @@ pub(crate) struct Approval {
     pub(crate) steps: Vec<(PartitionId, Epoch)>,
 }
 
-pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -> Result<Approval, OperationError> {
+pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) -> Result<Approval, OperationError> {
     // A node cannot read the log past an operation that it does not support. A node that is being removed is exempt.
-    let leaving = match act {
+    let leaving = match kind {
         OperationKind::Remove { slot } | OperationKind::Replace { slot } => Some(find_node(state, slot)?),
         _ => None,
     };
-    if let Some(why) = upgrade::unsupported(state, act, leaving) {
+    if let Some(why) = upgrade::unsupported(state, kind, leaving) {
         return refused(why);
     }
-    let moves = |kind, reason| MoveCheck { facts, state, kind, reason };
-    match act {
+    let moves = |event, reason| MoveCheck { facts, state, kind: event, reason };
+    match kind {
         OperationKind::Switchover { which, to, allow_cold } => {
             let intent = OperatorIntent { allow_cold: *allow_cold, ..OperatorIntent::default() };
             moves(EventKind::Switchover, Reason::Operator).check(which, to.as_ref(), intent)
@@ -49,7 +49,9 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
         },
         OperationKind::Drill { for_ms, .. } => drill(state, *for_ms),
         OperationKind::FinishDrill { drill, .. } => match state.operations.get(*drill) {
-            Some(operation) if matches!(operation.act, OperationKind::Drill { .. }) => allowed(format!("{drill} ends")),
+            Some(operation) if matches!(operation.kind, OperationKind::Drill { .. }) => {
+                allowed(format!("{drill} ends"))
+            }
             _ => Err(OperationError::NotFound(format!("there is no drill {drill}"))),
         },
         OperationKind::Configure { .. } => {
@@ -72,8 +74,10 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
         OperationKind::Replace { slot } => membership::replace(facts, state, find_node(state, slot)?),
         OperationKind::Undrain { slot } => {
             let node = find_node(state, slot)?;
-            let waits =
-                state.operations.running().any(|o| matches!(&o.act, OperationKind::Drain { slot: s, .. } if s == slot));
+            let waits = state
+                .operations
+                .running()
+                .any(|o| matches!(&o.kind, OperationKind::Drain { slot: s, .. } if s == slot));
             let drained = state.nodes.get(&node).is_some_and(|n| n.drain.is_some());
             if drained || waits {
                 allowed(format!("{slot} can host actives again"))
@@ -106,9 +110,9 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, act: &OperationKind) -
 
 /// Refuses if another exclusive operation is running.
 fn check_exclusive(state: &State) -> Result<(), OperationError> {
-    match state.operations.running().find(|other| other.act.is_exclusive()) {
+    match state.operations.running().find(|other| other.kind.is_exclusive()) {
         Some(other) => {
-            let what = format!("{} by {} is running as {} since {}", other.act.name(), other.by, other.id, other.at);
+            let what = format!("{} by {} is running as {} since {}", other.kind.name(), other.by, other.id, other.at);
             refused(what).map(|_| ())
         }
         None => Ok(()),

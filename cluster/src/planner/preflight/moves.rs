@@ -106,11 +106,11 @@ impl MoveCheck<'_> {
         let name = |node: NodeId| self.state.slot_of(node);
         let busy = self.state.operations.running().find(|operation| {
             let running = |s: &StepState| matches!(s, StepState::Waiting | StepState::Ordered);
-            let is_move = !operation.act.runs_on_actives();
+            let is_move = !operation.kind.runs_on_actives();
             is_move && operation.steps.iter().any(|step| step.partition == partition && running(&step.state))
         });
         if let Some(busy) = busy.filter(|_| self.reason == Reason::Operator) {
-            return Some(format!("{} of partition {partition} is running as {}", busy.act.name(), busy.id));
+            return Some(format!("{} of partition {partition} is running as {}", busy.kind.name(), busy.id));
         }
         if let Some(to) = trigger.intent.to.filter(|to| entry.active == Some(*to)) {
             return Some(format!("{} is already the active of partition {partition}", name(to)));

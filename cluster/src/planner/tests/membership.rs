@@ -37,12 +37,13 @@ fn changes(world: &mut World, voters: &[u64], members: &[u64], wanted: usize, un
     done
 }
 
-fn begin(world: &mut World, act: OperationKind) -> Result<(), String> {
+fn begin(world: &mut World, kind: OperationKind) -> Result<(), String> {
     let refused = |error: OperationError| match error {
         OperationError::Refused(preflight) => preflight.detail,
         other => other.to_string(),
     };
-    let request = OperationRequest { act, by: "alice".into(), reason: String::new(), request_id: None, dry_run: false };
+    let request =
+        OperationRequest { kind, by: "alice".into(), reason: String::new(), request_id: None, dry_run: false };
     world.submit(request).map(drop).map_err(refused)
 }
 
@@ -68,7 +69,7 @@ fn a_removed_voters_place_goes_to_a_learner_in_the_same_change_and_its_id_never_
     );
     assert!(world.state.tombstones.contains_key(&NodeId(3)));
     let operation = world.state.operations.iter().next_back().unwrap();
-    assert_eq!((operation.state, operation.act.name()), (OperationState::Done, "remove"));
+    assert_eq!((operation.state, operation.kind.name()), (OperationState::Done, "remove"));
     assert!(world.state.partitions.values().all(|p| p.active != Some(NodeId(3)) && !p.standbys.contains(&NodeId(3))));
 }
 
@@ -112,8 +113,8 @@ fn an_operation_is_refused_until_all_nodes_support_it() {
     world.nodes.get_mut(&NodeId(2)).unwrap().format_level = Some(1);
     world.settle();
     kill(&mut world, 3);
-    for act in [OperationKind::Remove { slot: slot(3) }, OperationKind::Replace { slot: slot(3) }] {
-        let old = begin(&mut world, act).unwrap_err();
+    for kind in [OperationKind::Remove { slot: slot(3) }, OperationKind::Replace { slot: slot(3) }] {
+        let old = begin(&mut world, kind).unwrap_err();
         assert!(old.contains("format level 2") && old.contains("n2 has level 1"), "{old}");
     }
     world.nodes.get_mut(&NodeId(2)).unwrap().format_level = None;

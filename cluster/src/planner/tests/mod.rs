@@ -128,7 +128,7 @@ impl World {
 
     /// Checks and commits an operation request, like the leader.
     fn submit(&mut self, request: OperationRequest) -> Result<OperationId, OperationError> {
-        let resolved = self.with_facts(|facts| preflight(facts, &self.state, &request.act))?;
+        let resolved = self.with_facts(|facts| preflight(facts, &self.state, &request.kind))?;
         self.index += 1;
         let command = Command::Begin { request: Box::new(request), steps: resolved.steps, at: self.wall };
         match self.state.apply(self.index, command, 10_000)[..] {
@@ -292,13 +292,13 @@ fn reasons(passed: &[RejectedCandidate]) -> Vec<(u64, &'static str)> {
     passed.iter().map(|p| (p.node_id.0, p.reason.name())).collect()
 }
 
-fn request(act: OperationKind) -> OperationRequest {
-    OperationRequest { act, by: "alice".into(), reason: "kernel".into(), request_id: None, dry_run: false }
+fn request(kind: OperationKind) -> OperationRequest {
+    OperationRequest { kind, by: "alice".into(), reason: "kernel".into(), request_id: None, dry_run: false }
 }
 
 /// An operator drains a node.
 fn drain(world: &mut World, id: u64) {
-    let act = OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false };
-    let command = Command::Begin { request: Box::new(request(act)), steps: Vec::new(), at: world.wall };
+    let kind = OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false };
+    let command = Command::Begin { request: Box::new(request(kind)), steps: Vec::new(), at: world.wall };
     let _ = world.state.apply(50, command, 100);
 }

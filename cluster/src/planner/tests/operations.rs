@@ -128,7 +128,7 @@ fn a_cold_successor_is_taken_only_where_that_is_asked_for() {
 #[test]
 fn unknown_targets_and_redundant_requests_are_rejected() {
     let mut world = World::settled(3, 1, 2);
-    for act in [
+    for kind in [
         OperationKind::Switchover {
             which: PartitionSelector::Partitions(vec![PartitionId(9)]),
             to: None,
@@ -138,7 +138,7 @@ fn unknown_targets_and_redundant_requests_are_rejected() {
         OperationKind::Drain { slot: Slot("nobody".into()), evacuate: false },
         OperationKind::Pause { partition: Some(PartitionId(9)), for_ms: 1 },
     ] {
-        assert!(matches!(world.submit(request(act)), Err(OperationError::NotFound(_))));
+        assert!(matches!(world.submit(request(kind)), Err(OperationError::NotFound(_))));
     }
     let active = world.active(0);
     assert!(refusal(world.submit(switchover(Some(active)))).detail.contains("already"));
@@ -260,9 +260,9 @@ fn a_node_that_is_never_promoted_is_taken_where_an_operator_allows_it() {
     let other = 3 - world.active(0);
     world.nodes.get_mut(&NodeId(other)).unwrap().nofailover = true;
     assert_eq!(refusal(world.submit(failover())).partitions[0].candidates[0].reason.as_deref(), Some("nofailover"));
-    let act =
+    let kind =
         OperationKind::Failover { which: PartitionSelector::All, to: None, allow_cold: false, allow_nofailover: true };
-    world.submit(request(act)).unwrap();
+    world.submit(request(kind)).unwrap();
     assert_eq!(orders(&world.plan())[0].target, NodeId(other));
 }
 
@@ -306,8 +306,8 @@ fn a_pause_blocks_all_automatic_changes() {
 #[test]
 fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
     let mut world = World::settled(3, 6, 2);
-    let act = |id: u64| request(OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false });
-    let (first, second) = (world.submit(act(2)).unwrap(), world.submit(act(3)).unwrap());
+    let drain_request = |id: u64| request(OperationKind::Drain { slot: Slot(format!("n{id}")), evacuate: false });
+    let (first, second) = (world.submit(drain_request(2)).unwrap(), world.submit(drain_request(3)).unwrap());
     let get = |world: &World, id| world.state.operations.get(id).unwrap().clone();
     let waits = get(&world, second).detail.unwrap();
     assert!(waits.contains("n2 is being drained by alice") && waits.contains("hotspare undrain n2"), "{waits}");
@@ -331,8 +331,8 @@ fn one_node_is_drained_at_a_time_and_the_next_one_waits_and_says_for_whom() {
 #[test]
 fn an_evacuated_node_loses_its_replicas_once_others_have_them() {
     let mut world = World::settled(4, 4, 1);
-    let act = OperationKind::Drain { slot: Slot("n4".into()), evacuate: true };
-    let id = world.submit(request(act)).unwrap();
+    let kind = OperationKind::Drain { slot: Slot("n4".into()), evacuate: true };
+    let id = world.submit(request(kind)).unwrap();
     world.settle();
     assert!(world.state.partitions.values().all(|p| p.active != Some(NodeId(4)) && !p.standbys.contains(&NodeId(4))));
     assert!(world.state.partitions.values().all(|p| p.standbys.len() == 1));
@@ -344,8 +344,8 @@ fn a_drain_that_would_leave_a_partition_without_an_active_is_refused() {
     let mut world = World::settled(2, 2, 1);
     let active = world.active(0);
     world.replica(3 - active, 0).role = Role::Restoring;
-    let act = OperationKind::Drain { slot: Slot(format!("n{active}")), evacuate: false };
-    assert!(refusal(world.submit(request(act))).detail.contains("no node can take partition 0"));
+    let kind = OperationKind::Drain { slot: Slot(format!("n{active}")), evacuate: false };
+    assert!(refusal(world.submit(request(kind))).detail.contains("no node can take partition 0"));
 }
 
 #[test]
@@ -368,8 +368,8 @@ fn a_cluster_that_only_observes_records_what_it_would_do_and_does_what_is_asked(
 }
 
 fn drill(request_id: &str) -> OperationRequest {
-    let act = OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 };
-    OperationRequest { request_id: Some(request_id.into()), ..request(act) }
+    let kind = OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 };
+    OperationRequest { request_id: Some(request_id.into()), ..request(kind) }
 }
 
 #[test]
@@ -429,8 +429,8 @@ fn new_operations_are_refused_until_the_upgrade_is_finalized() {
     let drill = || request(OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 1_000 });
     let mut world = World::settled(3, 2, 2);
     world.state.format_level = 3;
-    for act in [configure(), drill()] {
-        let refused = refusal(world.submit(act));
+    for kind in [configure(), drill()] {
+        let refused = refusal(world.submit(kind));
         assert!(refused.detail.contains("needs format level 4, the cluster has 3"), "{}", refused.detail);
     }
     world.state.format_level = FORMAT_LEVEL;
@@ -474,7 +474,7 @@ fn only_blocked_partitions_restart_their_input() {
     let node = |id| restart(PartitionSelector::Node(Slot(format!("n{id}"))));
     assert!(refusal(world.submit(node(1 + active % 3))).detail.contains("no partition is blocked"));
     assert!(matches!(world.submit(node(9)), Err(OperationError::NotFound(_))));
-    let approval = world.with_facts(|facts| preflight(facts, &world.state, &node(active).act)).unwrap();
+    let approval = world.with_facts(|facts| preflight(facts, &world.state, &node(active).kind)).unwrap();
     assert_eq!(approval.steps, [(PartitionId(1), world.entry(1).epoch)]);
     let id = world.submit(restart(PartitionSelector::All)).unwrap();
     let (partition, detail) = (PartitionId(1), "250 input records were deleted unread".to_owned());

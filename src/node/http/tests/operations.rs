@@ -43,7 +43,7 @@ fn an_operation_reaches_the_leader_with_name_reason_and_request_id() {
         ("alice", "rack 4", Some("r1"))
     );
     let which = PartitionSelector::Partitions(vec![PartitionId(0)]);
-    assert_eq!(asked.act, OperationKind::Switchover { which, to: Some(Slot("hotspare-1".into())), allow_cold: false });
+    assert_eq!(asked.kind, OperationKind::Switchover { which, to: Some(Slot("hotspare-1".into())), allow_cold: false });
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn only_an_admin_changes_the_membership() {
     assert_eq!((remove(ALICE), remove(CAROL)), (403, 202));
     let replace = server.post("/v1/replace", &headers(ALICE), r#"{"slot":"hotspare-1","reason":"disk"}"#).status;
     assert_eq!(replace, 202);
-    let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.act.clone()).collect();
+    let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.kind.clone()).collect();
     let slot = Slot("hotspare-1".into());
     assert_eq!(asked, [OperationKind::Remove { slot: slot.clone() }, OperationKind::Replace { slot }]);
     let join = |token, body| server.post("/v1/join", &headers(token), body);
@@ -212,7 +212,7 @@ fn a_drill_runs_only_if_the_settings_allow_it() {
     assert!(refused.status == 409 && refused.body.contains("hotspare-1: why"), "{}", refused.body);
     let body = r#"{"drill":"op-812","verdicts":{"kill":"pass"},"detail":"all well"}"#;
     assert_eq!(server.post("/v1/drill/finish", &headers(ALICE), body).status, 202);
-    let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.act.clone()).collect();
+    let asked: Vec<_> = server.source.asked.lock().iter().map(|request| request.kind.clone()).collect();
     let verdicts = [("kill".to_owned(), Verdict::Pass)].into();
     let finish = OperationKind::FinishDrill { drill: OperationId(812), verdicts, detail: "all well".into() };
     assert_eq!(asked, [OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 }, finish]);
