@@ -18,7 +18,7 @@ use crate::raft;
 use crate::report::{HandoverMessage, PromotionOutcome, PromotionResult, Replicas};
 use crate::state::Command;
 use crate::transport::{Notice, Request, Response, TransportOptions, net, serve_forever};
-use crate::view::{Liveness, View};
+use crate::view::{Liveness, NodeView, View};
 
 mod bootstrap;
 mod election;
@@ -328,8 +328,7 @@ impl Cluster {
         let mut successor_seen = started;
         while !alone && !left().is_empty() && node.now().saturating_sub(started) < timeout {
             let view = self.view();
-            let is_useful =
-                |peer: &crate::NodeView| peer.node_id != me && peer.state == crate::Liveness::Live && !peer.stopping;
+            let is_useful = |peer: &NodeView| peer.node_id != me && peer.state == Liveness::Live && !peer.stopping;
             if view.nodes.iter().any(is_useful) {
                 successor_seen = node.now();
             } else if node.now().saturating_sub(successor_seen) > SUCCESSOR_WAIT {
