@@ -51,7 +51,7 @@ pub enum NodeError {
     #[error(transparent)]
     Failpoints(#[from] failpoints::BadFailpoint),
     #[error(transparent)]
-    Pretence(#[from] failpoints::BadVersionOverride),
+    VersionOverride(#[from] failpoints::BadVersionOverride),
     #[error("{0}. Repair: correct [kafka.properties]")]
     Kafka(#[from] LogError),
     #[error("traces.endpoint: {0}. Repair: write a URL such as http://127.0.0.1:4318/v1/traces")]
@@ -77,7 +77,7 @@ struct Reporter {
     health: Arc<Health>,
     semantics_hash: u64,
     config_hash: u64,
-    lender: CheckpointServer,
+    checkpoint_server: CheckpointServer,
     drill: DrillSection,
     http_address: Option<String>,
     auth: Auth,
@@ -115,16 +115,16 @@ impl Replicas for Reporter {
         self.statuses.set_format_level(level);
     }
 
-    fn checkpoint_chunk(&self, ask: &ChunkRequest) -> Option<CheckpointChunk> {
-        self.lender.chunk(ask)
+    fn checkpoint_chunk(&self, request: &ChunkRequest) -> Option<CheckpointChunk> {
+        self.checkpoint_server.chunk(request)
     }
 
     fn inject(&self, fault: &Fault) -> Result<u64, String> {
         faults::inject(fault, &self.drill)
     }
 
-    fn authorize(&self, token: TokenHash, act: &str) -> Result<String, String> {
-        self.auth.check_forwarded(token, act)
+    fn authorize(&self, token: TokenHash, operation: &str) -> Result<String, String> {
+        self.auth.check_forwarded(token, operation)
     }
 }
 
@@ -135,24 +135,24 @@ async fn run(config: Config) -> Result<(), NodeError> {
     {
         failpoints::arm(&text)?;
     }
-    let pretended = match std::env::var(failpoints::PRETEND) {
+    let version_override = match std::env::var(failpoints::PRETEND) {
         Ok(text) if config.drill.enabled => VersionOverride::parse(&text)?,
         _ => VersionOverride::default(),
     };
     let config = Arc::new(config);
     let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let asked_to_stop = async move {
+    let stop_requested = async move {
         tokio::select! { _ = term.recv() => {}, _ = interrupt.recv() => {} }
     };
     let hangup = signal(SignalKind::hangup())?;
     let (tls, http_tls) = (certificates::peers(&config)?, certificates::http(&config)?);
     if tls.is_some() && config.peers.plaintext {
-        tracing::warn!("peers without TLS are let in: remove peers.plaintext when all nodes have certificates");
+        tracing::warn!("peers without TLS are accepted: remove peers.plaintext when all nodes have certificates");
     }
     let listeners = http::bind(&config.http).await?;
     let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
-    let mut parts = start_control_plane(&config, log, &health, &pretended, tls.clone()).await?;
+    let mut parts = start_control_plane(&config, log, &health, &version_override, tls.clone()).await?;
     parts.restore.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
     let cluster = parts.cluster.clone();
     let app = App {
@@ -174,16 +174,16 @@ async fn run(config: Config) -> Result<(), NodeError> {
     tokio::spawn(record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
     tracing::info!(slot = config.node.slot, version = env!("CARGO_PKG_VERSION"), "node started");
-    let result = run_replicas(&config, parts, &health, asked_to_stop).await;
+    let result = run_replicas(&config, parts, &health, stop_requested).await;
     end_http.send_replace(true);
     if let Some(traces) = traces
         && let Err(error) = traces.await
     {
-        tracing::error!(%error, "traces ended badly");
+        tracing::error!(%error, "trace exporter failed");
     }
     cluster.shutdown().await;
     if let Err(error) = server.await {
-        tracing::error!(%error, "http server ended badly");
+        tracing::error!(%error, "http server failed");
     }
     result
 }
@@ -193,7 +193,7 @@ async fn start_control_plane(
     config: &Config,
     log: Arc<dyn Log>,
     health: &Arc<Health>,
-    pretended: &VersionOverride,
+    version_override: &VersionOverride,
     tls: Option<Arc<PeerTls>>,
 ) -> Result<SupervisorOptions, NodeError> {
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
@@ -203,12 +203,12 @@ async fn start_control_plane(
         health: Arc::clone(health),
         semantics_hash: config.semantics().settings_hash(),
         config_hash: config.cluster_wide_hash(),
-        lender: options::lender(config),
+        checkpoint_server: options::checkpoint_server(config),
         drill: config.drill.clone(),
         http_address: http::advertised_url(config),
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),
     };
-    let cluster = Cluster::start(options::cluster(config, pretended, tls), Arc::new(reporter)).await?;
+    let cluster = Cluster::start(options::cluster(config, version_override, tls), Arc::new(reporter)).await?;
     Ok(SupervisorOptions {
         cluster,
         restore: options::restore(config, &log, &statuses, &devices),
@@ -247,17 +247,17 @@ async fn run_replicas(
     config: &Arc<Config>,
     parts: SupervisorOptions,
     health: &Arc<Health>,
-    asked_to_stop: impl Future<Output = ()>,
+    stop_requested: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
-    tokio::pin!(asked_to_stop);
+    tokio::pin!(stop_requested);
     let cluster = parts.cluster.clone();
     let mut supervisor = None;
     let (end_work, work_ended) = watch::channel(false);
     if config.node.replicas {
-        health.set_topic_problem(Some("the topics were not looked at yet".to_owned()));
+        health.set_topic_problem(Some("the topics have not been checked yet".to_owned()));
         tokio::select! {
             usable = kafka_watch::wait_for_topics(config, &parts.log, health, parts.statuses.meters(), partition_count(&cluster)) => usable?,
-            () = &mut asked_to_stop => return Ok(()),
+            () = &mut stop_requested => return Ok(()),
         }
         let meters = parts.statuses.meters().clone();
         let (config, health) = (Arc::clone(config), Arc::clone(health));
@@ -272,7 +272,7 @@ async fn run_replicas(
         let running = Supervisor::new(parts)?;
         supervisor = Some(tokio::spawn(running.run(until(work_ended))));
     }
-    asked_to_stop.await;
+    stop_requested.await;
     shut_down(config, &cluster, health, &end_work, supervisor).await;
     Ok(())
 }
@@ -286,24 +286,24 @@ async fn shut_down(
     supervisor: Option<JoinHandle<()>>,
 ) {
     tracing::info!("stopping: handing over");
-    let begin = Instant::now();
+    let started_at = Instant::now();
     health.set_stopping();
-    let left = cluster.hand_over(config.node.shutdown_timeout.get()).await;
-    if !left.actives_left.is_empty() {
-        tracing::warn!(partitions = ?left.actives_left, "no other node could take these over");
+    let handover = cluster.hand_over(config.node.shutdown_timeout.get()).await;
+    if !handover.actives_left.is_empty() {
+        tracing::warn!(partitions = ?handover.actives_left, "no other node could take over these partitions");
     }
     end_work.send_replace(true);
     if let Some(supervisor) = supervisor {
         // A commit may wait for Kafka indefinitely, so the shutdown needs its own timeout.
-        let rest = config.node.shutdown_timeout.get().saturating_sub(begin.elapsed()).max(FINAL_COMMIT_WAIT_MIN);
+        let rest = config.node.shutdown_timeout.get().saturating_sub(started_at.elapsed()).max(FINAL_COMMIT_WAIT_MIN);
         match tokio::time::timeout(rest, supervisor).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "supervisor ended badly"),
-            Err(_) => tracing::warn!("kafka does not answer, ending without its word on the last transactions"),
+            Ok(Err(error)) => tracing::error!(%error, "supervisor failed"),
+            Err(_) => tracing::warn!("kafka does not answer, exiting without the outcome of the last transactions"),
         }
     }
     tokio::time::sleep(config.node.shutdown_linger.get()).await;
-    tracing::info!(took_ms = left.took.as_millis(), "stopped");
+    tracing::info!(took_ms = handover.took.as_millis(), "stopped");
 }
 
 /// Returns a getter for the cluster's partition count, which is 0 until this node knows it.

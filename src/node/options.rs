@@ -20,7 +20,7 @@ use crate::replication::{Restorer, Statuses};
 /// The typical size of a changelog record, used to convert `checkpoint.changelog_bytes` into a record count.
 const CHANGELOG_RECORD_BYTES: u64 = 128;
 
-pub(super) fn cluster(config: &Config, pretended: &VersionOverride, tls: Option<Arc<PeerTls>>) -> Options {
+pub(super) fn cluster(config: &Config, version_override: &VersionOverride, tls: Option<Arc<PeerTls>>) -> Options {
     let (failover, raft, planner) = (&config.failover, &config.raft, &config.planner);
     let settings = Settings {
         heartbeat_interval: failover.heartbeat_interval.get(),
@@ -68,8 +68,8 @@ pub(super) fn cluster(config: &Config, pretended: &VersionOverride, tls: Option<
         nofailover: config.node.nofailover,
         preferred: config.node.preferred,
         tls,
-        version: pretended.version.clone().unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned()),
-        format_level: pretended.format_level.unwrap_or(FORMAT_LEVEL),
+        version: version_override.version.clone().unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned()),
+        format_level: version_override.format_level.unwrap_or(FORMAT_LEVEL),
     }
 }
 
@@ -118,7 +118,7 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, 
     }
 }
 
-pub(super) fn lender(config: &Config) -> checkpoint::CheckpointServer {
+pub(super) fn checkpoint_server(config: &Config) -> checkpoint::CheckpointServer {
     let rate = config.peers.snapshot_bytes_per_s_max.get();
     checkpoint::CheckpointServer::new(config.node.data_dir.join("checkpoints"), rate)
 }

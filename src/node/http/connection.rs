@@ -44,9 +44,9 @@ struct HeaderLimits {
 }
 
 impl BoundedListener {
-    pub(super) fn new(listener: TcpListener, rules: &ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
-        let bounds = HeaderLimits { head_time: rules.header_timeout, head_bytes_max: rules.header_bytes_max };
-        Self { listener, connections: Arc::default(), connections_max: rules.connections_max, bounds, tls }
+    pub(super) fn new(listener: TcpListener, options: &ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
+        let bounds = HeaderLimits { head_time: options.header_timeout, head_bytes_max: options.header_bytes_max };
+        Self { listener, connections: Arc::default(), connections_max: options.connections_max, bounds, tls }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use hotspare_api::fixture::*;
+pub(super) use hotspare_api::fixture::*;
 use hotspare_cluster::{
     Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationKind, OperationRequest,
     OperationResponse, PartitionSelector, Preflight, TokenHash, View,
@@ -23,7 +23,7 @@ use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Query, StaleCursor, Store};
 use serde_json::value::RawValue;
 
-use super::rules::ReportedSettings;
+use super::options::ReportedSettings;
 use super::{
     ClosedFuture, Health, InjectFuture, QueryFuture, ReadyLimits, RejoinFuture, ServerOptions, Source, SubmitFuture,
 };
@@ -95,7 +95,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
 }
 
 /// The replicas of `hotspare-2`.
-pub fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
+pub(super) fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
     BTreeMap::from([
         (PartitionId(0), replica(Role::Standby, 498, 500, now)),
         (PartitionId(1), replica(Role::Active, 912_400, 912_400, now)),
@@ -121,7 +121,7 @@ fn store() -> Store {
     store
 }
 
-pub fn rules() -> ServerOptions {
+pub(super) fn options() -> ServerOptions {
     ServerOptions {
         cluster: "plant-a".to_owned(),
         slot: "hotspare-2".to_owned(),
@@ -149,7 +149,7 @@ pub fn rules() -> ServerOptions {
         runbooks_url: String::new(),
         per_partition: true,
         drill_refusal: None,
-        shown: ReportedSettings {
+        reported: ReportedSettings {
             zone: "z1".to_owned(),
             nofailover: false,
             state_bytes_max: 1 << 30,
@@ -161,15 +161,15 @@ pub fn rules() -> ServerOptions {
 }
 
 /// A fake node behind the HTTP server, whose state a test can change.
-pub struct Fake {
+pub(super) struct Fake {
     /// The state of partition 1.
-    pub store: Mutex<Store>,
-    pub view: Mutex<View>,
-    pub health: Health,
-    pub meters: Meters,
-    pub operations: Mutex<Vec<Operation>>,
+    pub(super) store: Mutex<Store>,
+    pub(super) view: Mutex<View>,
+    pub(super) health: Health,
+    pub(super) meters: Meters,
+    pub(super) operations: Mutex<Vec<Operation>>,
     /// The operation requests received so far.
-    pub asked: Mutex<Vec<OperationRequest>>,
+    pub(super) asked: Mutex<Vec<OperationRequest>>,
 }
 
 impl Default for Fake {

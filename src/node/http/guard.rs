@@ -42,17 +42,17 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
 }
 
 async fn run(shared: &Shared, class: RequestClass, request: Request, next: Next) -> Result<Response, HttpError> {
-    let rules = &shared.rules;
-    let deadline = tokio::time::Instant::now() + rules.request_timeout;
-    let seconds = rules.request_timeout.as_secs_f64();
+    let options = &shared.options;
+    let deadline = tokio::time::Instant::now() + options.request_timeout;
+    let seconds = options.request_timeout.as_secs_f64();
     let caller = request.extensions().get::<ConnectInfo<Caller>>();
     let in_flight = caller.map(|ConnectInfo(caller)| InFlightRequest::new(Arc::clone(&caller.activity)));
     // Read the body before taking a permit, so that a slow sender blocks no other request.
-    let request = timeout_at(deadline, buffer_body(request, rules.body_bytes_max)).await.map_err(|_| {
+    let request = timeout_at(deadline, buffer_body(request, options.body_bytes_max)).await.map_err(|_| {
         let detail = format!("the request body did not arrive within {seconds} s");
         HttpError::new("timeout", StatusCode::REQUEST_TIMEOUT, detail)
     })??;
-    let permit = shared.permits.try_acquire(class, rules)?;
+    let permit = shared.permits.try_acquire(class, options)?;
     in_flight.iter().for_each(InFlightRequest::mark_busy);
     let response = timeout_at(deadline, next.run(request))
         .await
@@ -102,26 +102,26 @@ async fn normalize_error(response: Response) -> Response {
 }
 
 fn refusal(request: &Request, class: RequestClass, shared: &Shared) -> Option<HttpError> {
-    let rules = &shared.rules;
+    let options = &shared.options;
     let line = request.uri().to_string().len();
     let header_bytes =
         request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum::<usize>();
-    if u64::try_from(line + header_bytes).unwrap_or(u64::MAX) > rules.header_bytes_max {
-        return Some(HttpError::head_too_large(rules.header_bytes_max));
+    if u64::try_from(line + header_bytes).unwrap_or(u64::MAX) > options.header_bytes_max {
+        return Some(HttpError::head_too_large(options.header_bytes_max));
     }
     if class == RequestClass::Health {
         return None;
     }
-    if !rules.allowed_hosts.is_empty() {
+    if !options.allowed_hosts.is_empty() {
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).map(without_port);
-        if !host.is_some_and(|host| rules.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))) {
+        if !host.is_some_and(|host| options.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))) {
             let detail = "the host name of the request is not among http.allowed_hosts";
             return Some(HttpError::new("host_not_allowed", StatusCode::MISDIRECTED_REQUEST, detail));
         }
     }
     let open = match class {
-        RequestClass::Scrape => rules.metrics_open,
-        _ => rules.read_open || page::is_page_path(request.uri().path()) || request.uri().path() == runbooks::PATH,
+        RequestClass::Scrape => options.metrics_open,
+        _ => options.read_open || page::is_page_path(request.uri().path()) || request.uri().path() == runbooks::PATH,
     };
     // POST handlers check the token themselves, because the required role depends on the request.
     if open || !(request.method().is_safe()) {

@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_node_stays_ready_when_all_have_lost_kafka_and_not_when_it_alone_has() {
-        let (limits, start) = (fixture::rules().ready, Instant::now());
+        let (limits, start) = (fixture::options().ready, Instant::now());
         let later = start + Duration::from_secs(3600);
         for (others_have_it, ready) in [(false, true), (true, false)] {
             let health = Health::default();

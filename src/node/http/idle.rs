@@ -38,27 +38,22 @@ impl Connections {
 
     /// Registers a new connection, evicting idle connections to stay within `max`.
     pub(super) fn register(self: &Arc<Self>, max: usize) -> Arc<Activity> {
-        let mut open = self.table();
-        while open.busy + open.idle.len() >= max
-            && let Some((_, longest)) = open.idle.pop_first()
+        let mut table = self.table();
+        while table.busy + table.idle.len() >= max
+            && let Some((_, longest)) = table.idle.pop_first()
         {
             longest.notify_one();
         }
-        let gives_way = Arc::default();
-        let turn = AtomicU64::new(open.mark_idle(&gives_way));
-        Arc::new(Activity {
-            connections: Arc::clone(self),
-            idle_key: turn,
-            has_request: AtomicBool::new(false),
-            evicted: gives_way,
-        })
+        let evicted = Arc::default();
+        let idle_key = AtomicU64::new(table.mark_idle(&evicted));
+        Arc::new(Activity { connections: Arc::clone(self), idle_key, has_request: AtomicBool::new(false), evicted })
     }
 }
 
 impl ConnectionTable {
-    fn mark_idle(&mut self, gives_way: &Arc<Notify>) -> u64 {
+    fn mark_idle(&mut self, evicted: &Arc<Notify>) -> u64 {
         self.last_key += 1;
-        self.idle.insert(self.last_key, Arc::clone(gives_way));
+        self.idle.insert(self.last_key, Arc::clone(evicted));
         self.last_key
     }
 }
@@ -95,9 +90,9 @@ impl InFlightRequest {
 
     /// Protects the connection from eviction. Call this once the request has a permit.
     pub(super) fn mark_busy(&self) {
-        let mut open = self.0.connections.table();
-        open.idle.remove(&self.0.idle_key.swap(0, Relaxed));
-        open.busy += 1;
+        let mut table = self.0.connections.table();
+        table.idle.remove(&self.0.idle_key.swap(0, Relaxed));
+        table.busy += 1;
     }
 }
 
@@ -105,9 +100,9 @@ impl Drop for InFlightRequest {
     fn drop(&mut self) {
         self.0.has_request.store(false, Relaxed);
         if self.0.is_busy() {
-            let mut open = self.0.connections.table();
-            open.busy -= 1;
-            self.0.idle_key.store(open.mark_idle(&self.0.evicted), Relaxed);
+            let mut table = self.0.connections.table();
+            table.busy -= 1;
+            self.0.idle_key.store(table.mark_idle(&self.0.evicted), Relaxed);
         }
     }
 }

@@ -11,13 +11,13 @@ mod history;
 mod idle;
 mod metrics;
 mod operations;
+mod options;
 mod page;
 mod permits;
 mod probes;
 mod query;
 mod readiness;
 mod routes;
-mod rules;
 mod runbooks;
 mod snapshot;
 mod tls;
@@ -49,9 +49,9 @@ use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
 use hotspare_windows::store::{Query, Store};
+pub use options::ServerOptions;
+pub(crate) use options::advertised_url;
 pub use readiness::ReadyLimits;
-pub use rules::ServerOptions;
-pub(crate) use rules::advertised_url;
 use serde_json::value::RawValue;
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
@@ -182,7 +182,7 @@ impl Source for App {
 /// The state that all request handlers share.
 struct Shared {
     source: Arc<dyn Source>,
-    rules: ServerOptions,
+    options: ServerOptions,
     auth: auth::Auth,
     permits: permits::Permits,
     events: events::Events,
@@ -192,7 +192,7 @@ impl Shared {
     /// Feeds the current state to the health tracker, which measures how long each condition has lasted.
     fn observe(&self) -> (View, BTreeMap<PartitionId, ReplicaStatus>, Instant) {
         let (view, replicas, now) = (self.source.view(), self.source.replicas(), Instant::now());
-        self.source.health().observe(&view, &replicas, &self.rules.ready, now);
+        self.source.health().observe(&view, &replicas, &self.options.ready, now);
         (view, replicas, now)
     }
 }
@@ -235,29 +235,29 @@ pub async fn run(
     tls: Option<Arc<HttpTls>>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    let rules = ServerOptions::new(&app.config);
-    run_source(listeners, Arc::new(app), rules, tls, shutdown).await;
+    let options = ServerOptions::new(&app.config);
+    run_source(listeners, Arc::new(app), options, tls, shutdown).await;
 }
 
 pub async fn run_source(
     listeners: Listeners,
     source: Arc<dyn Source>,
-    rules: ServerOptions,
+    options: ServerOptions,
     tls: Option<Arc<HttpTls>>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    let bounded = connection::BoundedListener::new(listeners.all, &rules, tls);
+    let bounded = connection::BoundedListener::new(listeners.all, &options, tls);
     // The monitoring listener has its own connection limit and no TLS.
-    let monitoring = listeners.monitoring.map(|listener| connection::BoundedListener::new(listener, &rules, None));
-    let permits = permits::Permits::new(&rules);
-    let auth = auth::Auth::new(&rules.tokens_file, rules.failures_per_s_max);
+    let monitoring = listeners.monitoring.map(|listener| connection::BoundedListener::new(listener, &options, None));
+    let permits = permits::Permits::new(&options);
+    let auth = auth::Auth::new(&options.tokens_file, options.failures_per_s_max);
     let (ending, mut ended) = watch::channel(false);
     let events = events::Events::new(ended.clone());
-    let shared = Arc::new(Shared { source, rules, auth, permits, events });
+    let shared = Arc::new(Shared { source, options, auth, permits, events });
     let mut monitoring_ended = ending.subscribe();
     let monitoring_router =
         routes::router(routes::monitoring(), &shared).into_make_service_with_connect_info::<connection::Caller>();
-    let router = routes::router(routes::all(shared.rules.page), &shared)
+    let router = routes::router(routes::all(shared.options.page), &shared)
         .into_make_service_with_connect_info::<connection::Caller>();
     let server = axum::serve(bounded, router).with_graceful_shutdown(async move {
         shutdown.await;

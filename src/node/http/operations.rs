@@ -35,7 +35,7 @@ pub(super) async fn start(
 ) -> Result<Response, HttpError> {
     let body = parse_json::<Body>(&headers, &body);
     let by = match &body {
-        Ok(body) if body.dry_run && shared.rules.read_open => String::new(),
+        Ok(body) if body.dry_run && shared.options.read_open => String::new(),
         Ok(body) if body.dry_run => shared.auth.check(&headers, Some(from), TokenRole::Read)?,
         _ => shared.auth.check(&headers, Some(from), route.role)?,
     };
@@ -61,7 +61,7 @@ pub(super) async fn preflight(
 /// Extends [`Route::resolve`] with the checks that need this node's configuration or the settings compiler.
 fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationRequest, HttpError> {
     let mut kind = route.resolve(&body, &shared.source.view()).map_err(HttpError::bad_request)?;
-    if let (OperationKind::Drill { .. }, Some(why)) = (&kind, shared.rules.drill_refusal) {
+    if let (OperationKind::Drill { .. }, Some(why)) = (&kind, shared.options.drill_refusal) {
         return Err(HttpError::refused(why));
     }
     if let OperationKind::Configure { settings, .. } = &mut kind {
@@ -135,7 +135,7 @@ pub(super) async fn show(
     uri: Uri,
 ) -> Result<Json<Operation>, HttpError> {
     let wait = Parameters::of(&uri)?.only(openapi::WAIT)?.parse("wait", "a duration such as 10s")?;
-    let wait = wait.map_or(Duration::ZERO, Timespan::get).min(WAIT_MAX).min(shared.rules.request_timeout / 2);
+    let wait = wait.map_or(Duration::ZERO, Timespan::get).min(WAIT_MAX).min(shared.options.request_timeout / 2);
     let id: OperationId = id.parse().map_err(HttpError::not_found)?;
     let find = || shared.source.operations().into_iter().find(|operation| operation.id == id);
     let (start, initial) = (Instant::now(), find());

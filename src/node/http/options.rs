@@ -46,7 +46,7 @@ pub struct ServerOptions {
     pub per_partition: bool,
     /// Why this node refuses drills, if it does.
     pub drill_refusal: Option<&'static str>,
-    pub shown: ReportedSettings,
+    pub reported: ReportedSettings,
 }
 
 /// The settings that the status and the metrics report.
@@ -100,7 +100,7 @@ impl ServerOptions {
             runbooks_url: base_url + super::runbooks::PATH,
             per_partition: config.metrics.per_partition,
             drill_refusal: config.drill.refusal(),
-            shown: ReportedSettings {
+            reported: ReportedSettings {
                 zone: config.node.zone.clone(),
                 nofailover: config.node.nofailover,
                 state_bytes_max: config.node.state_bytes_max.get(),

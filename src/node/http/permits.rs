@@ -42,15 +42,15 @@ impl RequestClass {
     }
 
     /// Returns the class's name for error messages, the stem of its `http.*_max` setting, and the limit.
-    fn limit(self, rules: &ServerOptions) -> (&'static str, &'static str, usize) {
+    fn limit(self, options: &ServerOptions) -> (&'static str, &'static str, usize) {
         match self {
-            Self::Health => ("health checks", "requests", rules.requests_max),
-            Self::Scrape => ("scrapes", "requests", rules.requests_max),
-            Self::Operation => ("changes", "requests", rules.requests_max),
-            Self::Wait => ("waits for operations", "requests", rules.requests_max),
-            Self::Query => ("queries", "queries", rules.queries_max),
-            Self::Events => ("event streams", "events", rules.events_max),
-            Self::Other => ("reads", "requests", rules.requests_max),
+            Self::Health => ("health checks", "requests", options.requests_max),
+            Self::Scrape => ("scrapes", "requests", options.requests_max),
+            Self::Operation => ("changes", "requests", options.requests_max),
+            Self::Wait => ("waits for operations", "requests", options.requests_max),
+            Self::Query => ("queries", "queries", options.queries_max),
+            Self::Events => ("event streams", "events", options.events_max),
+            Self::Other => ("reads", "requests", options.requests_max),
         }
     }
 }
@@ -58,17 +58,17 @@ impl RequestClass {
 pub(super) struct Permits([Arc<Semaphore>; RequestClass::ALL.len()]);
 
 impl Permits {
-    pub(super) fn new(rules: &ServerOptions) -> Self {
-        Self(RequestClass::ALL.map(|class| Arc::new(Semaphore::new(class.limit(rules).2))))
+    pub(super) fn new(options: &ServerOptions) -> Self {
+        Self(RequestClass::ALL.map(|class| Arc::new(Semaphore::new(class.limit(options).2))))
     }
 
     pub(super) fn try_acquire(
         &self,
         class: RequestClass,
-        rules: &ServerOptions,
+        options: &ServerOptions,
     ) -> Result<OwnedSemaphorePermit, HttpError> {
         Arc::clone(&self.0[class as usize]).try_acquire_owned().map_err(|_| {
-            let (name, key, max) = class.limit(rules);
+            let (name, key, max) = class.limit(options);
             let detail = format!("{max} {name} are in progress, which is the limit of http.{key}_max; try again");
             HttpError::unavailable("overloaded", detail)
         })

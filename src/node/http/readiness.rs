@@ -140,7 +140,7 @@ impl Readiness {
     pub(super) fn result(&self) -> Result<(), String> {
         match self.ready {
             true => Ok(()),
-            false if self.detail.is_empty() => Err("not looked at yet".to_owned()),
+            false if self.detail.is_empty() => Err("not checked yet".to_owned()),
             false => Err(self.detail.clone()),
         }
     }

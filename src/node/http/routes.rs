@@ -65,7 +65,7 @@ pub(super) fn all(with_page: bool) -> Routes {
 
 pub(super) fn router(routes: Routes, shared: &Arc<Shared>) -> Router {
     let router = routes.into_iter().fold(Router::new(), |router, (path, handler)| router.route(path, handler));
-    let bytes_max = usize::try_from(shared.rules.body_bytes_max).unwrap_or(usize::MAX);
+    let bytes_max = usize::try_from(shared.options.body_bytes_max).unwrap_or(usize::MAX);
     router
         .fallback(not_found)
         .method_not_allowed_fallback(not_allowed)
@@ -111,18 +111,18 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
     let (view, replicas, now) = shared.observe();
     let snapshot = snapshot(&shared, view, &replicas, now);
     let status = status(&snapshot);
-    let (source, rules) = (&shared.source, &shared.rules);
+    let (source, options) = (&shared.source, &shared.options);
     let health = source.health();
     let facts = metrics::ScrapeInput {
-        cluster: &rules.cluster,
-        slot: &rules.slot,
+        cluster: &options.cluster,
+        slot: &options.slot,
         view: &snapshot.view,
         status: &status,
         replicas: &replicas,
         tally: &source.meters().snapshot(),
         history_known: health.is_history_known(),
-        per_partition: rules.per_partition,
-        settings: &rules.shown,
+        per_partition: options.per_partition,
+        settings: &options.reported,
         devices_split: snapshot.devices_split,
         kafka_age: health.kafka_contact_age(),
         tick_age: health.tick_age(),

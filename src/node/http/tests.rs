@@ -29,11 +29,11 @@ struct Server {
 }
 
 impl Server {
-    fn start(rules: ServerOptions) -> Self {
-        Self::start_with(rules, None)
+    fn start(options: ServerOptions) -> Self {
+        Self::start_with(options, None)
     }
 
-    fn start_with(rules: ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
+    fn start_with(options: ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
         let source = Arc::new(fixture::Fake { view: Mutex::new(fixture::view()), ..Default::default() });
         source.health.set_started();
         source.health.record_kafka_response();
@@ -54,7 +54,7 @@ impl Server {
                 assert!(one.monitoring.is_none());
                 let address = |listener: &TcpListener| listener.local_addr().unwrap();
                 sender.send((address(&listeners.all), listeners.monitoring.as_ref().map(address))).unwrap();
-                run_source(listeners, served, rules, tls, async {
+                run_source(listeners, served, options, tls, async {
                     ended.await.ok();
                 })
                 .await;
@@ -167,7 +167,7 @@ const RESPONSES: [(&str, &str, u16, &str); 30] = [
 
 #[test]
 fn responses_have_the_right_status_and_type_and_are_not_cached() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     for (method, path, status, kind) in RESPONSES {
         let response = server.request(method, path);
         assert_eq!(response.status, status, "{method} {path}: {}", response.body);
@@ -185,7 +185,7 @@ fn responses_have_the_right_status_and_type_and_are_not_cached() {
 
 #[test]
 fn history_is_newest_first_and_filtered() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     for (query, expected) in [
         ("", vec![3, 2, 1]),
         ("?limit=2", vec![3, 2]),
@@ -204,7 +204,7 @@ fn history_is_newest_first_and_filtered() {
 
 #[test]
 fn the_first_page_of_the_history_has_the_incidents() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     server.source.view.lock().recent_incidents = fixture::incidents();
     for (query, expected) in [
         ("", [3, 6]),
@@ -220,7 +220,7 @@ fn the_first_page_of_the_history_has_the_incidents() {
 
 #[test]
 fn readiness_names_what_is_wrong_and_can_leave_it_out() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     server.source.health.set_topic_problem(Some("topic \"x\" has cleanup.policy=delete".to_owned()));
     let response = server.get("/readyz");
     assert_eq!(response.status, 503);
@@ -248,7 +248,7 @@ fn readiness_names_what_is_wrong_and_can_leave_it_out() {
 
 #[test]
 fn losing_quorum_changes_the_status_and_not_readiness() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     assert_eq!(server.get("/readyz").status, 200);
     server.source.view.lock().leader = None;
     assert_eq!(server.get("/readyz").status, 200);
@@ -257,7 +257,7 @@ fn losing_quorum_changes_the_status_and_not_readiness() {
 
 #[test]
 fn a_deposed_active_does_not_say_that_it_is_active() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     {
         let mut view = server.source.view.lock();
         view.partitions[1].epoch.0 = 43;
@@ -270,33 +270,33 @@ fn a_deposed_active_does_not_say_that_it_is_active() {
 
 #[test]
 fn host_names_that_are_not_allowed_are_refused() {
-    let server = Server::start(ServerOptions { allowed_hosts: vec!["node".to_owned()], ..fixture::rules() });
+    let server = Server::start(ServerOptions { allowed_hosts: vec!["node".to_owned()], ..fixture::options() });
     assert_eq!(server.get("/v1/status").status, 200);
-    let server = Server::start(ServerOptions { allowed_hosts: vec!["other".to_owned()], ..fixture::rules() });
+    let server = Server::start(ServerOptions { allowed_hosts: vec!["other".to_owned()], ..fixture::options() });
     assert_eq!(server.get("/v1/status").status, 421);
     assert_eq!(server.get("/livez").status, 200);
 }
 
 #[test]
 fn protected_routes_are_forbidden_without_a_tokens_file() {
-    let server = Server::start(ServerOptions { read_open: false, metrics_open: true, ..fixture::rules() });
+    let server = Server::start(ServerOptions { read_open: false, metrics_open: true, ..fixture::options() });
     assert_eq!(server.get("/v1/status").status, 403);
     assert_eq!(server.get("/metrics").status, 200);
-    let server = Server::start(ServerOptions { metrics_open: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { metrics_open: false, ..fixture::options() });
     assert_eq!(server.get("/metrics").status, 403);
     assert_eq!(server.get("/readyz").status, 200);
 }
 
 #[test]
 fn a_request_too_large_or_too_slow_is_cut_off() {
-    let rules = ServerOptions {
+    let options = ServerOptions {
         header_bytes_max: 2000,
         body_bytes_max: 1000,
         header_timeout: Duration::from_millis(200),
         request_timeout: Duration::from_millis(100),
-        ..fixture::rules()
+        ..fixture::options()
     };
-    let server = Server::start(rules);
+    let server = Server::start(options);
     let long = "x".repeat(2000);
     let response = server.raw(&format!("GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nLong: {long}\r\n\r\n"));
     assert!(response.starts_with("HTTP/1.1 431"), "{response}");
@@ -311,7 +311,7 @@ fn a_request_too_large_or_too_slow_is_cut_off() {
 
 #[test]
 fn an_open_connection_does_not_block_shutdown() {
-    let mut server = Server::start(fixture::rules());
+    let mut server = Server::start(fixture::options());
     let mut held = TcpStream::connect(server.address).unwrap();
     held.write_all(b"GET /livez HTTP/1.1\r\n").unwrap();
     assert_eq!(server.get("/livez").status, 200);
@@ -323,7 +323,7 @@ fn an_open_connection_does_not_block_shutdown() {
 
 #[test]
 fn metrics_and_health_have_a_listener_of_their_own_without_the_rest() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     for (path, status) in
         [("/metrics", 200), ("/livez", 200), ("/startupz", 200), ("/v1/status", 404), ("/v1/history", 404)]
     {
@@ -334,7 +334,7 @@ fn metrics_and_health_have_a_listener_of_their_own_without_the_rest() {
 
 #[test]
 fn requests_are_counted_by_route_and_code() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     for path in ["/v1/partitions/0", "/v1/partitions/1", "/v1/partitions/9", "/nowhere"] {
         server.get(path);
     }
@@ -350,7 +350,7 @@ fn requests_are_counted_by_route_and_code() {
 
 #[test]
 fn the_openapi_document_has_exactly_the_paths_and_methods_of_the_router() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     let document = server.get("/v1/openapi.json").json();
     assert_eq!(document, hotspare_api::openapi::document());
     let paths = document["paths"].as_object().unwrap();

@@ -109,7 +109,7 @@ fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), HttpError> {
 }
 
 pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<WindowsDoc>, HttpError> {
-    let request = WindowsRequest::parse(&uri, shared.rules.query_windows_max)?;
+    let request = WindowsRequest::parse(&uri, shared.options.query_windows_max)?;
     let view = shared.source.view();
     let requested: Vec<PartitionId> = match request.partition {
         Some(partition) if view.partitions.iter().all(|known| known.partition != partition) => {
@@ -184,7 +184,7 @@ fn partition_windows(
         windows: windows.filter_map(|window| RawValue::from_string(window.text).ok()).collect(),
         closed: Vec::new(),
         as_of: AsOf {
-            slot: Slot(shared.rules.slot.clone()),
+            slot: Slot(shared.options.slot.clone()),
             role,
             epoch: answer.epoch,
             commit: answer.commit,

@@ -33,7 +33,7 @@ pub(super) struct ScrapeInput<'a> {
     pub(super) history_known: bool,
     /// Whether series carry the `partition` label.
     pub(super) per_partition: bool,
-    pub(super) settings: &'a super::rules::ReportedSettings,
+    pub(super) settings: &'a super::options::ReportedSettings,
     /// Devices on more than one partition.
     pub(super) devices_split: usize,
     /// Time since a broker last responded, or since start-up if none has.

@@ -51,9 +51,9 @@ fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
         series.add(&[&hex(settings.config_hash), &hex(settings.semantics_hash)], 1.0);
     });
     let differs = |node: &hotspare_cluster::NodeView| {
-        let told = node.report.as_ref().map_or(0, |report| report.config_hash);
+        let reported = node.report.as_ref().map_or(0, |report| report.config_hash);
         let has_other_rules = node.report.as_ref().is_some_and(|report| report.settings_differ);
-        node.state == Liveness::Live && (has_other_rules || (told != 0 && told != settings.config_hash))
+        node.state == Liveness::Live && (has_other_rules || (reported != 0 && reported != settings.config_hash))
     };
     page.one(&all::CONFIG_MISMATCH, Some(flag(view.nodes.iter().any(differs))));
     let own = view.nodes.iter().find(|node| node.node_id == view.node_id);

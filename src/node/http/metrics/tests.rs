@@ -14,8 +14,8 @@ use hotspare_types::metrics::{
 use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WallTime};
 
 use super::{ScrapeInput, text};
-use crate::http::fixture::{NOW, healthy_view, incidents, replicas, rules, snapshot, view};
-use crate::http::rules::ReportedSettings;
+use crate::http::fixture::{NOW, healthy_view, incidents, options, replicas, snapshot, view};
+use crate::http::options::ReportedSettings;
 use crate::replication::{ReplicaStatus, Statuses};
 
 /// The node state behind a test scrape.
@@ -37,7 +37,7 @@ fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
         meters: Meters::default(),
         history_known: true,
         per_partition: true,
-        settings: rules().shown,
+        settings: options().reported,
     };
     change(&mut scene);
     let snapshot = snapshot(scene.view.clone());

@@ -23,7 +23,8 @@ fn assert_problem(response: &str, status: u16, request: &str) {
 
 #[test]
 fn errors_that_the_libraries_find_are_problems_too() {
-    let (server, _tokens) = server_with(ServerOptions { request_timeout: Duration::from_secs(1), ..fixture::rules() });
+    let (server, _tokens) =
+        server_with(ServerOptions { request_timeout: Duration::from_secs(1), ..fixture::options() });
     let close = "Host: a\r\nConnection: close\r\n";
     let get = |path: &str| format!("GET {path} HTTP/1.1\r\n{close}\r\n");
     let post =
@@ -61,7 +62,7 @@ fn errors_that_the_libraries_find_are_problems_too() {
 
 #[test]
 fn a_wrong_method_gets_an_allow_header() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     for (method, path, allowed) in [
         ("POST", "/livez", "get,head"),
         ("POST", "/metrics", "get,head"),
@@ -79,7 +80,7 @@ fn a_wrong_method_gets_an_allow_header() {
 
 #[test]
 fn a_missing_token_gets_a_www_authenticate_header() {
-    let (server, _tokens) = server_with(ServerOptions { read_open: false, ..fixture::rules() });
+    let (server, _tokens) = server_with(ServerOptions { read_open: false, ..fixture::options() });
     for response in [server.get("/v1/status"), server.post("/v1/switchover", "", "{}")] {
         assert_eq!(response.status, 401);
         assert!(response.head.contains("www-authenticate: bearer"), "{}", response.head);

@@ -36,7 +36,7 @@ impl Reader {
 
 #[test]
 fn a_reader_gets_the_status_what_it_missed_and_what_changes() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     let mut reader = Reader::open(&server, "Last-Event-ID: 1\r\n");
     assert_eq!(reader.next("status").unwrap()["cluster"], "plant-a");
     let missed = [reader.next("history").unwrap(), reader.next("history").unwrap()];
@@ -50,7 +50,7 @@ fn a_reader_gets_the_status_what_it_missed_and_what_changes() {
 
 #[test]
 fn readers_beyond_the_limit_are_refused_and_all_end_with_the_server() {
-    let mut server = Server::start(fixture::rules());
+    let mut server = Server::start(fixture::options());
     let mut readers = [Reader::open(&server, ""), Reader::open(&server, "")];
     readers.iter_mut().for_each(|reader| assert!(reader.next("status").is_some()));
     let refused = server.get("/v1/events");

@@ -42,7 +42,7 @@ fn https_works_only_with_the_right_ca() {
     write(folder.path());
     write(other.path());
     let tls = load(folder.path());
-    let server = Server::start_with(fixture::rules(), Some(tls.clone()));
+    let server = Server::start_with(fixture::options(), Some(tls.clone()));
     let https = format!("https://{}", server.address);
     let ca = |folder: &tempfile::TempDir| folder.path().join("ca.pem");
     assert!(ask(https.clone(), Some(&ca(&folder))).is_ok(), "{:?}", ask(https.clone(), Some(&ca(&folder))));

@@ -10,14 +10,14 @@ const ALICE: &str = "alice-0123456789-0123456789-0123456789";
 const BOB: &str = "bob---0123456789-0123456789-0123456789";
 
 fn server() -> (Server, tempfile::NamedTempFile) {
-    server_with(fixture::rules())
+    server_with(fixture::options())
 }
 
 /// Starts a server where Alice has the role `operate` and Bob has the role `read`.
-pub(super) fn server_with(rules: ServerOptions) -> (Server, tempfile::NamedTempFile) {
+pub(super) fn server_with(options: ServerOptions) -> (Server, tempfile::NamedTempFile) {
     let mut tokens = tempfile::NamedTempFile::new().unwrap();
     write!(tokens, "alice operate {ALICE}\nbob read {BOB}\n").unwrap();
-    let server = Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), ..rules });
+    let server = Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), ..options });
     (server, tokens)
 }
 
@@ -60,7 +60,7 @@ fn an_unauthorized_request_changes_nothing() {
         assert_eq!((response.status, response.json()["type"].as_str()), (status, Some(kind)), "{headers}");
     }
     assert!(server.source.asked.lock().is_empty());
-    let open = Server::start(fixture::rules());
+    let open = Server::start(fixture::options());
     let response = open.post("/v1/switchover", &headers(ALICE), body);
     assert_eq!((response.status, response.json()["type"].as_str()), (403, Some("auth_not_configured")));
 }
@@ -71,7 +71,7 @@ fn only_an_admin_changes_the_membership() {
     let (_, tokens) = server();
     let mut file = tokens.as_file();
     writeln!(file, "carol admin {CAROL}").unwrap();
-    let server = Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), ..fixture::rules() });
+    let server = Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), ..fixture::options() });
     let remove = |token| server.post("/v1/remove", &headers(token), r#"{"slot":"hotspare-1","reason":"old"}"#).status;
     assert_eq!((remove(ALICE), remove(CAROL)), (403, 202));
     let replace = server.post("/v1/replace", &headers(ALICE), r#"{"slot":"hotspare-1","reason":"disk"}"#).status;
@@ -91,7 +91,7 @@ fn only_an_admin_changes_the_membership() {
 fn a_token_may_read_where_reading_needs_one() {
     let (_, tokens) = server();
     let server =
-        Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), read_open: false, ..fixture::rules() });
+        Server::start(ServerOptions { tokens_file: tokens.path().to_owned(), read_open: false, ..fixture::options() });
     assert_eq!(server.get("/v1/status").status, 401);
     let request =
         format!("GET /v1/status HTTP/1.1\r\nHost: a\r\nConnection: close\r\nAuthorization: Bearer {BOB}\r\n\r\n");
@@ -166,7 +166,7 @@ fn an_operation_is_shown_and_waited_for() {
 
 #[test]
 fn can_stop_names_what_would_break() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     *server.source.view.lock() = fixture::healthy_view();
     assert_eq!(server.get("/v1/can-stop/hotspare-1").status, 200);
     assert_eq!(server.get("/v1/can-stop/hotspare-9").status, 404);
@@ -218,9 +218,9 @@ fn a_drill_runs_only_if_the_settings_allow_it() {
     assert_eq!(asked, [OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 }, finish]);
 
     let drill = DrillSection { enabled: true, protected: true, ..DrillSection::default() };
-    let rules =
-        ServerOptions { tokens_file: tokens.path().to_owned(), drill_refusal: drill.refusal(), ..fixture::rules() };
-    let refused = begin(&Server::start(rules));
+    let options =
+        ServerOptions { tokens_file: tokens.path().to_owned(), drill_refusal: drill.refusal(), ..fixture::options() };
+    let refused = begin(&Server::start(options));
     assert!(refused.status == 409 && refused.body.contains("drill.protected is true"), "{}", refused.body);
 }
 

@@ -3,7 +3,7 @@ use crate::http::ServerOptions;
 
 #[test]
 fn the_page_needs_no_token_and_may_load_nothing_but_its_own_files() {
-    let server = Server::start(ServerOptions { read_open: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { read_open: false, ..fixture::options() });
     let page = server.get("/");
     assert!(page.status == 200 && page.head.contains("content-type: text/html"), "{}", page.head);
     assert!(page.head.contains("default-src 'none'; script-src 'self';"), "{}", page.head);
@@ -18,14 +18,14 @@ fn the_page_needs_no_token_and_may_load_nothing_but_its_own_files() {
 
 #[test]
 fn a_page_that_is_not_wanted_is_not_there() {
-    let server = Server::start(ServerOptions { page: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { page: false, ..fixture::options() });
     assert_eq!([server.get("/").status, server.get("/assets/page.js").status], [404, 404]);
     assert_eq!(server.get("/v1/status").status, 200);
 }
 
 #[test]
 fn the_runbooks_need_neither_a_token_nor_the_status_page() {
-    let server = Server::start(ServerOptions { page: false, read_open: false, ..fixture::rules() });
+    let server = Server::start(ServerOptions { page: false, read_open: false, ..fixture::options() });
     let response = server.get("/runbooks");
     assert!(response.status == 200 && response.head.contains("content-type: text/html"), "{}", response.head);
     assert!(response.body.contains(r#"<h2 id="hotsparenoactive">HotspareNoActive</h2>"#));

@@ -22,7 +22,7 @@ fn poll_until(address: SocketAddr, path: &str, is_expected: impl Fn(&TestRespons
 
 #[test]
 fn the_longest_idle_connection_is_evicted() {
-    let server = Server::start(ServerOptions { connections_max: 3, ..fixture::rules() });
+    let server = Server::start(ServerOptions { connections_max: 3, ..fixture::options() });
     let mut idle: Vec<_> = (0..3).map(|_| open(server.address, "")).collect();
     assert_eq!(server.get("/livez").status, 200);
     assert_eq!(idle[0].read(&mut [0; 9]).unwrap(), 0, "it was closed");
@@ -35,7 +35,7 @@ fn the_longest_idle_connection_is_evicted() {
 
 #[test]
 fn long_polls_block_only_other_long_polls() {
-    let (server, _tokens) = server_with(ServerOptions { requests_max: 2, ..fixture::rules() });
+    let (server, _tokens) = server_with(ServerOptions { requests_max: 2, ..fixture::options() });
     let operation = serde_json::json!({"id":"op-7","kind":"resume","partition":null,"by":"alice","reason":"",
         "request_id":null,"at":"2026-03-01T14:02:11.532Z","ended_at":null,"state":"running","detail":null,"steps":[]});
     server.source.operations.lock().push(serde_json::from_value(operation).unwrap());
@@ -61,7 +61,7 @@ fn long_polls_block_only_other_long_polls() {
 
 #[test]
 fn a_slow_body_holds_no_permit() {
-    let (server, _tokens) = server_with(ServerOptions { requests_max: 1, ..fixture::rules() });
+    let (server, _tokens) = server_with(ServerOptions { requests_max: 1, ..fixture::options() });
     let begun = "POST /v1/switchover HTTP/1.1\r\nHost: a\r\nContent-Length: 12\r\n\r\n{";
     let _slow = open(server.address, begun);
     for _ in 0..20 {
@@ -72,14 +72,14 @@ fn a_slow_body_holds_no_permit() {
 #[test]
 fn an_event_stream_outlives_the_request_timeout_and_frees_its_permit() {
     let short = Duration::from_millis(100);
-    let rules = ServerOptions {
+    let options = ServerOptions {
         events_max: 1,
         connections_max: 1,
         request_timeout: short,
         header_timeout: short,
-        ..fixture::rules()
+        ..fixture::options()
     };
-    let server = Server::start(rules);
+    let server = Server::start(options);
     let ask = || open(server.address, "GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut stream = BufReader::new(ask());
     // A status arrives every second, which is ten times the request timeout.

@@ -5,7 +5,7 @@ use super::Server;
 
 #[test]
 fn a_query_returns_windows_their_age_and_other_holders() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     let found = server.get("/v1/windows?device=b").json();
     let windows = found["partitions"][0]["windows"].as_array().unwrap();
     let names: Vec<_> = windows.iter().map(|it| (&it["device"], &it["metric"], &it["final"])).collect();
@@ -22,7 +22,7 @@ fn a_query_returns_windows_their_age_and_other_holders() {
 
 #[test]
 fn closed_windows_of_a_device_come_too_if_they_are_asked_for() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     let found = server.get("/v1/windows?device=b&partition=1&closed=24").json();
     assert_eq!(found["partitions"][0]["closed"], json!([{"device":"b","metric":"temp","count":24,"final":true}]));
     for refused in ["device=b&closed=101", "closed=1", "device=b&closed=x"] {
@@ -32,7 +32,7 @@ fn closed_windows_of_a_device_come_too_if_they_are_asked_for() {
 
 #[test]
 fn all_windows_come_in_pages() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     let (mut path, mut devices) = ("/v1/windows?partition=1".to_owned(), Vec::new());
     loop {
         let page = server.get(&path).json();
@@ -47,7 +47,7 @@ fn all_windows_come_in_pages() {
 
 #[test]
 fn a_failed_query_names_the_cause_and_another_node() {
-    let server = Server::start(fixture::rules());
+    let server = Server::start(fixture::options());
     for (query, status, kind, word) in [
         ("partition=1&max_age=5ms", 503, "stale", "12 ms old, and max_age is 5 ms"),
         ("partition=0", 503, "not_here", "ask http://hotspare-0:7401"),
