@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn it_warns_of_tokens_in_plain_http() {
         let text = checked(&["auth.tokens_file=/nowhere", "http.listen=0.0.0.0:7401"]);
-        assert!(text.contains("\nwarning: http.listen: tokens come to 0.0.0.0:7401 in plain HTTP"), "{text}");
+        assert!(text.contains("\nwarning: http.listen: tokens are sent to 0.0.0.0:7401 in plain HTTP"), "{text}");
     }
 
     #[test]

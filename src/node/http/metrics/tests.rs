@@ -423,6 +423,7 @@ fn series_of(partitions: u32, nodes: u64) -> usize {
         let many =
             (0..20).flat_map(|n| incidents().into_iter().map(move |one| Incident { detail: n.to_string(), ..one }));
         scene.view.recent_incidents = many.collect();
+        scene.view.totals.drills = Default::default();
         // `hotspare drill` has nine scenarios.
         for scenario in 0..9 {
             let drills = &mut scene.view.totals.drills;
