@@ -115,6 +115,9 @@ mod tests {
         for link in HTML.split("href=\"#").skip(1) {
             assert_has_section(link.split_once('"').unwrap().0);
         }
-        assert_eq!(render("[a](../guide/b.md#c), [d](#e)"), "<p>a (docs/guide/b.md), <a href=\"#e\">d</a></p>\n");
+        assert_eq!(
+            render("[a](../operate/kafka.md#c), [d](#e)"),
+            "<p>a (docs/operate/kafka.md), <a href=\"#e\">d</a></p>\n"
+        );
     }
 }
