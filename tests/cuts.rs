@@ -7,14 +7,11 @@ use std::time::Duration;
 use hotspare_harness::brokers::{BrokerAddress, Brokers};
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::network::{Network, NetworkHost};
-use hotspare_harness::skip;
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_harness::{WITHIN, skip};
 use serde_json::Value;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
-
-/// A broker, three nodes; this thread moves to a place of its own.
+/// Creates network namespaces for a broker and three nodes, and moves this thread into another one.
 fn places(network: &mut Network) -> Result<(NetworkHost, Vec<NetworkHost>), String> {
     let broker = network.add_host("kafka1")?;
     let nodes = (0..3).map(|node| network.add_host(&format!("node{node}"))).collect::<Result<_, _>>()?;
@@ -27,7 +24,7 @@ fn cut(one: &NetworkHost, other: &NetworkHost) {
     other.cut_from(one);
 }
 
-/// Waits until the one that was cut off follows again, and all is as after a clean run.
+/// Waits until the isolated node is a standby again and the outputs equal those of a clean run.
 fn wait_standby(cluster: &mut TestCluster<'_>, workload: &mut Workload, victim: usize) {
     cluster.wait_until("the one that was cut off stands by", WITHIN, |cluster| {
         let status = cluster.nodes[victim].status()?;
@@ -65,7 +62,7 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
     nodes[victim].heal();
     wait_standby(&mut cluster, &mut workload, victim);
 
-    // It goes on committing until its successor has fenced it.
+    // The isolated active keeps committing until its successor fences it.
     let victim = cluster.wait_active(0, WITHIN);
     let others = || (0..3).filter(|node| *node != victim);
     others().for_each(|other| cut(&nodes[victim], &nodes[other]));
@@ -73,7 +70,7 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
         cluster.broker.produce(&cluster.topic, &workload.chunk(5));
         cluster.history().into_iter().find(|event| event["reason"] == "silent" && event["result"] == "success")
     });
-    // Which of the two depends on whether a commit was seen in the short time until it was replaced.
+    // The cause depends on whether a standby saw a commit between the cut and the failover.
     let causes = [Value::from("cut_off_from_peers"), "unreachable".into()];
     assert!(causes.contains(&event["cause"]), "{event}");
     nodes.iter().for_each(NetworkHost::heal);

@@ -1,4 +1,4 @@
-//! Kills, wherever and whenever: the result is that of a run without any.
+//! Nodes are killed at many points, and the result must equal that of a clean run.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::collector::Collector;
@@ -18,18 +19,16 @@ use hotspare_types::PartitionId;
 use hotspare_windows::store::Store;
 use serde_json::Value;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
 const SIGKILL: i32 = 9;
 
-/// The epoch of a partition, as a node sees it that is not `except`.
+/// The epoch of a partition, as reported by any node other than `except`.
 fn epoch(cluster: &TestCluster<'_>, partition: usize, except: usize) -> Option<u64> {
     let others = cluster.nodes.iter().enumerate().filter(|(node, _)| *node != except);
     let seen = |node: &hotspare_harness::node::Node| node.status()?["partitions"][partition]["epoch"].as_u64();
     others.filter_map(|(_, node)| seen(node)).max()
 }
 
-/// The event of the newest failover of a partition beyond an epoch that ended well.
+/// The newest successful failover of a partition to an epoch above `beyond`.
 fn success(cluster: &TestCluster<'_>, partition: usize, beyond: u64) -> Option<Value> {
     cluster.history().into_iter().rev().find(|event| {
         event["partition"] == partition
@@ -56,7 +55,7 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
         cluster.nodes[active].kill9();
         kills += 1;
         leaders += usize::from(leader == Some(active));
-        // Sometimes it is back before anybody knows, sometimes later.
+        // In some rounds, restart the node before its death is detected.
         if step % 3 == 0 {
             cluster.nodes[active].start();
         }
@@ -64,12 +63,12 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
             cluster.wait_until("the failover is in the history", WITHIN, |cluster| success(cluster, partition, before));
         assert!(event["evidence"].as_array().is_some_and(|seen| !seen.is_empty()), "{event}");
         assert!(event["phases_ms"]["fence"].is_number(), "{event}");
-        // By one clock, the deciding leader's: where that one is gone before the report arrives, nobody knows it.
+        // Only the deciding leader can measure the total time, so it is missing if that leader died first.
         timed += usize::from(event["total_ms"].is_number());
         if !cluster.nodes[active].is_running() {
             cluster.nodes[active].start();
         }
-        // Now and then the leader of Raft dies too, whatever else it is.
+        // In some rounds, also kill the Raft leader.
         if step % 4 == 3 {
             cluster.wait_ready();
             let leader = cluster.wait_until("Raft has a leader", WITHIN, |cluster| cluster.raft_leader());
@@ -88,8 +87,7 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
     }
 }
 
-/// What series know beyond their windows, and what silence does to them, survives too: the input falls silent and log time
-/// goes on in the changelog alone.
+/// Series state survives kills, also while the input is idle and log time advances only through the changelog.
 #[test]
 fn sessions_duplicates_and_silence_survive_kills() {
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
@@ -111,7 +109,7 @@ fn sessions_duplicates_and_silence_survive_kills() {
         cluster.broker.produce(&cluster.topic, &records);
         let partition = u32::try_from(turn % 2).expect("small");
         let active = cluster.wait_active(partition, WITHIN);
-        // Once amid the readings, once amid the silence after them.
+        // Kill during the readings in some rounds, and during the idle time in the others.
         if turn % 3 == 2 {
             std::thread::sleep(Duration::from_millis(1500));
         }
@@ -131,7 +129,6 @@ fn sessions_duplicates_and_silence_survive_kills() {
     }
 }
 
-/// One failover is one event id in the logs and one trace of both nodes that took part.
 #[test]
 fn a_failover_has_one_id_in_all_logs_and_one_trace() {
     let collector = Collector::start();
@@ -139,7 +136,7 @@ fn a_failover_has_one_id_in_all_logs_and_one_trace() {
         .config(MESSY)
         .config(&format!("[replication]\nstandbys = 2\n[traces]\nendpoint = \"{}\"", collector.endpoint()))
         .start();
-    // Until the one that orders and the one that takes over are two, which the planner prefers.
+    // Repeat until the Raft leader and the successor are different nodes.
     let mut workload = Workload::new(5, 1);
     let (event, trace) = (0..5)
         .find_map(|_| {
@@ -170,7 +167,7 @@ fn a_failover_has_one_id_in_all_logs_and_one_trace() {
     assert!(told >= 2, "{event_id} is in the logs of {told} nodes");
 }
 
-/// Feeds the only node until it has died. It must have been killed by itself: a point that is never reached proves nothing.
+/// Feeds the only node until its failpoint kills it. Fails if the failpoint is never reached.
 fn feed_until_killed(cluster: &mut TestCluster<'_>, workload: &mut Workload, point: &str) {
     let begin = Instant::now();
     while cluster.nodes[0].is_running() {
@@ -189,7 +186,7 @@ fn feed_until_killed(cluster: &mut TestCluster<'_>, workload: &mut Workload, poi
 
 #[test]
 fn killed_at_each_named_point_the_result_is_that_of_a_clean_run() {
-    // Alone, so that it takes checkpoints itself.
+    // Without standbys, the active writes the checkpoints.
     let mut cluster = TestCluster::of(Broker::shared(), 1, 1)
         .config(MESSY)
         .config("[drill]\nenabled = true\n[checkpoint]\ninterval = \"50ms\"\n[output]\nemit = \"final\"")
@@ -217,7 +214,7 @@ fn killed_at_each_named_point_the_result_is_that_of_a_clean_run() {
     for point in points {
         cluster.nodes[0].start_with_env(&[("HOTSPARE_FAILPOINTS", point)]);
         feed_until_killed(&mut cluster, &mut workload, point);
-        // Every other time it comes up whole before the next one.
+        // After every other kill, let the node recover fully first.
         if point.ends_with("@1") {
             cluster.nodes[0].start();
             cluster.wait_active(0, WITHIN);
@@ -250,7 +247,7 @@ fn a_successor_killed_in_the_middle_of_its_promotion_is_replaced() {
     assert_eq!(cluster.wait_active(0, WITHIN), active, "standbys may die without a failover");
     cluster.broker.produce(&cluster.topic, &workload.chunk(200));
     cluster.nodes[active].kill9();
-    // The first successor dies; for the second a quorum is needed, which the restarted active gives.
+    // The first successor dies. Restarting the old active restores the quorum for a second failover.
     let first = cluster.wait_until("the first successor has died", WITHIN, |cluster| {
         successors.iter().copied().find(|node| !cluster.nodes[*node].is_running())
     });
@@ -283,7 +280,7 @@ fn a_successor_that_lags_applies_everything_before_it_begins() {
         .start();
     for round in 0..3_u32 {
         let active = cluster.wait_active(0, WITHIN);
-        // Far more entries than a standby reads at a time, and each time it waits for 300 ms.
+        // The standby needs many polls for these entries, and the failpoint delays each poll by 300 ms.
         let time_ms = 1_704_067_200_000 + i64::from(round) * 60_000;
         let reading = |device: u32| {
             let body = format!(r#"{{"device":"d{device}","ts":{},"value":{round}.5}}"#, time_ms / 1000);

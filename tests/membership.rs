@@ -6,14 +6,13 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
 const ADMIN: &str = "carol-0123456789-0123456789-0123456789";
 
 struct Operator {
@@ -34,7 +33,7 @@ impl Operator {
         TestCluster::of(broker, nodes, partitions).config(MESSY).config(quick).config(&tokens).config(config)
     }
 
-    /// Runs a command, asking these nodes; gives exit code and all that it printed.
+    /// Runs a command against these nodes. Returns its exit code and output.
     fn ask(&self, cluster: &TestCluster<'_>, nodes: &[usize], arguments: &[&str]) -> (i32, String) {
         let servers: Vec<_> = nodes.iter().map(|node| format!("http://{}", cluster.nodes[*node].http)).collect();
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
@@ -45,7 +44,7 @@ impl Operator {
         (output.status.code().unwrap_or(-1), text(output.stdout) + &text(output.stderr))
     }
 
-    /// Runs it until it is done: what is not certain yet is refused.
+    /// Retries a command until it succeeds, because the leader refuses while its information is incomplete.
     fn done(&self, cluster: &mut TestCluster<'_>, nodes: &[usize], arguments: &[&str]) {
         cluster.wait_until(&arguments.join(" "), WITHIN, |cluster| {
             let (code, said) = self.ask(cluster, nodes, arguments);
@@ -77,7 +76,7 @@ fn fed_until<T>(
     })
 }
 
-/// The fourth node asks for an id while the three voters have a leader, and are not written down yet.
+/// The fourth node requests an id after the first election, but before the founding members are committed.
 #[test]
 fn a_node_that_comes_while_the_cluster_is_formed_gets_an_id_of_its_own() {
     let operator = Operator::new();
@@ -140,8 +139,8 @@ fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_
     cluster.wait_clean();
 }
 
-/// The leader dies before and after each step that changes the members: first the removed voter goes, and the learner takes its
-/// place if it follows already; then the id is given up for good.
+/// Kills the leader before and after each membership step: replacing the voter with the learner, and retiring the node
+/// id.
 #[test]
 fn a_removal_goes_on_whenever_the_leader_dies() {
     for step in [
@@ -186,8 +185,8 @@ fn a_removal_goes_on_whenever_the_leader_dies() {
     }
 }
 
-/// Where a participant of a join dies: the Raft leader as it gives the id and takes the new node into the Raft group; the new
-/// node as it writes down who it is.
+/// The failpoints of a join: in the leader as it assigns the id and adds the learner, and in the new node as it writes
+/// its identity.
 const JOIN_POINTS: [&str; 6] = [
     "leader_before_allot",
     "leader_after_allot",
@@ -197,7 +196,7 @@ const JOIN_POINTS: [&str; 6] = [
     "adopt_after_identity",
 ];
 
-/// Starts those that have died again, unarmed; gives how many.
+/// Restarts dead nodes without failpoints and returns their number.
 fn revive(nodes: &mut [hotspare_harness::node::Node]) -> usize {
     nodes.iter_mut().filter_map(|node| (!node.is_running()).then(|| node.start())).count()
 }
@@ -205,7 +204,7 @@ fn revive(nodes: &mut [hotspare_harness::node::Node]) -> usize {
 #[test]
 fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
     let operator = Operator::new();
-    // Each round costs failovers, and here that is no flapping.
+    // Each round causes failovers, which must not trigger the anti-flap backoff.
     let config = "[drill]\nenabled = true\n[failover]\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
     let mut cluster = operator.plan(Broker::shared(), 4, 1, config).prepare();
     let mut workload = Workload::new(74, 1);
@@ -220,7 +219,7 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
             let armed = [("HOTSPARE_FAILPOINTS", armed.as_str())];
             node.start_with_env(if of_leader { &armed } else { &[] });
         }
-        // A leader may die already of what the round before has left to do.
+        // Work left from the previous round may already hit the leader's failpoint.
         let mut deaths = 0;
         fed_until(&mut cluster, &mut workload, "three nodes work", |cluster| {
             deaths += revive(&mut cluster.nodes[..3]);
@@ -238,7 +237,7 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
                 let status = cluster.nodes[0].status()?;
                 let joined = node_of(&status, "hotspare-3")?;
                 let whole = joined["state"] == "live" && status["nodes"].as_array()?.len() == 4;
-                // Who reaches the point late, when the others see it as whole already, is waited for too.
+                // Wait for the death too, because a node may hit its failpoint after it appears healthy.
                 (deaths > 0 && whole && cluster.nodes[3].is_ready()).then(|| joined["node_id"].as_u64()).flatten()
             },
         );
@@ -246,7 +245,7 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
         cluster.wait_clean();
         cluster.nodes[3].sigterm();
         cluster.nodes[3].wait_exit_code(0, WITHIN);
-        // Those that were not the leader are armed still, so the removal is met by deaths too.
+        // The other nodes still have their failpoints, so the removal also meets crashes.
         cluster.wait_until("it is removed", WITHIN, |cluster| {
             revive(&mut cluster.nodes[..3]);
             let (code, said) =
@@ -255,7 +254,7 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
             let status = cluster.nodes[0].status()?;
             node_of(&status, "hotspare-3").is_none().then_some(())
         });
-        // Or the leader that is armed for the next round dies of what is left to do of this one.
+        // Finish the removal, or it would trigger the failpoint of the next round.
         cluster.wait_until("nothing of it is left to do", WITHIN, |cluster| {
             revive(&mut cluster.nodes[..3]);
             let (code, said) = operator.ask(cluster, &[0, 1, 2], &["members"]);
@@ -267,7 +266,7 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
     }
 }
 
-/// The newest line of a node's log with this message.
+/// A node's log lines with this message.
 fn said(cluster: &TestCluster<'_>, node: usize, message: &str) -> Vec<Value> {
     let log = cluster.nodes[node].log_text();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -303,7 +302,7 @@ fn a_large_replica_whose_volume_is_lost_comes_from_peers_also_when_one_dies_in_t
         (0..3).find(|victim| *victim != active && (0..3).any(|peer| peer != *victim && peer != active && whole(peer)))
     });
     cluster.nodes[victim].kill9();
-    // The active takes checkpoints of its own only while it is alone, so that there are two peers to ask.
+    // Choose the other standby, because an active writes checkpoints only while it has no standby.
     let other = (0..3).find(|node| *node != victim && Some(*node) != cluster.active_of(0)).expect("three nodes");
     std::fs::remove_dir_all(cluster.dir().join(format!("hotspare-{victim}/data"))).expect("its volume is lost");
     cluster.nodes[victim].start();

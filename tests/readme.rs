@@ -1,4 +1,4 @@
-//! The first screen of the README does what it says: its configuration, its commands, and the window that comes out.
+//! Runs the configuration and the commands of the README, and checks the window that it shows.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -14,7 +14,7 @@ use hotspare_harness::ports::Port;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 const README: &str = include_str!("../README.md");
-/// Far more than it takes, for a machine that is busy with other things.
+/// A timeout that is generous enough for a busy machine.
 const WITHIN: Duration = Duration::from_secs(120);
 
 /// The code blocks of a language, in their order.
@@ -32,7 +32,7 @@ fn a_new_user_sees_the_window_that_the_readme_shows() {
     std::fs::write(folder.path().join("hotspare.toml"), blocks("toml")[0]).expect("a file");
     let program = Path::new(env!("CARGO_BIN_EXE_hotspare")).parent().expect("a folder");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
-    // Where the README has the usual ports, this test has free ones.
+    // Replace the default ports with free ones.
     let (peers, http) = (Port::reserve(), Port::reserve());
     let mut shell = Command::new("bash");
     shell

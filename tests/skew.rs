@@ -5,24 +5,21 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::FORMAT_LEVEL;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
-
-/// Each round costs a failover, and here that is no flapping.
+/// Each round causes a failover, which must not trigger the anti-flap backoff.
 const PATIENT: &str = "[replication]\nstandbys = 2\n\
                        [failover]\npromote_timeout = \"60s\"\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
 
 const ADMIN: &str = "carol-0123456789-0123456789-0123456789";
 
-/// A node that pretends to be of another version; none: it is what it is.
+/// Starts a node that reports another version, or its real one for `None`.
 fn pretends(cluster: &mut TestCluster<'_>, node: usize, what: Option<&str>) {
     let node = &mut cluster.nodes[node];
     match what {
@@ -31,7 +28,7 @@ fn pretends(cluster: &mut TestCluster<'_>, node: usize, what: Option<&str>) {
     }
 }
 
-/// Ends it in order and starts it as another version.
+/// Stops a node gracefully and restarts it as another version.
 fn becomes(cluster: &mut TestCluster<'_>, node: usize, what: Option<&str>) {
     cluster.nodes[node].sigterm();
     cluster.nodes[node].wait_exit_code(0, WITHIN);
@@ -40,7 +37,7 @@ fn becomes(cluster: &mut TestCluster<'_>, node: usize, what: Option<&str>) {
     cluster.wait_ready();
 }
 
-/// Runs `hotspare upgrade …`, asking all nodes: exit code, and all that it printed.
+/// Runs `hotspare upgrade …` against all nodes. Returns the exit code and the output.
 fn upgrade(cluster: &TestCluster<'_>, token: &Path, arguments: &[&str]) -> (i32, String) {
     let servers: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
@@ -58,7 +55,7 @@ fn tokens(folder: &Path) -> (PathBuf, PathBuf) {
     (tokens, token)
 }
 
-/// An operator asks each node for the same, so most acts reach the Raft leader through a peer.
+/// Sends an operation to each node, so that followers must forward it to the Raft leader.
 fn act_through_each(cluster: &TestCluster<'_>, token: &Path) {
     for node in &cluster.nodes {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
@@ -68,7 +65,7 @@ fn act_through_each(cluster: &TestCluster<'_>, token: &Path) {
     }
 }
 
-/// A death of the active while some nodes are of one version and some of the other.
+/// Kills the active of a mixed-version cluster.
 fn one_dies(cluster: &mut TestCluster<'_>, workload: &mut Workload) {
     let active = cluster.wait_active(0, WITHIN);
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));
@@ -87,20 +84,22 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     let mut cluster = TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(PATIENT).config(&config).start();
     let mut workload = Workload::new(92, 1);
     let next = FORMAT_LEVEL + 1;
-    let newer = format!("version=0.2.0;format_level={next}");
+    let minor: u32 = env!("CARGO_PKG_VERSION_MINOR").parse().expect("a number");
+    let (current, version) = (env!("CARGO_PKG_VERSION"), format!("0.{}.0", minor + 1));
+    let newer = format!("version={version};format_level={next}");
     let known = Some(newer.as_str());
     let (_, said) = upgrade(&cluster, &token, &["status"]);
     assert!(said.contains(&format!("format level of the cluster: {FORMAT_LEVEL}\nnothing to do")), "{said}");
-    // Up, back, and up again: until the level is raised that works both ways, and each serves under the other.
+    // Upgrade, downgrade and upgrade again. Both directions work until the format level is raised.
     for (node, what) in [(0, known), (1, known), (1, None), (1, known)] {
         becomes(&mut cluster, node, what);
         one_dies(&mut cluster, &mut workload);
     }
     let (_, said) = upgrade(&cluster, &token, &["status"]);
-    assert!(said.contains("next: hotspare-2 (") && said.contains("to version 0.2.0"), "{said}");
+    assert!(said.contains("next: hotspare-2 (") && said.contains(&format!("to version {version}")), "{said}");
     let (code, said) = upgrade(&cluster, &token, &["finalize"]);
     assert!(
-        code == 3 && said.contains(&format!("hotspare-2 (version 0.1.0) knows level {FORMAT_LEVEL}")),
+        code == 3 && said.contains(&format!("hotspare-2 (version {current}) knows level {FORMAT_LEVEL}")),
         "{code} {said}"
     );
     cluster.nodes[2].sigterm();
@@ -114,11 +113,11 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
         let (_, said) = upgrade(cluster, &token, &["status"]);
         said.contains(&format!("hotspare upgrade finalize raises the format level to {next}")).then_some(said)
     });
-    assert_eq!(said.matches("0.2.0").count(), 3, "{said}");
+    assert_eq!(said.matches(&version).count(), 3, "{said}");
     let (code, said) = upgrade(&cluster, &token, &["finalize", "--reason", "calm for a day", "--wait", "60s"]);
     assert!(code == 0 && said.contains(&format!("format level {FORMAT_LEVEL} → {next}")), "{code} {said}");
     one_dies(&mut cluster, &mut workload);
-    // No way back: not on a volume that was there, nor on an empty one.
+    // The old version is now refused, with its old volume and with an empty one.
     cluster.nodes[0].sigterm();
     cluster.nodes[0].wait_exit_code(0, WITHIN);
     pretends(&mut cluster, 0, None);
@@ -143,8 +142,8 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     };
     std::fs::remove_dir_all(cluster.dir().join("hotspare-0/data")).expect("the volume is lost");
     kept_out(&mut cluster, "run a newer version there");
-    // Nor two minor versions apart, whatever it knows.
-    pretends(&mut cluster, 0, Some(&format!("version=0.4.0;format_level={next}")));
+    // A node two minor versions ahead is refused, whatever its format level.
+    pretends(&mut cluster, 0, Some(&format!("version=0.{}.0;format_level={next}", minor + 3)));
     kept_out(&mut cluster, "only neighbouring minor versions work together");
     pretends(&mut cluster, 0, known);
     cluster.nodes[0].start();
@@ -191,7 +190,7 @@ fn rolling_upgrade(old: String, level: u32) {
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.wait_ready();
     let mut workload = Workload::new(91, 2);
-    // Up one by one, one of them back and up again; an active dies after each step.
+    // Upgrade each node, then downgrade and upgrade one again. An active dies after each step.
     for (node, program) in [(0, &new), (1, &new), (2, &new), (1, &old), (1, &new)] {
         cluster.nodes[node].sigterm();
         cluster.nodes[node].wait_exit_code(0, WITHIN);
@@ -213,7 +212,7 @@ fn rolling_upgrade(old: String, level: u32) {
         (code == 0).then_some(said)
     });
     assert!(said.contains(&format!("format level {level} → {FORMAT_LEVEL}")), "{said}");
-    // From now on the leader asks for the token, and takes the name from its own file.
+    // After finalizing, the leader requires the token and looks up the operator's name itself.
     act_through_each(&cluster, &token);
     one_dies(&mut cluster, &mut workload);
     cluster.wait_clean();

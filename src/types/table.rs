@@ -28,6 +28,10 @@ impl<T> Default for Table<T> {
 }
 
 impl<T: Entry> Table<T> {
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
     pub fn len(&self) -> usize {
         self.len
     }

@@ -1,4 +1,4 @@
-//! A Kafka that does not let a client in: what is wrong is said at once, with the repair, and once it is repaired all goes on.
+//! Kafka rejects a client. The error must name the repair, and processing must resume after the repair.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use hotspare_harness::workload::{MESSY, Workload};
 
 use crate::WITHIN;
 
-/// What a command says that looks at the topics with these settings. It must not take them for a broker that is away.
+/// The error of a topic check with these properties. It must not blame an unavailable broker.
 fn refusal(cluster: &TestCluster<'_>, settings: &[(&str, &str)]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
     command.args(["topics", "--config"]).arg(&cluster.nodes[0].config);
@@ -53,7 +53,7 @@ fn who_is_not_let_in_learns_why_and_what_repairs_it() {
     }
 }
 
-/// Gives a user one right, in the words of `kafka-acls.sh`.
+/// Grants an ACL, given as arguments of `kafka-acls.sh`.
 fn allow(broker: &Broker, user: &str, words: &str) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/kafka/kafka");
     let mut command = Command::new(script);
@@ -63,7 +63,7 @@ fn allow(broker: &Broker, user: &str, words: &str) {
     assert!(output.status.success(), "{words}: {output:?}");
 }
 
-/// Gives a user the rights that the manual gives by the shell function of this name.
+/// Grants the ACLs that the manual lists under this shell function.
 fn grant(cluster: &TestCluster<'_>, user: &str, function: &str) {
     let manual = include_str!("../../docs/operate/kafka.md");
     let lines = manual.lines().filter_map(|line| line.strip_prefix(function)?.strip_prefix(" --"));
@@ -119,7 +119,7 @@ fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_
     cluster.wait_until("the history names the missing right", WITHIN, |cluster| {
         cluster.nodes[0].http_get("/v1/history").ok()?.body.contains("may not read the output topic").then_some(())
     });
-    // Who writes the outputs may not read them, and nobody else anything.
+    // The node's user may not read the outputs, and the checker has no ACLs yet.
     for (user, right) in [("hotspare", "Read"), ("checker", "Describe")] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
         command.args(["verify", "--set", &format!("kafka.properties.sasl.username={user}"), "--config"]);

@@ -1,5 +1,4 @@
-//! Three brokers, of which one dies: each partition of each topic has a new leader, and everything goes on. And one that
-//! is slow: nobody is deposed for it.
+//! Processing continues when one of three brokers dies, and a slow broker causes no failover.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +23,7 @@ fn the_changelog_moves_to_another_broker_under_load() {
         cluster.wait_until("another broker leads the changelog", WITHIN, |cluster| {
             (brokers.leader(&cluster.changelog_topic(), 0) != old).then_some(())
         });
-        // Two of three copies are enough to write.
+        // Two of three replicas satisfy `min.insync.replicas`.
         let active = cluster.wait_active(0, WITHIN);
         let before = commit(&cluster, active, 0);
         feed(&cluster, &mut workload, Duration::from_secs(1));
@@ -32,7 +31,7 @@ fn the_changelog_moves_to_another_broker_under_load() {
             let active = cluster.active_of(0)?;
             (commit(cluster, active, 0) > before).then_some(active)
         });
-        // The replicas follow the new leader, and one of them is promoted there.
+        // A promotion must also work with the new partition leader.
         cluster.nodes[active].kill9();
         cluster.nodes[active].start();
         feed(&cluster, &mut workload, Duration::from_secs(1));
@@ -48,16 +47,16 @@ fn the_changelog_moves_to_another_broker_under_load() {
 
 #[test]
 fn actives_that_wait_for_a_slow_broker_are_not_replaced() {
-    // Slow, but not dead to its controller: that would fence writers of transactions that it then cannot end.
+    // Keep the controller from declaring the slow broker dead, which would fence the writers.
     let broker = Broker::start(&[("broker.session.timeout.ms", "60000")]);
-    // Slow enough for commits to take longer than a transaction may, and that would be another thing.
+    // Keep the slow commits from running into the transaction timeout.
     let patient = "[active]\ntransaction_timeout = \"60s\"";
     let mut cluster = TestCluster::of(&broker, 3, 3).config(MESSY).config(patient).start();
     cluster.wait_ready();
     let mut workload = Workload::new(98, 3);
     feed(&cluster, &mut workload, Duration::from_secs(1));
     let first = cluster.history().len();
-    // A broker that gets less than a fifth of the time: a commit takes seconds, and those of the partitions end one after the other.
+    // The broker runs less than a fifth of the time, so commits take seconds and complete one after another.
     let topic = cluster.topic.clone();
     std::thread::scope(|scope| {
         let (broker, workload) = (&broker, &mut workload);

@@ -1,5 +1,4 @@
-//! Peers that speak TLS: a death costs no more than without, certificates are renewed while all works, and who has none is
-//! kept out.
+//! TLS between peers: failover, certificate rotation, and rejection of nodes without a valid certificate.
 
 use std::path::Path;
 
@@ -12,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::WITHIN;
 
-/// An authority, and the folder in which `hotspare-0-cert.pem` and so on are.
+/// A CA and the folder with the node certificates.
 struct Certificates {
     authority: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
@@ -104,15 +103,15 @@ fn nodes_with_certificates_survive_deaths_and_take_renewed_ones() {
             cluster.nodes[node].log_tail(30)
         );
     }
-    // A file that cannot be used changes nothing.
+    // A reload ignores an invalid key file.
     std::fs::write(certificates.folder.path().join("hotspare-0-key.pem"), "none").expect("written");
     cluster.nodes[0].sighup();
     says(&mut cluster, 0, "there is no private key in PEM form in it. Repair: ");
     cluster.wait_clean();
 }
 
-/// From plaintext to TLS: first all get certificates and take both, then TLS alone. `HOTSPARE_TEST_OLD_NODE` names the program that
-/// they run before; without it that is this one.
+/// First all nodes accept both plaintext and TLS, then only TLS. `HOTSPARE_TEST_OLD_NODE` optionally names the program
+/// that runs before the change.
 #[test]
 fn nodes_change_from_plaintext_to_tls_one_by_one_and_survive_deaths_at_each_step() {
     let certificates = Certificates::new();
@@ -173,7 +172,7 @@ fn a_node_without_tls_is_kept_out_and_both_sides_say_why() {
     cluster.nodes[2].sighup();
     says(&mut cluster, 2, "ignoring SIGHUP: no certificates are configured");
     assert!(cluster.nodes[2].is_running());
-    // With the certificate of another it does not even start.
+    // A node refuses to start with another node's certificate.
     cluster.nodes[2].kill9();
     std::fs::write(&cluster.nodes[2].config, config).expect("written");
     certificates.issue(2, "hotspare-1");

@@ -1,5 +1,5 @@
-//! Records in the changelog that nobody can read, or that no active wrote: a replica that is harmed by them says so and is
-//! never promoted; what is not harmed goes on, and the next record of the same key repairs the rest.
+//! Corrupt or foreign changelog records. An affected replica reports the problem and is never promoted, until a later
+//! record with the same key repairs it.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ fn newest(cluster: &TestCluster<'_>) -> Vec<Rec> {
     newest
 }
 
-/// Waits until each of these nodes has this role and tells (or does not tell) these parts of a problem.
+/// Waits until each node has this role and a problem that contains all `parts`. With no parts, expects no problem.
 fn wait_role(cluster: &mut TestCluster<'_>, nodes: &[usize], role: &str, parts: &[&str]) {
     cluster.wait_until(&format!("{nodes:?} are {role}, with {parts:?}"), WITHIN, |cluster| {
         let is_so = |node: &usize| {
@@ -54,7 +54,7 @@ fn produce(cluster: &TestCluster<'_>, workload: &mut Workload) {
     cluster.broker.produce(&cluster.topic, &workload.chunk(50));
 }
 
-/// Puts readings in until this node has committed some.
+/// Produces readings until this node has committed.
 fn wait_commit(cluster: &mut TestCluster<'_>, workload: &mut Workload, active: usize) {
     let before = commit(cluster, active, 0);
     produce(cluster, workload);
@@ -114,13 +114,13 @@ fn an_unreadable_progress_record_keeps_every_standby_from_being_promoted() {
     let others = standbys(&cluster, active);
     let garbage = [Rec::new(0, Progress::key().to_vec(), b"\x63progress of tomorrow".to_vec())];
     let parts = ["not promoted", "progress record", "version 99", "Repair: "];
-    // The next commit makes it good.
+    // The next commit replaces the corrupt record.
     cluster.broker.produce(&cluster.changelog_topic(), &garbage);
     wait_role(&mut cluster, &others, "divergent", &parts);
     wait_commit(&mut cluster, &mut workload, active);
     wait_role(&mut cluster, &others, "standby", &[]);
     check(&mut cluster);
-    // Where no commit comes any more, nobody takes over, also not one that comes back, until the record is replaced.
+    // Without an active, no replica is promoted, even after a restart, until the record is replaced.
     let good = newest(&cluster).into_iter().find(|record| record.key.as_deref() == Some(Progress::key()));
     cluster.broker.produce(&cluster.changelog_topic(), &garbage);
     wait_role(&mut cluster, &others, "divergent", &parts);
@@ -150,13 +150,13 @@ fn a_replica_that_cannot_be_built_is_not_built_without_pause() {
     let mut cluster = started();
     let mut workload = Workload::new(93, 1);
     let active = cluster.wait_active(0, WITHIN);
-    // A window that is open at one commit is closed at another.
+    // Commit several times, so that the changelog holds tombstones of closed windows.
     for _ in 0..4 {
         wait_commit(&mut cluster, &mut workload, active);
     }
     cluster.wait_clean();
     let others = standbys(&cluster, active);
-    // An entry of a window that is closed: whoever reads it has one entry more than the active.
+    // Write the entry of a closed window again, so that standbys have one more entry than the active.
     let all = cluster.broker.read_committed(&cluster.changelog_topic());
     let closed = newest(&cluster).into_iter().find(|record| record.value.is_none()).expect("a closed window");
     let forged = all.into_iter().find(|record| record.key == closed.key && record.value.is_some()).expect("its entry");

@@ -1,4 +1,4 @@
-//! Checkpoints that are damaged or wrong never become a state, and never replace a good one.
+//! A damaged or wrong checkpoint is never used and never replaces a good one.
 
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ fn feed_and_kill(cluster: &mut TestCluster<'_>, workload: &mut Workload) -> Vec<
     files(&folder)
 }
 
-/// What the node's log says from its newest start on.
+/// The node's log since its last start.
 fn log_of_this_life(cluster: &TestCluster<'_>) -> String {
     let log = cluster.nodes[0].log_text();
     log.rsplit("--- start").next().unwrap_or_default().to_owned()
@@ -97,7 +97,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     cluster.wait_clean();
 }
 
-/// Makes a checkpoint, sound in itself, of which one entry is missing.
+/// Writes a checkpoint with valid checksums that lacks one entry.
 fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
     let newest = files(folder).remove(0);
     let mut loaded = CheckpointFile::open(&newest).unwrap_or_else(|refused| panic!("{}", refused.reason));
@@ -132,7 +132,7 @@ fn a_replica_whose_state_differs_is_found_by_its_digest_and_built_again() {
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"50ms\"")
         .start();
     let mut workload = Workload::new(32, 1);
-    // A device that is heard of once: no later entry hides that this one is missing.
+    // This device reports only once, so no later changelog record hides the missing entry.
     let mut quiet = Rec::new(0, "quiet", r#"{"device":"quiet","ts":1704067200,"value":1}"#);
     quiet.timestamp = 1_704_067_200_000;
     cluster.broker.produce(&cluster.topic, &[quiet]);
@@ -159,7 +159,7 @@ fn a_replica_whose_state_differs_is_found_by_its_digest_and_built_again() {
     });
     let other = 3 - active - standby;
     assert!(!cluster.nodes[other].log_text().contains("state divergence"), "the other standby was right");
-    // Now it is as good as any.
+    // The rebuilt replica can be promoted.
     cluster.nodes[other].kill9();
     cluster.nodes[active].kill9();
     cluster.nodes[other].start();

@@ -1,4 +1,4 @@
-//! Wall clocks that jump: they decide nothing but the age of checkpoints.
+//! Wall clocks jump. Only the age of checkpoints may depend on them.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn failovers(cluster: &TestCluster<'_>) -> usize {
     cluster.history().iter().filter(|event| event["kind"] == "failover").count()
 }
 
-/// What a node's log says from its newest start on.
+/// A node's log since its last start.
 fn log_of_this_life(cluster: &TestCluster<'_>, node: usize) -> String {
     cluster.nodes[node].log_text().rsplit("--- start").next().unwrap_or_default().to_owned()
 }
@@ -35,7 +35,7 @@ fn wait_commits(cluster: &mut TestCluster<'_>, node: usize, workload: &mut Workl
     });
 }
 
-/// Kills a node, starts it again and returns what it says until it is ready.
+/// Kills and restarts a node. Returns its log up to readiness.
 fn restart(cluster: &mut TestCluster<'_>, node: usize) -> String {
     cluster.nodes[node].kill9();
     cluster.nodes[node].start();
@@ -80,7 +80,8 @@ fn steps_of_wall_clocks_change_nothing() {
     assert_eq!(failovers(&cluster), 0, "a jump of a clock is no failure: {:?}", cluster.history());
     assert!(cluster.nodes[active].is_active(0));
 
-    // Set back while nothing comes, so that whoever waits by the clock waits on; then across a kill, with all clocks days apart.
+    // Set the clocks back while the input is idle, which would stall any wall-clock wait. Then fail over with the
+    // clocks days apart.
     cluster.wait_consumed();
     std::thread::sleep(Duration::from_secs(1));
     clocks[next].set(-4 * DAY_HOURS);
@@ -98,7 +99,7 @@ fn steps_of_wall_clocks_change_nothing() {
     cluster.wait_clean();
     assert_eq!(failovers(&cluster), 1, "only the kill's: {:?}", cluster.history());
 
-    // Of the time in which they were written, checkpoints are used; from the future, they are refused until there are new ones.
+    // Checkpoints dated in the future are refused. With the clock that wrote them, they are accepted.
     let standby = active;
     clocks[standby].set(DAY_HOURS);
     let before = checkpoints(&cluster, standby);

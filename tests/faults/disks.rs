@@ -1,5 +1,5 @@
-//! Disks that are full or can only be read: what is on them stays whole, the error names the file and the cure, and the
-//! replica goes on, for it needs no disk to follow or to be promoted.
+//! Full and read-only disks. Existing files stay intact, and the error names the file and the repair. The replica keeps
+//! running, because following and promotion need no disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,14 +14,13 @@ use hotspare_harness::workload::{MESSY, Workload};
 
 use crate::{WITHIN, commit, local};
 
-/// Three nodes, of which this one stands by on the disk of the test.
+/// The standby that uses the faulty disk.
 const VICTIM: usize = 2;
 const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 const SETTINGS: &str = "[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"100ms\"";
 
 fn prepared() -> TestCluster<'static> {
     let cluster = TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(SETTINGS);
-    // Stands by for good.
     cluster.node_config(VICTIM, "[node]\nnofailover = true").prepare()
 }
 
@@ -31,7 +30,7 @@ fn start(cluster: &mut TestCluster<'_>) {
     cluster.wait_active(0, WITHIN);
 }
 
-/// What is in a folder of checkpoints, whole.
+/// The content of each checkpoint file in a folder.
 fn content(folder: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
     files
@@ -48,7 +47,7 @@ fn wait_checkpoints(cluster: &mut TestCluster<'_>, workload: &mut Workload, fold
     });
 }
 
-/// Feeds until the victim has said why checkpoints are not written, `times` more than before.
+/// Feeds until the victim has logged further checkpoint failures with this error.
 fn wait_refused(cluster: &mut TestCluster<'_>, workload: &mut Workload, error: &str) {
     let refusals = |cluster: &TestCluster<'_>| {
         let log = cluster.nodes[VICTIM].log_text();
@@ -66,7 +65,7 @@ fn wait_refused(cluster: &mut TestCluster<'_>, workload: &mut Workload, error: &
     }
 }
 
-/// Feeds until the victim has applied what the active has committed since.
+/// Feeds until the victim has applied a new commit of the active.
 fn wait_followed(cluster: &mut TestCluster<'_>, workload: &mut Workload) {
     let before = commit(cluster, VICTIM, 0);
     assert!(before.is_some());
@@ -94,7 +93,7 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
     let folder = data.join("checkpoints/0");
     wait_checkpoints(&mut cluster, &mut workload, &folder);
     disk.fill();
-    // One may have been on its way.
+    // A checkpoint may have been in progress when the disk filled up.
     wait_refused(&mut cluster, &mut workload, "No space left");
     let kept = content(&folder);
     wait_refused(&mut cluster, &mut workload, "No space left");
@@ -107,8 +106,8 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
     });
     wait_followed(&mut cluster, &mut workload);
 
-    // Each failover needs entries in the log of Raft, of which the victim can write no more than its last page has room for.
-    // Then it takes no part any more, and the two others go on.
+    // Failovers append to the Raft log until the victim's last page is full. Raft then stops on the victim, and the
+    // other nodes continue.
     let said = cluster.wait_until("the victim says that raft has stopped there", WITHIN, |cluster| {
         let said = problems(cluster, VICTIM);
         if said.contains("raft has stopped") {
@@ -227,7 +226,7 @@ fn a_disk_that_can_only_be_read_is_named_and_a_repaired_one_is_used_again() {
     wait_refused(&mut cluster, &mut workload, "Read-only file system");
     assert!(kept.len() >= 2 && content(&folder) == kept);
     wait_followed(&mut cluster, &mut workload);
-    // It does not start so, and says which file and what to do.
+    // The node refuses to start on a read-only disk, and names the file and the repair.
     cluster.nodes[VICTIM].kill9();
     cluster.nodes[VICTIM].start();
     cluster.nodes[VICTIM].wait_exit_code(1, WITHIN);

@@ -19,7 +19,7 @@ struct Plant<'b> {
     cluster: TestCluster<'b>,
     counts: BTreeMap<(i32, String, i64), i64>,
     partitions: i32,
-    /// Of each partition.
+    /// The number of records produced to each partition.
     records: u64,
     rejected: usize,
 }

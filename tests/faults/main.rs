@@ -1,4 +1,4 @@
-//! Faults other than a plain kill: what is said, what goes on, and that nothing is lost by them.
+//! Faults other than a kill. Each must be reported, and none may lose data.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -16,15 +16,13 @@ mod start;
 
 use std::time::{Duration, Instant};
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
-
-/// What a node says of its own replica of a partition.
+/// A node's status of its own replica.
 fn local(cluster: &TestCluster<'_>, node: usize, partition: u32) -> Option<Value> {
     let status = cluster.nodes[node].status()?;
     let replicas = status["local"].as_array()?;
@@ -50,7 +48,7 @@ fn wait_standby(cluster: &mut TestCluster<'_>, node: usize) {
     });
 }
 
-/// Puts in a chunk every now and then.
+/// Produces readings at intervals for this long.
 fn feed(cluster: &TestCluster<'_>, workload: &mut Workload, time: Duration) {
     let begin = Instant::now();
     while begin.elapsed() < time {
@@ -83,7 +81,7 @@ fn an_active_that_was_frozen_becomes_a_standby_and_never_writes() {
     assert_eq!((&event["reason"], &event["cause"]), (&"silent".into(), &"frozen".into()), "{event}");
     cluster.wait_clean();
 
-    // Once more, frozen in the middle of a transaction: the node that comes next is armed.
+    // Repeat with a freeze in the middle of a transaction, triggered by a failpoint.
     cluster.nodes[frozen].kill9();
     cluster.nodes[frozen].start_with_env(&[("HOTSPARE_FAILPOINTS", "before_commit=stop@3")]);
     cluster.wait_ready();
@@ -96,7 +94,7 @@ fn an_active_that_was_frozen_becomes_a_standby_and_never_writes() {
     });
     wait_other_active(&mut cluster, frozen);
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));
-    // Who goes on before its successor has fenced it still commits, and then hands over in order.
+    // Wait for the fence: an active that resumes earlier would commit and hand over normally.
     cluster.wait_until("its successor has committed", WITHIN, |cluster| {
         let newest = cluster.history().into_iter().max_by_key(|event| event["seq"].as_u64())?;
         let follows = newest["from"]["slot"] == cluster.nodes[frozen].slot && newest["result"] == "success";
@@ -117,7 +115,7 @@ fn nodes_live_through_restarts_and_absence_of_the_broker() {
     let mut cluster = TestCluster::of(&broker, 3, 2).config(MESSY).config("[node]\nshutdown_timeout = \"2s\"").start();
     let mut workload = Workload::new(12, 2);
     let topic = cluster.topic.clone();
-    // Under load.
+    // Restart the broker under load.
     std::thread::scope(|scope| {
         let (broker, topic, workload) = (&broker, &topic, &mut workload);
         let load = scope.spawn(move || {
@@ -131,7 +129,7 @@ fn nodes_live_through_restarts_and_absence_of_the_broker() {
         load.join().expect("all written");
     });
     cluster.wait_clean();
-    // Killed in the middle, and away for a while.
+    // Kill the broker during processing, and keep it down for a while.
     broker.produce(&topic, &workload.chunk(200));
     broker.kill9();
     let begin = Instant::now();
@@ -153,7 +151,7 @@ fn nodes_live_through_restarts_and_absence_of_the_broker() {
     broker.start_again();
     broker.produce(&topic, &workload.chunk(100));
     cluster.wait_clean();
-    // A broker that does not answer keeps no node from ending, even in the middle of a commit.
+    // An unresponsive broker must not block a node's shutdown, even during a commit.
     broker.produce(&topic, &workload.chunk(200));
     broker.pause();
     cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::sigterm);

@@ -1,4 +1,4 @@
-//! Records that cannot be handled as they are do not hold up their partition.
+//! Oversized and poisonous records must not block their partition.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ fn a_dead_letter_that_is_too_large_goes_without_its_value() {
     cluster.wait_ready();
     let mut workload = Workload::new(41, 1);
     let mut records = workload.chunk(100);
-    // Bytes that no compression makes smaller.
+    // Random bytes cannot be compressed.
     let mut random = ChaCha8Rng::seed_from_u64(43);
     let mut noise = |bytes: usize| {
         let mut noise = vec![0; bytes];
@@ -86,7 +86,7 @@ fn a_record_on_which_our_own_code_panics_goes_to_dead_letters() {
     let poisoned: i64 = header(letter, "hotspare.offset").expect("an offset").parse().expect("a number");
     let place = usize::try_from(poisoned).expect("an offset");
     assert_eq!((&letter.key, &letter.value), (&records[place].key, &records[place].value));
-    // All the rest is as if only that record were bad.
+    // The result must equal a clean run in which only that record is rejected.
     let mut clean = Store::new(Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
     for (offset, record) in (0..).zip(&records) {
         let input = InputRecord {

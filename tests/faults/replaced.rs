@@ -1,4 +1,4 @@
-//! What offsets belong to is replaced, or a topic takes nothing any more: each node says so with the cause, and nothing is mixed up.
+//! A topic is recreated or rejects all writes. Every node must report the cause, and old offsets must not be reused.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ fn started() -> TestCluster<'static> {
     TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config("[replication]\nstandbys = 2").start()
 }
 
-/// Waits until every node names all this.
+/// Waits until every node reports this health and all `parts`.
 fn wait_named(cluster: &mut TestCluster<'_>, health: &str, parts: &[&str]) {
     cluster.wait_until(&format!("each node is {health} and names {parts:?}"), WITHIN, |cluster| {
         let is_named = |node: &hotspare_harness::node::Node| {
@@ -42,7 +42,7 @@ fn an_input_that_was_created_anew_is_read_only_once_an_operator_says_from_where(
     let before = cluster.progress(0).last().expect("a commit").clone();
     cluster.broker.delete_topic(&cluster.topic);
     cluster.broker.create_topic(&cluster.topic, 1, &[("retention.ms", "-1")]);
-    // Longer than the one before, so that its old offset is there again.
+    // Fill the new topic beyond the old offset, so that only the topic id reveals the change.
     cluster.broker.produce(&cluster.topic, &workload.chunk(900));
     wait_named(&mut cluster, "outage", &["created anew", "restart-input --from start"]);
     assert_eq!(cluster.progress(0).last().map(|progress| progress.next_input_offset), Some(before.next_input_offset));
@@ -69,7 +69,7 @@ fn an_output_topic_that_takes_no_record_is_an_outage_by_name_and_no_pass() {
     cluster.wait_clean();
     let config = cluster.loaded_config();
     let admin = config.kafka_admin();
-    // The marks of transactions still fit.
+    // The size limit rejects outputs but still allows transaction markers.
     let output = cluster.output_topic();
     let take = |bytes| admin.set(&output, &[("max.message.bytes", bytes)]).expect("it is set");
     take("150");

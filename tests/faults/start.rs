@@ -1,4 +1,4 @@
-//! What a node refuses at its start, with the repair in the text, and what it waits for.
+//! Conditions under which a node refuses to start or waits.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ fn single() -> ClusterBuilder<'static> {
     TestCluster::of(Broker::shared(), 1, 2).config(MESSY)
 }
 
-/// The node ends with this exit code and says all of these.
+/// Asserts the node's exit code and parts of its log.
 fn assert_refused(cluster: &mut TestCluster<'_>, code: i32, texts: &[&str]) {
     let node = &mut cluster.nodes[0];
     node.start();

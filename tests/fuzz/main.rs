@@ -1,5 +1,5 @@
-//! Fuzzing on the stable compiler: kept inputs, spliced and mutated, for `HOTSPARE_FUZZ_SECONDS` a target (2 if it is
-//! not set). The targets are those of `cargo fuzz`; see `fuzz/README.md`.
+//! Fuzzing on the stable compiler. Each target mutates its corpus for `HOTSPARE_FUZZ_SECONDS` (default 2). `libfuzzer/`
+//! runs the same targets with `cargo fuzz`.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -15,14 +15,14 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-/// Mutations pile up on an input until a round ends, so rounds are short: about as many for each input.
+/// Mutations accumulate within a round, so short rounds keep inputs close to valid.
 const MUTATIONS_PER_INPUT: usize = 4;
 
 fn corpus_folder(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/libfuzzer/corpus").join(target)
 }
 
-/// The kept inputs of a target and those that the cases of the page give.
+/// The saved corpus of a target, plus seeds from `tests/cases`.
 fn corpus(target: &str) -> Vec<Vec<u8>> {
     let mut inputs = seeds::of(target);
     let mut paths: Vec<_> = std::fs::read_dir(corpus_folder(target))

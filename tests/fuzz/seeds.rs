@@ -1,4 +1,4 @@
-//! First inputs of each target: what the cases of the page hold, as the target takes it.
+//! Builds the seed corpus of each target from `tests/cases`.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What must hold for any bytes: used by `tests/fuzz.rs` and by the targets of `cargo fuzz`.
+//! The fuzz targets, shared with `libfuzzer/`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,10 +14,9 @@ use hotspare_windows::store::{Applied, Store};
 
 const TIMESTAMP_MS: i64 = 1_704_067_200_000;
 const READINGS_MAX: u64 = 50;
-/// A reading's line of `--explain` has at most about so many bytes, however long the record is.
+/// The size limit for a line of `--explain`, regardless of the record's size.
 const EXPLANATION_BYTES_MAX: usize = 4096;
 
-/// The name of a target and what it checks of an input.
 pub type Target = (&'static str, fn(&[u8]));
 
 pub const TARGETS: [Target; 6] = [
@@ -63,7 +62,7 @@ pub fn influx(bytes: &[u8]) {
     RULES.iter().for_each(|rules| record(rules, bytes));
 }
 
-/// A record of these bytes, twice: each candidate has an outcome, and nothing grows beyond the limits.
+/// Applies the bytes twice as a record. Each reading must get an outcome, and all size limits must hold.
 fn record(semantics: &Arc<Semantics>, bytes: &[u8]) {
     let (mut store, mut lines) = (Store::new(Arc::clone(semantics), PartitionId(0)), 0);
     for offset in 0..2 {
@@ -85,7 +84,7 @@ fn record(semantics: &Arc<Semantics>, bytes: &[u8]) {
     assert_eq!(store.digest(), store.recompute_digest());
 }
 
-/// The first byte is the length of the key, the rest key and value. What is taken has no other encoding.
+/// The input is a key length byte, the key and the value. An accepted record must be canonical.
 pub fn changelog(bytes: &[u8]) {
     static RULES: LazyLock<Arc<Semantics>> = LazyLock::new(|| {
         semantics("json", "[input.dedup]\nby = \"reading\"\n[window]\nsize = \"1h\"\nretention = \"7d\"\n")
@@ -115,7 +114,7 @@ pub fn changelog(bytes: &[u8]) {
     }
 }
 
-/// As a checkpoint file: refused, or written again with the same bytes. Then as entries: they are read as they were written.
+/// An accepted checkpoint file must encode to the same bytes again. The input is also round-tripped as entries.
 pub fn checkpoint(bytes: &[u8]) {
     let folder = new_folder();
     let path = folder.path().join("file");
@@ -152,7 +151,7 @@ pub fn checkpoint(bytes: &[u8]) {
     assert_eq!(loaded.header, header);
 }
 
-/// In memory where the system has it: these targets would wait for the disk otherwise.
+/// Prefers a tmpfs, because fsync would dominate the run time.
 fn new_folder() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder")
 }
@@ -182,7 +181,7 @@ fn written(folder: &Path, header: &Header, entries: &Entries) -> (Header, std::p
     (header, written.expect("written").path)
 }
 
-/// As a configuration: taken, the same each time, or refused with the name of each setting.
+/// Loading must be deterministic, and each error must name its setting.
 pub fn config_file(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let folder = new_folder();

@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 pub use hotspare_types::testing::skip;
 pub use hotspare_validation::local::{tail_of, unique_name};
 
+/// A timeout that is generous enough for a busy machine.
+pub const WITHIN: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Polls until `check` returns a value. Panics after `within`, with `what` in the message.

@@ -1,4 +1,4 @@
-//! What the scenarios ask of a Kafka, whichever it is, and the trace of its answers.
+//! The interface through which scenarios drive a real or modelled Kafka, and the trace of its responses.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use hotspare_harness::records::{Isolation, Rec};
 use hotspare_kafka::{CommitError, Event, Log, LogError, Message, Reader, Topic, Writer};
 use hotspare_types::{Offset, PartitionId};
 
-/// Far more than anything here takes, for a machine that is busy with other things.
+/// A timeout that is generous enough for a busy machine.
 pub const WITHIN: Duration = Duration::from_secs(20);
 pub const HOUR_MS: i64 = 3_600_000;
 /// The transactional id with which a log fences partition 0.
@@ -45,27 +45,27 @@ pub trait Cluster {
     fn init(&mut self, id: &str, timeout: Duration) -> Result<Owner, i16>;
     fn add(&mut self, id: &str, owner: Owner, topic: &str) -> Result<(), i16>;
     fn produce(&mut self, id: &str, owner: Owner, topic: &str, sequence: i32, records: &[Rec]) -> Result<i64, i16>;
-    /// Without a transaction.
+    /// Produces without a transaction.
     fn append(&mut self, topic: &str, records: &[Rec]) -> Result<i64, i16>;
     fn end(&mut self, id: &str, owner: Owner, commit: bool) -> Result<(), i16>;
-    /// Called before something is asked again: the broker's background work goes on.
-    fn go_on(&mut self);
+    /// Lets the broker do its background work before a retry.
+    fn run_background_work(&mut self);
     fn ends(&mut self, topic: &str) -> Result<Ends, i16>;
     fn read(&mut self, topic: &str, isolation: Isolation) -> Vec<Rec>;
-    /// Lets so much time go by.
+    /// Lets time pass on the broker.
     fn pass(&mut self, time: Duration);
-    /// Lets the cleaner work until so many records are left.
+    /// Runs the log cleaner until `left` records remain.
     fn compact(&mut self, topic: &str, left: usize);
     fn delete_before(&mut self, topic: &str, offset: i64);
     /// Notes where a topic ends, for [`Cluster::cut_power`].
     fn note_end(&mut self, topic: &str);
     /// Restarts the broker without what the noted topics have received since.
     fn cut_power(&mut self);
-    /// A log as a node has it, on the topics `readings`, `changelog`, `windows`, `dead-letters`.
+    /// A node's client for the topics `readings`, `changelog`, `windows` and `dead-letters`.
     fn log(&self) -> Box<dyn Log>;
 }
 
-/// Asks a cluster and writes down what it answers, without what differs from run to run.
+/// Sends requests and records the deterministic parts of the responses.
 pub struct Trace<'a> {
     pub cluster: &'a mut dyn Cluster,
     pub lines: Vec<String>,
@@ -74,7 +74,7 @@ pub struct Trace<'a> {
     ids: Vec<i64>,
 }
 
-/// A record to write: its value is none for a tombstone.
+/// A key and a value; `None` is a tombstone.
 pub type Pair<'a> = (&'a str, Option<&'a str>);
 
 impl<'a> Trace<'a> {
@@ -91,7 +91,7 @@ impl<'a> Trace<'a> {
         self.cluster.create_topic(topic, settings);
     }
 
-    /// Topics of a log.
+    /// Creates the four topics of a cluster.
     pub fn log_topics(&mut self) {
         for topic in ["changelog", "windows", "dead-letters"] {
             self.topic(topic, Settings::default());
@@ -118,7 +118,7 @@ impl<'a> Trace<'a> {
         answer
     }
 
-    /// `InitProducerId`, until it is answered.
+    /// `InitProducerId`, retried until it succeeds.
     pub fn init(&mut self, id: &str) -> Owner {
         self.init_for(id, 10 * WITHIN)
     }
@@ -131,12 +131,12 @@ impl<'a> Trace<'a> {
         owner
     }
 
-    /// While the last transaction is being ended, which takes its time on a real broker only, one has to ask again.
+    /// Retries while the coordinator is completing the previous transaction.
     fn until_decided<T>(&mut self, mut ask: impl FnMut(&mut dyn Cluster) -> Result<T, i16>) -> Result<T, i16> {
         let begin = Instant::now();
         loop {
             match ask(self.cluster) {
-                Err(CONCURRENT_TRANSACTIONS) if begin.elapsed() < WITHIN => self.cluster.go_on(),
+                Err(CONCURRENT_TRANSACTIONS) if begin.elapsed() < WITHIN => self.cluster.run_background_work(),
                 answer => return answer,
             }
         }
@@ -147,7 +147,7 @@ impl<'a> Trace<'a> {
         self.line(format!("add {topic} to {id}: {answer:?}"));
     }
 
-    /// Records that have a time so many hours after the begin of the scenario.
+    /// Records with a timestamp `hours` after the start of the scenario.
     pub fn records(&self, hours: i64, pairs: &[Pair<'_>]) -> Vec<Rec> {
         let record = |(key, value): &Pair<'_>| Rec {
             value: value.map(|value| value.as_bytes().to_vec()),
@@ -197,7 +197,7 @@ impl<'a> Trace<'a> {
         self.end(id, owner, commit);
     }
 
-    /// Where the topic ends and what is in it.
+    /// Traces the offsets and the content of a topic.
     pub fn look(&mut self, topic: &str) {
         let ends = self.cluster.ends(topic);
         self.line(format!("{topic}: start, stable, end {ends:?}"));
@@ -215,13 +215,13 @@ impl<'a> Trace<'a> {
         self.look(topic);
     }
 
-    /// Waits until nothing in a topic is undecided.
+    /// Waits until a topic has no open transaction.
     pub fn wait_stable(&mut self, topic: &str) {
         let begin = Instant::now();
         while self.cluster.ends(topic).is_ok_and(|(_, stable, end)| stable < end) {
             assert!(begin.elapsed() < WITHIN, "{topic} stays undecided");
             self.cluster.pass(Duration::from_millis(100));
-            self.cluster.go_on();
+            self.cluster.run_background_work();
         }
     }
 
@@ -247,19 +247,18 @@ impl<'a> Trace<'a> {
             Err(CommitError::Fenced(_)) => "fenced".to_owned(),
             Err(CommitError::Fatal(_)) => "fatal".to_owned(),
         };
-        // Readers see it as soon as the markers are written.
+        // The commit becomes visible once the markers are written.
         self.wait_stable("changelog");
         self.line(format!("transact {}: {text}", messages.len()));
     }
 
-    /// What a reader of a log is handed until it is told an end or an error.
+    /// Traces a reader's events up to the first end or error.
     pub fn follow(&mut self, reader: &mut dyn Reader) {
         let (mut texts, mut is_over, begin) = (Vec::new(), false, Instant::now());
         while !is_over {
             assert!(begin.elapsed() < WITHIN, "no end and no error is told; read: {texts:?}");
             reader.poll(Duration::from_millis(100), &mut |event| {
-                // How often a client says that it cannot read, and goes on trying, is its own affair. When it learns that something is
-                // undecided rests on the time.
+                // Retriable errors and reports of open transactions depend on timing, so the trace omits them.
                 if !matches!(event, Event::Error(_, LogError::Unavailable(_)) | Event::Undecided(..)) {
                     is_over |= !matches!(event, Event::Record(..));
                     texts.push(event_text(&event));
@@ -269,7 +268,7 @@ impl<'a> Trace<'a> {
         self.line(format!("reader: {}", texts.join(" ")));
     }
 
-    /// Waits until a reader that stands at the end is told that a transaction behind it is open.
+    /// Waits until the reader reports an open transaction.
     pub fn wait_undecided(&mut self, reader: &mut dyn Reader) {
         let (mut text, begin) = (None, Instant::now());
         while text.is_none() {
@@ -279,7 +278,7 @@ impl<'a> Trace<'a> {
         self.line(format!("reader: {}", text.unwrap_or_default()));
     }
 
-    /// What a reader is handed in so long.
+    /// Traces a reader's events for this long.
     pub fn poll(&mut self, reader: &mut dyn Reader, time: Duration) {
         let mut texts = Vec::new();
         reader.poll(time, &mut |event| texts.push(event_text(&event)));

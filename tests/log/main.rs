@@ -1,4 +1,4 @@
-//! The log room: what a writer may, and what a reader sees. Most of it is asked of a real broker and of the model.
+//! Tests of the Kafka client. Most scenarios run on both a real broker and the model.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -24,7 +24,7 @@ use model::Model;
 use rdkafka::mocking::MockCluster;
 use real::{Real, broker};
 
-/// Runs a scenario on both and compares what they answered.
+/// Asserts that the broker and the model produce the same trace.
 fn agree(broker: &Broker, scenario: fn(&mut Trace<'_>)) {
     let (mut model, mut real) = (Model::new(), Real::new(broker));
     let mut expected = Trace::new(&mut real);
@@ -95,30 +95,30 @@ fn readers_and_writers_notice_lost_tails_and_markers() {
 const P0: PartitionId = PartitionId(0);
 
 /// A log with topics of its own.
-struct Room {
+struct Fixture {
     log: KafkaLog,
     options: KafkaOptions,
     cluster: String,
 }
 
-fn room() -> Room {
+fn fixture() -> Fixture {
     let cluster = unique_name("log");
     let options = real::options(&cluster);
     for topic in [&options.topics.changelog, &options.topics.output, &options.topics.dead_letters] {
         broker().create_topic(topic, 1, &[]);
     }
     let log = KafkaLog::new(options.clone()).expect("a log");
-    Room { log, options, cluster }
+    Fixture { log, options, cluster }
 }
 
-impl Room {
+impl Fixture {
     fn writer(&self) -> Box<dyn Writer> {
         self.log.fence(P0).unwrap_or_else(|error| panic!("fencing: {error}")).writer
     }
 }
 
-/// Like an active: what was aborted for a passing reason is written again.
-fn persist(writer: &mut dyn Writer, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
+/// Retries aborted transactions, like an active.
+fn commit_with_retries(writer: &mut dyn Writer, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
     let begin = Instant::now();
     loop {
         match writer.transact(messages) {
@@ -130,13 +130,13 @@ fn persist(writer: &mut dyn Writer, messages: &[Message<'_>]) -> Result<CommitRe
 
 #[test]
 fn a_reader_that_was_kept_warm_leaves_nothing_out() {
-    let room = room();
-    let (broker, input) = (broker(), &room.options.topics.input);
+    let fixture = fixture();
+    let (broker, input) = (broker(), &fixture.options.topics.input);
     broker.create_topic(input, 1, &[]);
     // A producer may take a second to find a new topic.
     broker.produce(input, &[Rec::new(0, "k", "v")]);
     for round in 0..4 {
-        let log = KafkaLog::new(room.options.clone()).expect("a log");
+        let log = KafkaLog::new(fixture.options.clone()).expect("a log");
         log.keep_warm(&[P0]);
         std::thread::sleep(Duration::from_millis(100));
         let (mut reader, mut next, begin) = (log.input_reader(P0).expect("a reader"), 0, Instant::now());
@@ -157,7 +157,7 @@ fn a_reader_that_was_kept_warm_leaves_nothing_out() {
     }
 }
 
-/// The connections that were prepared for a fence are gone by then.
+/// The restart closes the connections that were prepared for the fence.
 #[test]
 fn a_broker_that_came_back_fences_like_one_that_stayed() {
     let broker = Broker::start(&[]);
@@ -167,13 +167,13 @@ fn a_broker_that_came_back_fences_like_one_that_stayed() {
     }
     let log = KafkaLog::new(options).expect("a log");
     let mut old = log.fence(P0).expect("fenced").writer;
-    persist(&mut *old, &[message(Topic::Changelog, "old")]).expect("committed");
+    commit_with_retries(&mut *old, &[message(Topic::Changelog, "old")]).expect("committed");
     log.prepare(P0).expect("prepared");
     broker.kill9();
     broker.start_again();
     let fenced = log.fence(P0).unwrap_or_else(|error| panic!("fencing: {error}"));
     assert_eq!(fenced.method, "direct");
-    // The record and its commit: twice, if the broker died before it had noted that the commit is written.
+    // The commit marker may appear twice if the broker died before it recorded the transaction as complete.
     let (_, end) = log.bounds(Topic::Changelog, P0).expect("an end");
     assert_eq!(fenced.changelog_end, end);
     assert!(matches!(end, Offset(2 | 3)), "{end:?}");
@@ -182,19 +182,19 @@ fn a_broker_that_came_back_fences_like_one_that_stayed() {
 
 #[test]
 fn a_message_is_not_blamed_for_the_size_of_its_neighbours() {
-    let room = room();
+    let fixture = fixture();
     let broker = broker();
-    let name = format!("{}-dead-letters", room.cluster);
+    let name = format!("{}-dead-letters", fixture.cluster);
     broker.delete_topic(&name);
     broker.create_topic(&name, 1, &[("max.message.bytes", "1000")]);
-    let mut writer = room.writer();
+    let mut writer = fixture.writer();
     let texts: Vec<_> = (0..50).map(|number| format!("{number:0100}")).collect();
     let small: Vec<_> = texts.iter().map(|text| message(Topic::DeadLetters, text)).collect();
-    persist(&mut *writer, &small).expect("each message is small enough");
+    commit_with_retries(&mut *writer, &small).expect("each message is small enough");
     assert_eq!(broker.read_committed(&name).len(), 50);
     let mut mixed = small;
     mixed[30].value = Some(&[b'x'; 1100]);
-    match persist(&mut *writer, &mixed) {
+    match commit_with_retries(&mut *writer, &mixed) {
         Err(CommitError::TooLarge { index: 30, .. }) => {}
         other => panic!("{other:?}"),
     }
@@ -203,19 +203,19 @@ fn a_message_is_not_blamed_for_the_size_of_its_neighbours() {
 
 #[test]
 fn a_partition_that_had_no_leader_is_found_as_soon_as_it_has_one() {
-    // A real broker is without leaders for too short a time to be met on purpose.
+    // A real broker is leaderless too briefly to test, so use librdkafka's mock.
     let brokers = MockCluster::new(1).expect("a mock cluster");
     let bootstrap = brokers.bootstrap_servers();
     let options = KafkaOptions {
         clients: Arc::new(move |_| Ok(Properties::from([("bootstrap.servers".to_owned(), bootstrap.clone())]))),
-        ..room().options
+        ..fixture().options
     };
     brokers.create_topic(&options.topics.changelog, 1, 1).expect("a topic");
     brokers.partition_leader(&options.topics.changelog, 0, None).expect("no leader");
     let log = KafkaLog::new(options.clone()).expect("a log");
     assert!(log.bounds(Topic::Changelog, P0).is_err());
     brokers.partition_leader(&options.topics.changelog, 0, Some(1)).expect("a leader");
-    // The client remembers that there was none, and must not go on saying so.
+    // The client must not keep its cached "no leader" result.
     let bounds = log.bounds(Topic::Changelog, P0).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(bounds, (Offset(0), Offset(0)));
 }

@@ -13,7 +13,7 @@ use hotspare_system::sync::Mutex;
 
 use super::cluster::{Cluster, Ends, Owner, Settings};
 
-/// Without any trouble; every marker is written when something is asked again.
+/// Injects no faults. Pending markers are written before each retry.
 pub struct Model {
     kafka: Arc<Mutex<Kafka>>,
     world: Arc<SeededWorld>,
@@ -98,7 +98,7 @@ impl Cluster for Model {
         self.ask(|kafka| kafka.end_transaction(&transactional_id(id), producer(owner), commit))
     }
 
-    fn go_on(&mut self) {
+    fn run_background_work(&mut self) {
         self.ask(|kafka| {
             kafka.write_markers();
             Ok(())

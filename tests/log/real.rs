@@ -11,7 +11,7 @@ use hotspare_kafka::{KafkaLog, KafkaOptions, Log, Properties, TopicNames};
 use super::cluster::{Cluster, Ends, Owner, Settings, WITHIN};
 use super::wire::Wire;
 
-/// The broker of these tests: its background work is done often.
+/// A shared broker with short intervals for its background work.
 pub fn broker() -> &'static Broker {
     static BROKER: OnceLock<Broker> = OnceLock::new();
     BROKER.get_or_init(|| {
@@ -131,7 +131,7 @@ impl Cluster for Real<'_> {
         self.wire.end(&self.full(id), owner, commit)
     }
 
-    fn go_on(&mut self) {
+    fn run_background_work(&mut self) {
         std::thread::sleep(Duration::from_millis(2));
     }
 
@@ -155,7 +155,7 @@ impl Cluster for Real<'_> {
                 return;
             }
             assert!(begin.elapsed() < WITHIN, "{topic} should be compacted to {left} records: {records:?}");
-            self.go_on();
+            self.run_background_work();
         }
     }
 

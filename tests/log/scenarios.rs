@@ -1,4 +1,4 @@
-//! What a Kafka is asked, step by step. Each scenario runs on the model and on a real broker, whose traces must agree.
+//! Scenarios that must produce the same trace on the model and on a real broker.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub fn what_is_in_no_transaction_waits_behind_an_open_one(t: &mut Trace<'_>) {
     t.look("t");
 }
 
-/// What is left to a producer that is not the owner any more.
+/// Sends every kind of request as a fenced producer.
 fn try_all(t: &mut Trace<'_>, id: &str, owner: Owner, topic: &str, sequence: i32) {
     t.add(id, owner, topic);
     t.produce(id, owner, topic, sequence, &[("zombie", Some("z"))]);
@@ -103,7 +103,7 @@ pub fn of_two_successive_fences_the_last_one_stands(t: &mut Trace<'_>) {
     try_all(t, "a", second, "t", 0);
     t.transaction("a", third, "t", 0, &[("k", Some("1"))], COMMIT);
     try_all(t, "a", second, "t", 0);
-    // The fence finds two partitions that never saw the old epoch's end.
+    // Fence a transaction that spans two partitions.
     t.topic("u", Settings::default());
     t.add("a", third, "u");
     let fourth = t.init("a");
@@ -162,7 +162,7 @@ pub fn a_transaction_times_out(t: &mut Trace<'_>) {
     t.wait_stable("t");
     t.look("t");
     try_all(t, "a", old, "t", 2);
-    // Nobody has taken its place, and still it cannot go on.
+    // The timeout has fenced the producer, although it has no successor.
     let new = t.init_for("a", timeout);
     t.transaction("a", new, "t", 0, &[("k", Some("3"))], COMMIT);
     t.look("t");
@@ -188,7 +188,7 @@ pub fn timestamps_are_checked(t: &mut Trace<'_>) {
         t.look(topic);
         let records = t.cluster.read(topic, hotspare_harness::records::Isolation::Committed);
         for record in records {
-            // A test takes minutes at most.
+            // Round to hours, which hides the run time of the test.
             let hours = (record.timestamp - t.base_ms + HOUR_MS / 2).div_euclid(HOUR_MS);
             t.line(format!("{topic}: {} has the time {hours} h", record.text()));
         }
@@ -212,7 +212,7 @@ pub fn what_cannot_be_kept_is_refused(t: &mut Trace<'_>) {
     t.look("compacted");
 }
 
-/// A transaction whose records have a time that begins a new segment. The marker has the broker's time, which begins none.
+/// Writes a transaction whose timestamps roll a new segment. The marker has the broker's time and rolls none.
 fn segment(t: &mut Trace<'_>, owner: Owner, hours: i64, sequence: i32, pairs: &[Pair<'_>], commit: bool) {
     let records = t.records(hours, pairs);
     t.add("a", owner, "t");
@@ -237,10 +237,10 @@ pub fn compaction_keeps_the_last_committed_record(t: &mut Trace<'_>) {
     segment(t, a, 10, 0, &[("k1", Some("a")), ("k2", Some("b")), ("k3", Some("c"))], COMMIT);
     segment(t, a, 20, 3, &[("k1", Some("d")), ("k2", Some("e"))], COMMIT);
     segment(t, a, 30, 5, &[("k3", Some("aborted"))], ABORT);
-    // The active segment is not touched, and what is in it does not count.
+    // The cleaner ignores the active segment.
     segment(t, a, 40, 6, &[("k1", Some("f")), ("k4", Some("g")), ("k4", Some("h"))], COMMIT);
     t.compact("t", 6);
-    // What is not decided, and what is behind it, does not count either.
+    // The cleaner also ignores everything after the last stable offset.
     let b = t.init("b");
     t.add("b", b, "t");
     let open = t.records(50, &[("k2", Some("open"))]);
@@ -257,7 +257,7 @@ pub fn compaction_spares_the_segment_of_what_is_open(t: &mut Trace<'_>) {
     compacted_topic(t);
     let a = t.init("a");
     segment(t, a, 10, 0, &[("k0", Some("x")), ("k0", Some("y"))], COMMIT);
-    // All of this is one segment, and the cleaner takes whole ones.
+    // These records share one segment, and the cleaner handles only whole segments.
     segment(t, a, 20, 2, &[("k1", Some("a")), ("k1", Some("b"))], COMMIT);
     let b = t.init("b");
     t.add("b", b, "t");
@@ -289,7 +289,7 @@ pub fn tombstones_stay_for_a_while(t: &mut Trace<'_>) {
     segment(t, a, 30, 3, &[("k3", Some("c"))], COMMIT);
     t.compact("t", 3);
     t.cluster.pass(Duration::from_millis(2500));
-    // Only a pass removes it, and there is one only when there is something new.
+    // An expired tombstone stays until new records trigger another cleaning pass.
     t.look("t");
     segment(t, a, 40, 4, &[("k4", Some("d"))], COMMIT);
     t.compact("t", 3);
@@ -312,7 +312,7 @@ pub fn a_topic_is_created_anew(t: &mut Trace<'_>) {
     t.look("changelog");
     let mut writer = t.fence(&*log);
     t.transact(&mut *writer, &[message(Topic::Changelog, "3")]);
-    // Where the old one ended there is nothing now.
+    // The old end offset is out of range in the new topic.
     let mut reader = t.reader(&*log, 3);
     t.follow(&mut *reader);
     let mut reader = t.reader(&*log, 0);
@@ -335,7 +335,7 @@ pub fn a_reader_of_a_topic_that_is_created_anew_is_told_so(t: &mut Trace<'_>) {
     let texts: Vec<_> = (3..9).map(|number| number.to_string()).collect();
     let batch: Vec<_> = texts.iter().map(|text| message(Topic::Changelog, text)).collect();
     t.transact(&mut *writer, &batch);
-    // It is not read on by itself, although its offset is there again.
+    // The reader must not resume by itself, although its offset is valid again.
     t.poll(&mut *reader, Duration::from_millis(500));
     reader.assign(PartitionId(0), Offset(0)).expect("a partition");
     t.follow(&mut *reader);
@@ -422,7 +422,7 @@ pub fn the_end_of_a_partition_lies_behind_control_records(t: &mut Trace<'_>) {
     let batch: Vec<_> = texts.iter().map(|text| message(Topic::Changelog, text)).collect();
     t.transact(&mut *writer, &batch);
     t.follow(&mut *reader);
-    // An aborted transaction is behind the last record that can be read.
+    // The log ends with an aborted transaction.
     let other = t.init("other");
     t.transaction("other", other, "changelog", 0, &[("k", Some("a")), ("k", Some("b"))], ABORT);
     t.follow(&mut *reader);
@@ -475,7 +475,7 @@ pub fn a_transaction_is_seen_whole_in_all_topics_or_not_at_all(t: &mut Trace<'_>
     t.transact(&mut *writer, &[message(Topic::Output, "three")]);
     for topic in ["changelog", "windows", "dead-letters"] {
         t.wait_stable(topic);
-        // How much was written before the abort is the client's affair.
+        // The number of aborted records depends on the client, so trace only committed ones.
         let committed = t.cluster.read(topic, hotspare_harness::records::Isolation::Committed);
         t.line(format!("{topic}: {:?}", committed.iter().map(Rec::text).collect::<Vec<_>>()));
     }
@@ -487,6 +487,6 @@ pub fn a_missing_topic_has_no_partitions(t: &mut Trace<'_>) {
     for topic in [Topic::Input, Topic::Changelog] {
         t.line(format!("{topic:?}: {:?}", log.partitions(topic).expect("the broker answers")));
     }
-    // Asking creates nothing.
+    // A metadata request must not create the topic.
     t.look("readings");
 }

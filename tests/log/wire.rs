@@ -1,4 +1,4 @@
-//! Transactional requests on the wire, in the versions that librdkafka speaks: a client library would hide the answers.
+//! Raw transactional requests in librdkafka's versions. A client library would hide the error codes.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -59,8 +59,7 @@ impl Wire {
         R::Response::decode(&mut answer, version).expect("an answer")
     }
 
-    /// Asks who coordinates, which is this broker, for a new cluster has no coordinator until it is asked. False if
-    /// there is none yet.
+    /// A new cluster creates its coordinator on the first lookup. Returns false until the coordinator is ready.
     pub fn find_coordinator(&mut self, id: &str) -> bool {
         const TRANSACTION: i8 = 1;
         let request = FindCoordinatorRequest::default().with_key(string(id)).with_key_type(TRANSACTION);
@@ -86,7 +85,8 @@ impl Wire {
         checked(answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, ())
     }
 
-    /// Without an id: no transaction. Without sequence numbers the first is -1; the encoder wants them to rise all the same.
+    /// Without an id, the batch is not transactional. Its base sequence is then -1, but the encoder still requires
+    /// ascending sequences.
     pub fn produce(
         &mut self,
         id: Option<&str>,

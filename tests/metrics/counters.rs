@@ -1,9 +1,10 @@
-//! Counters of sources H and P over failovers: what survivors export together never goes back, and never beyond the truth.
+//! Counters derived from the history and from progress records never decrease or overshoot across failovers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
@@ -12,8 +13,7 @@ use hotspare_types::metrics::{Kind, Source, catalogue};
 
 use crate::scrape::{Series, name, samples};
 
-const WITHIN: Duration = Duration::from_secs(90);
-/// Kills, where this variable does not say how many.
+/// The default number of kills.
 const KILLS: usize = 6;
 const KILLS_VARIABLE: &str = "HOTSPARE_TEST_COUNTER_KILLS";
 
@@ -30,7 +30,7 @@ fn is_followed(series: &str) -> bool {
     })
 }
 
-/// What one node's series were at last, over all its lives. Each may be behind the others; none may go back.
+/// The last value of each series of one node, across restarts. A node may lag, but its counters must not decrease.
 #[derive(Default)]
 struct Followed {
     last: BTreeMap<Series, f64>,
@@ -57,7 +57,7 @@ fn counters_of_history_and_progress_neither_go_back_nor_jump_over_kills() {
         .start();
     let mut workload = Workload::new(11, 2);
     let ended = AtomicBool::new(false);
-    // Nodes by their addresses alone, for the thread that scrapes while others are killed.
+    // The scraper thread gets handles with only the addresses, so that this thread can kill the nodes.
     let watched: Vec<Node> =
         cluster.nodes.iter().map(|node| Node::new(&node.slot, &node.config, &node.log, &node.http)).collect();
     let (followed, produced) = std::thread::scope(|scope| {
@@ -88,7 +88,7 @@ fn counters_of_history_and_progress_neither_go_back_nor_jump_over_kills() {
             cluster.wait_ready();
         }
         cluster.wait_clean();
-        // One more look at all, at rest.
+        // Let the scraper see the final values.
         std::thread::sleep(Duration::from_millis(500));
         ended.store(true, Ordering::Relaxed);
         (scraping.join().expect("counters never go back"), produced)
@@ -102,7 +102,7 @@ fn counters_of_history_and_progress_neither_go_back_nor_jump_over_kills() {
             .map(|samples| samples.iter().filter(|(series, _)| is_it(series)).map(|(_, value)| value).sum())
             .collect()
     };
-    // No jump: in the end every node has the truth, and nothing went back to it.
+    // In the end, every node must report the exact count.
     let records = f64::from(u32::try_from(produced).expect("few"));
     assert_eq!(all("hotspare_input_records_total", ""), [records; 3]);
     assert_eq!(all("hotspare_readings_unaccounted", ""), [0.0; 3]);

@@ -1,4 +1,4 @@
-//! Every expression of rules and dashboards speaks of metrics and labels that there are.
+//! Rules and dashboards use only metrics and labels that exist.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,7 +26,6 @@ fn alerts(rules: &str) -> BTreeSet<&str> {
     rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect()
 }
 
-/// The expressions of the rules.
 pub fn rule_expressions(rules: &str) -> Vec<String> {
     let mut expressions = Vec::new();
     let mut lines = rules.lines().peekable();
@@ -48,7 +47,6 @@ fn is_word(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_' || letter == ':'
 }
 
-/// The metric of a name in an expression.
 fn metric(name: &str) -> Option<&'static Metric> {
     let name = name.strip_prefix("hotspare_")?;
     catalogue::ALL.iter().copied().find(|metric| match metric.kind {
@@ -59,7 +57,7 @@ fn metric(name: &str) -> Option<&'static Metric> {
     })
 }
 
-/// Checks the selectors of an expression and the labels in `by (…)`; gives how many selectors it has.
+/// Checks the selectors and `by (…)` labels of an expression. Returns the number of selectors.
 pub fn check(expression: &str, records: &BTreeSet<String>) -> usize {
     let mut selectors = 0;
     let mut known: BTreeSet<&str> = ["cluster", "slot", "instance", "job", "le"].into();

@@ -14,7 +14,6 @@ use hotspare_harness::records::Rec;
 
 const PARTITIONS: i32 = 96;
 const DEVICES: usize = 250_000;
-/// Values of a reading, so series of a device.
 const SERIES: f64 = 1_000_000.0;
 const SCRAPES: usize = 2_000;
 const WITHIN: Duration = Duration::from_secs(900);
@@ -62,7 +61,7 @@ fn part(sorted: &[Duration], part: f64) -> Duration {
     sorted[at.min(sorted.len() - 1)]
 }
 
-/// A scraper: one connection that is kept, as Prometheus has it, and no more work than reading.
+/// Scrapes over one keep-alive connection, like Prometheus.
 struct Scraper(BufReader<TcpStream>);
 
 impl Scraper {
@@ -70,7 +69,7 @@ impl Scraper {
         Self(BufReader::with_capacity(1 << 20, TcpStream::connect(&node.http).expect("a connection")))
     }
 
-    /// From the request to the last byte, and the page.
+    /// Returns the time to the last byte, and the body.
     fn scrape(&mut self) -> (Duration, Vec<u8>) {
         let begin = Instant::now();
         self.0.get_mut().write_all(b"GET /metrics HTTP/1.1\r\nHost: n\r\n\r\n").expect("sent");
@@ -88,7 +87,7 @@ impl Scraper {
     }
 }
 
-/// Scrapes as often, and prints how long it took.
+/// Scrapes repeatedly and prints the latency.
 fn measure(node: &Node, what: &str) {
     let (mut scraper, mut took, mut page) = (Scraper::new(node), Vec::with_capacity(SCRAPES), Vec::new());
     for _ in 0..SCRAPES {

@@ -10,15 +10,13 @@ use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
-use hotspare_harness::{skip, wait_until};
+use hotspare_harness::{WITHIN, skip, wait_until};
 use hotspare_validation::local::start_prometheus;
 use serde_json::Value;
 
 use crate::expressions::{check, read, records, rule_expressions};
 
-const WITHIN: Duration = Duration::from_secs(90);
-
-/// Our rules for a test of a minute: they are evaluated each second, and look as closely at the past.
+/// The rules, with evaluation interval and subquery step shortened to one second.
 fn quick_rules() -> String {
     let rules = read("prometheus/hotspare.yml");
     rules
@@ -44,7 +42,7 @@ impl Prometheus {
         Prometheus { process, _port: port }
     }
 
-    /// The samples that an expression gives: labels and value. A time in seconds from now, for what comes later.
+    /// Evaluates an expression `later_s` seconds from now. Returns labels and values.
     fn query(&self, expression: &str, later_s: f64) -> Vec<(Value, f64)> {
         let now_s =
             std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs_f64();
@@ -64,9 +62,9 @@ impl Prometheus {
     }
 }
 
-/// The expression without what it is compared with: what must give data even if nothing is wrong.
+/// Strips the threshold from an alert expression, so that it returns data on a healthy cluster.
 fn compared(expression: &str) -> String {
-    // Behind "unless" stands what is there if nothing is wrong.
+    // The `unless` clause would remove all series on a healthy cluster.
     let mut words: Vec<&str> = expression.split_whitespace().take_while(|word| *word != "unless").collect();
     let compares = |pair: &[&str]| ["<", ">", ">=", "=="].contains(&pair[0]) && pair[1].parse::<f64>().is_ok();
     while let Some(place) = words.windows(2).position(compares) {
@@ -109,7 +107,7 @@ fn dashboards_speak_of_metrics_and_labels_that_there_are() {
     }
 }
 
-/// The alerts without waiting time that events of the history must have fired.
+/// The alerts without a `for` clause that these history events must fire.
 fn expected(history: &[Value]) -> BTreeSet<&'static str> {
     let failovers = history.iter().filter(|event| event["kind"] == "failover");
     let mut expected = BTreeSet::new();
@@ -211,7 +209,7 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
             text.replace("$__rate_interval", "30s").replace("$__interval", "30s").replace("$__range", "10m"),
         ));
     }
-    // Nobody drills this cluster; the tests of promtool have drills.
+    // No drill runs here. The promtool tests cover those expressions.
     expressions.retain(|(_, expression)| !expression.replace("hotspare_drill_running", "").contains("hotspare_drill"));
     // Kafka loses nothing here, and these series exist only after an incident.
     expressions.retain(|(_, text)| !text.contains("hotspare_incident_last") && !text.contains("hotspare_outputs_lost"));

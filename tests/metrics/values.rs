@@ -1,17 +1,17 @@
-//! What each metric says, beside what the status and the history say, on a cluster at work of which nodes are killed and frozen.
+//! Compares each metric with the status and the history while nodes are killed and frozen.
 
 use std::cell::RefCell;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
-const WITHIN: Duration = Duration::from_secs(90);
-/// The oldest time that is taken for now, on a machine that is busy with other things.
+/// The maximum age of a timestamp that counts as recent, even on a busy machine.
 const RECENT_S: f64 = 180.0;
 const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 
@@ -19,7 +19,7 @@ fn now_s() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs_f64()
 }
 
-/// One page of a node, and what on it is not as it should be.
+/// One scrape of a node, and the mismatches found in it.
 struct Page {
     slot: String,
     body: String,
@@ -72,7 +72,7 @@ fn pages(cluster: &TestCluster<'_>) -> Vec<Page> {
     cluster.nodes.iter().map(Page::of).collect()
 }
 
-/// Whether one node says so.
+/// Whether a node's metric has the wanted value.
 fn says(node: &Node, name: &str, labels: &str, wanted: f64) -> Option<()> {
     (node.metric(name, labels) == Some(wanted)).then_some(())
 }
@@ -119,7 +119,8 @@ fn metrics_of_a_cluster_at_work_say_what_has_happened() {
     cluster.wait_ready();
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));
     cluster.wait_clean();
-    // A busy machine may be without a Raft leader for a moment. There is something to commit, and so to checkpoint, each time.
+    // Retry, because a busy machine may briefly lack a Raft leader. Each attempt produces new input to commit and
+    // checkpoint.
     let begin = Instant::now();
     loop {
         cluster.broker.produce(&cluster.topic, &workload.chunk(20));
@@ -200,7 +201,7 @@ fn of_each_node(page: &Page) {
     page.recent("hotspare_last_applied_timestamp_seconds", "");
     let scrapes = page.sum("hotspare_http_requests_total", "route=\"/metrics\"");
     page.is("hotspare_http_request_seconds_count", "route=\"/metrics\"", scrapes);
-    // What an active commits is measured once for each commit; nodes that were never active have none.
+    // The commit histograms have one observation for each commit of this node.
     let commits = page.sum("hotspare_commits_total", "result=\"committed\"");
     page.is("hotspare_commit_seconds_count", "", commits);
     page.is("hotspare_commit_entries_count", "", commits);
@@ -247,7 +248,7 @@ fn of_all_nodes_together(pages: &[Page]) {
     // The first leader was killed.
     above("hotspare_raft_elections_total", "result=\"won\"", 0.0);
     above("hotspare_raft_leader_changes_total", "", 0.0);
-    // Who ordered the last failover need not lead any more.
+    // The leader may have changed since the last failover.
     above("hotspare_raft_commit_seconds_count", "", 0.0);
     is("hotspare_failovers_blocked_no_quorum_total", "", 0.0);
     is("hotspare_peer_rejected_total", "", 0.0);
@@ -258,7 +259,7 @@ fn others(page: &Page) -> impl Iterator<Item = &'static str> {
 }
 
 fn of_the_leader(page: &Page) {
-    // Others need not have asked anybody anything.
+    // Only the leader is certain to have sent requests to its peers.
     for peer in others(page) {
         page.above("hotspare_peer_rtt_seconds_count", &format!("peer=\"{peer}\""), 0.0);
     }
@@ -280,7 +281,7 @@ fn of_the_leader(page: &Page) {
     page.above("hotspare_failover_predicted_seconds", "scenario=\"switchover\"", 0.0);
 }
 
-/// Counters of the history are those of its events, which are all kept here.
+/// No event has been evicted, so the counters must match the history.
 fn of_the_history(page: &Page, cluster: &TestCluster<'_>) {
     let ended = ["success", "failed", "superseded"];
     let is_counted =

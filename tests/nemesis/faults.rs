@@ -1,4 +1,4 @@
-//! Doing each kind of fault, and ending it.
+//! Injects and heals each kind of fault.
 
 use std::time::Duration;
 
@@ -11,13 +11,10 @@ use super::schedule::{Kind, Step, Victim};
 use super::site::{BREAKS, Disks, FULL, Places};
 use crate::WITHIN;
 
-/// All that faults are done to.
+/// The system under test.
 pub struct Scene<'b> {
-    /// The brokers.
     pub brokers: &'b Brokers,
-    /// The nodes.
     pub cluster: TestCluster<'b>,
-    /// Where they are.
     pub places: Places,
     /// Disks that can be filled and broken.
     pub disks: Disks,
@@ -26,7 +23,7 @@ pub struct Scene<'b> {
 /// How long each step of a producer may take.
 const HELD: Duration = Duration::from_secs(30);
 
-/// Packets of a hundred that are lost on a slow line.
+/// The packet loss of a slow link, in percent.
 const LOST: u32 = 3;
 
 impl Scene<'_> {
@@ -41,7 +38,8 @@ impl Scene<'_> {
         }
     }
 
-    /// Does it, lets it last, and ends it. Gives the name of whom it hit; an error is why this machine cannot do it.
+    /// Injects the fault, holds it, and heals it. Returns the victim's name, or why this machine cannot inject the
+    /// fault.
     pub fn suffer(&mut self, step: &Step) -> Result<String, String> {
         let victim = self.victim(step);
         match step.kind {
@@ -74,7 +72,7 @@ impl Scene<'_> {
         Ok(self.cluster.nodes[victim].slot.clone())
     }
 
-    /// The transaction is ended or given up after the death.
+    /// Kills the victim while an input transaction is open, then commits or aborts the transaction.
     fn hold_input(&mut self, step: &Step, victim: usize) {
         let producer = self.brokers.all[0].transactional_producer(&self.cluster.topic);
         producer.begin_transaction().expect("a transaction");
@@ -149,7 +147,7 @@ impl Scene<'_> {
         format!("broker {} of {}", leader + 1, self.brokers.all.len())
     }
 
-    /// All that the node has on its disk; the folder itself may be where a disk is mounted.
+    /// Empties the data folder but keeps it, because it may be a mount point.
     fn wipe(&self, node: usize) {
         let data = self.cluster.dir().join(format!("hotspare-{node}/data"));
         for entry in std::fs::read_dir(&data).expect("the node's data").flatten() {

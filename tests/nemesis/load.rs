@@ -1,4 +1,4 @@
-//! Readings without end, and a look at how long nothing is committed.
+//! Produces readings continuously and measures the gaps between commits.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -14,20 +14,18 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 const CHUNK: usize = 10;
 const EVERY: Duration = Duration::from_millis(50);
 
-/// Feeds a topic and watches commits, each in a thread of its own, until told to end.
+/// Shared by the producer thread and the thread that watches commits.
 #[derive(Debug)]
 pub struct Load {
-    /// Who has it may write. Whoever checks takes it, and nothing comes in meanwhile.
+    /// The producer holds this lock while it writes. A check takes the lock to pause the input.
     gate: Mutex<()>,
     ends: AtomicBool,
-    /// The position in the changelog is void.
+    /// Set when the watcher's changelog offset has become invalid.
     must_reassign: AtomicBool,
     fed: AtomicU64,
-    /// For each partition.
     commits: Mutex<Vec<Commits>>,
 }
 
-/// What was seen of the commits of one partition.
 #[derive(Clone, Copy, Debug, Default)]
 struct Commits {
     count: u64,
@@ -36,7 +34,6 @@ struct Commits {
 }
 
 impl Load {
-    /// One that is to be run by [`Load::feed`] and [`Load::watch`].
     pub fn new(partitions: i32) -> Self {
         let commits = vec![Commits::default(); usize::try_from(partitions).expect("partitions")];
         Self {
@@ -66,7 +63,6 @@ impl Load {
         self.fed.load(Ordering::Acquire)
     }
 
-    /// Writes readings.
     pub fn feed(&self, broker: &Broker, topic: &str, mut workload: Workload) {
         while !self.has_ended() {
             let open = self.gate.lock();
@@ -112,7 +108,7 @@ impl Load {
         self.commits().iter().map(|seen| seen.count).collect()
     }
 
-    /// The longest time without a commit since this was asked last.
+    /// The longest gap between commits since the last call.
     pub fn longest_pause(&self) -> Duration {
         let mut commits = self.commits();
         let longest = commits.iter().map(|seen| seen.longest).max().unwrap_or_default();
@@ -120,7 +116,7 @@ impl Load {
         longest
     }
 
-    /// Nothing comes in as long as the answer lives.
+    /// Pauses the input until the guard is dropped.
     pub fn hold(&self) -> impl Drop + '_ {
         struct Held<'l>(&'l Load, Option<MutexGuard<'l, ()>>);
         impl Drop for Held<'_> {

@@ -1,8 +1,8 @@
-//! Faults without pause on a cluster in a network of its own, in an order drawn from a seed. After each one, what came out
-//! must be that of a clean run, and all replicas must have the same digest.
+//! Injects a seeded sequence of faults into a cluster in its own network. After each fault, the outputs must equal
+//! those of a clean run, and all replicas must have the same digest.
 //!
-//! `tests/nemesis` runs it longer; the variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`, `_FAULTS`, `_SUMMARY`
-//! (a file for the last line) and `_REQUIRED` (fail instead of being skipped).
+//! `tests/nemesis/run` starts longer runs. The variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`,
+//! `_FAULTS`, `_SUMMARY` (a file for the summary line) and `_REQUIRED` (fail instead of skipping).
 
 #![allow(unreachable_pub, reason = "a test")]
 #![allow(clippy::print_stderr, reason = "its reader looks there")]
@@ -24,7 +24,7 @@ use load::Load;
 use schedule::{KINDS, Kind, Schedule, Step};
 use site::{NODES, PARTITIONS, Places, start_nodes};
 
-/// Far more than any recovery takes, for a machine that is busy with other things.
+/// A timeout that is generous enough for a busy machine.
 const WITHIN: Duration = Duration::from_secs(120);
 
 fn variable(name: &str) -> Option<String> {
@@ -46,7 +46,7 @@ fn chosen_kinds() -> Vec<Kind> {
     variable("FAULTS").map_or(KINDS.to_vec(), |names| names.split(',').map(kind).collect())
 }
 
-/// What was done so far. Gives the last line, also of a run that failed.
+/// Counts the faults and prints the summary line, even if the run fails.
 struct Tally {
     begin: Instant,
     seed: u64,
@@ -102,7 +102,7 @@ impl Drop for Tally {
     }
 }
 
-/// Waits until every partition commits again, then stops the readings and judges all that came out.
+/// Waits until every partition commits again, then pauses the input and verifies all outputs.
 fn check(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
     let before = load.seen();
     let cluster = &mut scene.cluster;
@@ -217,6 +217,6 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         scope.spawn(|| load.watch(&running.all[0], &changelog));
         run(&mut scene, &load, &mut tally, seconds);
     });
-    // Before the disks are unmounted.
+    // Stop the nodes before their disks are unmounted.
     scene.cluster.nodes.iter_mut().filter(|node| node.pid().is_some()).for_each(hotspare_harness::node::Node::kill9);
 }

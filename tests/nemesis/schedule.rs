@@ -1,4 +1,4 @@
-//! What is done to the cluster and when, drawn from a seed alone.
+//! Generates the fault schedule from a seed.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -8,20 +8,19 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// A node is killed and started again.
     Kill,
-    /// A node is frozen and goes on.
+    /// A node gets SIGSTOP and later SIGCONT.
     Freeze,
     /// A node and the other nodes do not reach each other.
     CutPeers,
-    /// Nodes do not hear one that hears them, or the other way round.
+    /// Packets between a node and its peers are dropped in one direction.
     CutPeersOneWay,
     /// A node and Kafka do not reach each other.
     CutKafka,
-    /// Kafka does not hear a node that hears it, or the other way round.
+    /// Packets between a node and Kafka are dropped in one direction.
     CutKafkaOneWay,
     /// A node's packets are delayed and some are lost.
     Slow,
@@ -45,7 +44,6 @@ pub enum Kind {
     ReadOnlyDisk,
 }
 
-/// All of them.
 pub const KINDS: [Kind; 16] = [
     Kind::Kill,
     Kind::Freeze,
@@ -88,31 +86,26 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Whom it hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
     /// The active of a partition.
     Active(u32),
-    /// The leader of Raft.
     Leader,
-    /// The node of this number.
     Node(usize),
 }
 
-/// One fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Its place in the schedule, from 1.
+    /// The position in the schedule, from 1.
     pub number: usize,
-    /// What.
     pub kind: Kind,
-    /// Whom.
     pub victim: Victim,
-    /// For cuts one way: whether it is the victim that is not heard, else it does not hear. Other faults with two variants use it too.
+    /// For one-way cuts: whether the victim's outgoing packets are dropped. Other faults use the flag to choose a
+    /// variant.
     pub unheard: bool,
-    /// How long.
+    /// The duration of the fault.
     pub hold: Duration,
-    /// The time before it, in which nothing is wrong.
+    /// The fault-free time before this step.
     pub calm: Duration,
 }
 
@@ -138,7 +131,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// The faults of a seed, without end: rounds in which each kind comes once.
+/// An endless sequence of rounds, each with every kind of fault once.
 #[derive(Debug)]
 pub struct Schedule {
     random: ChaCha8Rng,
@@ -149,7 +142,6 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// The one of this seed.
     pub fn new(seed: u64, partitions: u32, nodes: usize) -> Self {
         Self { random: ChaCha8Rng::seed_from_u64(seed), partitions, nodes, round: VecDeque::new(), number: 0 }
     }

@@ -1,4 +1,4 @@
-//! Brokers, nodes and the client, each at its own place in a network.
+//! Puts the brokers, the nodes and the client into separate network namespaces.
 
 use hotspare_harness::brokers::Brokers;
 use hotspare_harness::cluster::TestCluster;
@@ -7,9 +7,7 @@ use hotspare_harness::network::{Network, NetworkHost};
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::MESSY;
 
-/// Partitions of the input.
 pub const PARTITIONS: i32 = 2;
-/// Nodes of the cluster.
 pub const NODES: usize = 3;
 /// The node whose disk can be filled, and the one whose disk can break.
 pub const FULL: usize = 1;
@@ -28,17 +26,14 @@ plaintext = true
 commit_interval = "100ms"
 "#;
 
-/// Where everything is.
 #[derive(Debug)]
 pub struct Places {
-    /// The brokers'.
     pub brokers: Vec<NetworkHost>,
-    /// The nodes'.
     pub nodes: Vec<NetworkHost>,
 }
 
 impl Places {
-    /// Makes them, and moves this thread to the client's.
+    /// Creates the namespaces and moves this thread into the client's.
     pub fn in_network(network: &mut Network, brokers: usize) -> Result<Places, String> {
         let brokers =
             (1..=brokers).map(|number| network.add_host(&format!("kafka{number}"))).collect::<Result<_, _>>()?;
@@ -53,16 +48,13 @@ impl Places {
     }
 }
 
-/// Disks of nodes; none where this machine does not allow it.
+/// The faulty disks, or why this machine cannot mount them.
 #[derive(Debug)]
 pub struct Disks {
-    /// Of node [`FULL`].
     pub full: Result<Disk, String>,
-    /// Of node [`BREAKS`].
     pub breaks: Result<Disk, String>,
 }
 
-/// Starts the nodes.
 pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places) -> (TestCluster<'b>, Disks) {
     let plan = TestCluster::of(&brokers.all[0], NODES, PARTITIONS).config(MESSY).config(SETTINGS);
     let plan = plan.config(&brokers.topics_config());

@@ -1,4 +1,4 @@
-//! Input that was lost, and partitions that the input has got: the cluster goes on, and says what became of it.
+//! Input records are deleted unread, or the input topic gets more partitions.
 
 use super::*;
 
@@ -82,7 +82,7 @@ fn partitions_that_the_input_has_got_are_read_from_their_first_record_on_with_th
     cluster.broker.produce(&cluster.topic, &workload.chunk(200));
     cluster.wait_consumed();
     cluster.broker.add_partitions(&cluster.topic, 4);
-    // Devices go to other partitions from now on, also before anybody reads these.
+    // Producers use the new partitions before the cluster has adopted them.
     let mut workload = Workload::starting_at(86, 4, 1_704_070_000_000);
     cluster.broker.produce(&cluster.topic, &workload.chunk(400));
     cluster.wait_until("it is said that partitions are not read", WITHIN, |cluster| {
@@ -101,7 +101,7 @@ fn partitions_that_the_input_has_got_are_read_from_their_first_record_on_with_th
         let report = cluster.wait_consumed();
         (report.partitions.len() == 4 && report.partitions.iter().all(|part| part.windows_open == 0)).then_some(())
     });
-    // They have standbys too, which take over.
+    // The adopted partitions must fail over too.
     let active = cluster.wait_active(3, WITHIN);
     cluster.wait_until("partition 3 has a warm standby", WITHIN, |cluster| {
         (cluster.nodes[active].status()?["partitions"][3]["promotable"].as_u64()? > 0).then_some(())

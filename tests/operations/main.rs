@@ -1,4 +1,4 @@
-//! What operators ask for, on real processes: switchover, failover, pause, drain, and who may.
+//! Operations on real processes: switchover, failover, pause, drain, and their authorization.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -11,19 +11,18 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
 const ALICE: &str = "alice-0123456789-0123456789-0123456789";
 const ROOT: &str = "root--0123456789-0123456789-0123456789";
 const BOB: &str = "bob---0123456789-0123456789-0123456789";
 
-/// Tokens, as nodes and commands read them.
+/// The token files of the nodes and of the operators.
 struct Tokens {
     dir: tempfile::TempDir,
 }
@@ -40,13 +39,13 @@ impl Tokens {
     }
 
     fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32) -> ClusterBuilder<'b> {
-        // A machine that is busy with other things may take long for anything.
+        // Promotions can be slow on a busy machine.
         let patient = "[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"";
         let tokens = format!("[auth]\ntokens_file = {:?}\n{patient}", self.dir.path().join("tokens"));
         TestCluster::of(broker, nodes, partitions).config(MESSY).config(&tokens)
     }
 
-    /// Runs a command as somebody: exit code, stdout, stderr.
+    /// Runs a command as the operator `who`. Returns the exit code, stdout and stderr.
     fn run(&self, cluster: &TestCluster<'_>, who: &str, arguments: &[&str]) -> (i32, String, String) {
         let servers: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
@@ -59,15 +58,14 @@ impl Tokens {
         (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
     }
 
-    /// The same as alice; it must end with this code.
+    /// Runs a command as alice and asserts its exit code.
     fn ok(&self, cluster: &TestCluster<'_>, code: i32, arguments: &[&str]) -> String {
         let (found, out, err) = self.run(cluster, "alice", arguments);
         assert_eq!(found, code, "{arguments:?}\n{out}\n{err}");
         out
     }
 
-    /// The same until it is not refused any more: as long as replicas that are new, or have just changed their roles, are not level,
-    /// nobody can take over from an active.
+    /// Retries a command until it is accepted. The leader refuses while the standbys are catching up.
     fn taken(&self, cluster: &mut TestCluster<'_>, arguments: &[&str]) -> (i32, String, String) {
         cluster.wait_until(&format!("{arguments:?} is taken"), WITHIN, |cluster| {
             let answer = self.run(cluster, "alice", arguments);
@@ -76,7 +74,7 @@ impl Tokens {
     }
 }
 
-/// Feeds the cluster while `then` goes on.
+/// Feeds the cluster while `then` runs.
 fn fed<'b, T>(
     cluster: &mut TestCluster<'b>,
     workload: &mut Workload,
@@ -90,7 +88,7 @@ fn fed<'b, T>(
                 std::thread::sleep(Duration::from_millis(10));
             }
         });
-        // Also when the test fails, or the feeder would go on for ever.
+        // Stop the feeder even if the test panics.
         struct End<'a>(&'a AtomicBool);
         impl Drop for End<'_> {
             fn drop(&mut self) {
@@ -117,7 +115,7 @@ fn a_switchover_moves_partitions_while_they_work_and_nothing_is_read_twice() {
         for turn in 0..4_usize {
             let from = cluster.wait_active(0, WITHIN);
             let to = cluster.nodes[(from + 1) % 3].slot.clone();
-            // The one that was the active before is soon a standby again.
+            // The previous active needs a moment to become a standby.
             let preflight = cluster.wait_until("it can take over", WITHIN, |cluster| {
                 let (code, out, _) = tokens.run(cluster, "alice", &["switchover", "0", "--to", &to, "--dry-run"]);
                 (code == 0).then_some(out)
@@ -137,7 +135,7 @@ fn a_switchover_moves_partitions_while_they_work_and_nothing_is_read_twice() {
     let slot = cluster.nodes[active].slot.clone();
     let out = tokens.ok(&cluster, 3, &["switchover", "0", "--to", &slot]);
     assert!(out.contains("refused:") && out.contains("already"), "{out}");
-    // Where nothing has come for a while the old active is asked all the same, not waited for in vain and fenced.
+    // An idle active must also hand over, rather than time out and be fenced.
     std::thread::sleep(Duration::from_secs(1));
     let to = cluster.nodes[(active + 1) % 3].slot.clone();
     let asked = ["switchover", "0", "--to", &to, "--reason", "idle", "--wait", "90s"];
@@ -168,7 +166,7 @@ fn a_node_that_is_asked_to_end_hands_over_in_the_same_way() {
     cluster.wait_clean();
 }
 
-/// Where a participant dies: the old active, its successor, the Raft leader.
+/// The failpoints of a switchover, in the old active, the successor and the Raft leader.
 const POINTS: [&str; 9] = [
     "leader_before_switchover",
     "leader_after_switchover",
@@ -185,7 +183,7 @@ const POINTS: [&str; 9] = [
 fn a_death_at_any_step_of_a_switchover_ends_it_undoes_it_or_is_followed_by_a_failover() {
     for point in POINTS {
         let tokens = Tokens::new();
-        // The first promotion fences and commits too, so there it is a later time.
+        // The initial promotion also passes these failpoints, so trigger them at a later hit.
         let action = match point {
             "before_commit" => "kill@40",
             "after_fence" => "kill@2",
@@ -226,8 +224,7 @@ fn a_death_at_any_step_of_a_switchover_ends_it_undoes_it_or_is_followed_by_a_fai
     }
 }
 
-/// Where a participant of a drain dies: the Raft leader as it takes it, orders its step and ends it; the node that is drained;
-/// its successor.
+/// The failpoints of a drain, in the Raft leader, the drained node and its successor.
 const DRAIN_POINTS: [&str; 9] = [
     "leader_before_act",
     "leader_after_act",
@@ -240,7 +237,7 @@ const DRAIN_POINTS: [&str; 9] = [
     "handover_after_left",
 ];
 
-/// Starts those that have died again, unarmed; gives how many.
+/// Restarts dead nodes without failpoints and returns their number.
 fn revive(cluster: &mut TestCluster<'_>) -> usize {
     let dead = cluster.nodes.iter_mut().filter_map(|node| (!node.is_running()).then(|| node.start()));
     dead.count()
@@ -249,7 +246,7 @@ fn revive(cluster: &mut TestCluster<'_>) -> usize {
 #[test]
 fn a_death_at_any_step_of_a_drain_only_delays_it() {
     let tokens = Tokens::new();
-    // Each round costs failovers, and here that is no flapping.
+    // Each round causes failovers, which must not trigger the anti-flap backoff.
     let config = "[drill]\nenabled = true\n[failover]\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
     let mut cluster = tokens.plan(Broker::shared(), 3, 1).config(config).start();
     let mut workload = Workload::new(14, 1);
@@ -269,7 +266,7 @@ fn a_death_at_any_step_of_a_drain_only_delays_it() {
                 let (code, out, err) = tokens.run(cluster, "alice", &arguments);
                 said.push(format!("{code} {out}{err}"));
                 deaths += revive(cluster);
-                // Refused, goes on, or nobody can decide; never "failed".
+                // The drain may be refused, pending or without a leader, but it must never fail.
                 assert!(matches!(code, 0 | 3 | 4 | 5), "{point}: {said:#?}");
                 (code == 0).then_some(())
             });
@@ -315,7 +312,7 @@ fn while_paused_a_dead_active_stays_dead_and_that_is_recorded() {
     let other = &cluster.nodes[(active + 1) % 3];
     let problems = other.status().expect("a status")["problems"].to_string();
     assert!(problems.contains("paused by alice") && problems.contains("network work"), "{problems}");
-    // An operator may, all the same.
+    // A manual failover works during a pause.
     let out = tokens.ok(&cluster, 0, &["failover", "0", "--reason", "now", "--wait", "90s"]);
     assert!(out.contains("done"), "{out}");
     tokens.ok(&cluster, 0, &["resume"]);
@@ -393,7 +390,7 @@ fn open_windows_are_told_by_every_node_and_never_older_than_asked() {
         let closed = &found["partitions"][0]["closed"];
         (closed[0]["mean"] == 2.0 && closed[0]["final"] == true && closed.as_array()?.len() == 1).then_some(())
     });
-    // Nothing is committed any more, so that what a replica knew of the end of the changelog is old.
+    // Without new commits, each replica's knowledge of the changelog end becomes stale.
     std::thread::sleep(Duration::from_millis(300));
     for node in 0..3 {
         let found = cluster.wait_until("a fresh answer", WITHIN, |cluster| ask(cluster, node, "&max_age=200ms"));

@@ -1,10 +1,9 @@
-//! Settings that change while the cluster works: what the state can go on with, under load, whoever dies meanwhile.
+//! Compatible settings are applied under load while nodes crash.
 
 use std::path::PathBuf;
 
 use super::*;
 
-/// What stands before the windows.
 const INPUT: &str = "[input.device]\npointer = \"/device\"\n[input.time]\npointer = \"/ts\"\n[[input.value]]\nname = \"value\"\npointer = \"/value\"\n";
 const TIME_AS_VALUE: &str = "[[input.value]]\nname = \"time\"\npointer = \"/ts\"\n";
 
@@ -21,7 +20,7 @@ fn changed(cluster: &TestCluster<'_>, node: usize, tables: &str) -> PathBuf {
     file
 }
 
-/// Applies settings as the administrator: exit code and what was said.
+/// Applies settings as the administrator. Returns the exit code and the output.
 fn apply(tokens: &Tokens, cluster: &TestCluster<'_>, tables: &str) -> (i32, String) {
     let file = changed(cluster, 0, tables);
     let file = file.to_str().expect("text");
@@ -29,7 +28,7 @@ fn apply(tokens: &Tokens, cluster: &TestCluster<'_>, tables: &str) -> (i32, Stri
     (code, out + &err)
 }
 
-/// The input offsets at which partitions went on by the new settings.
+/// The input offsets at which the partitions switched to the new settings.
 fn offsets(said: &str) -> Vec<i64> {
     let of = |line: &str| line.split_once("from input offset ")?.1.split(' ').next()?.parse().ok();
     said.lines().filter_map(of).collect()
@@ -116,7 +115,7 @@ fn a_change_of_settings_outlives_whoever_dies_amid_it() {
     let window = |grace: u32| format!("{INPUT}[window]\nsize = \"10s\"\ngrace = \"{grace}s\"\n");
     fed(&mut cluster, &mut workload, |cluster| {
         for (turn, failpoint) in ["before_settings_commit", "after_settings_commit"].into_iter().enumerate() {
-            // The active dies with the change in its hands, once before Kafka has it, and once before anybody was told.
+            // The active dies during the change: once before the commit, and once before it reports the commit.
             let active = cluster.wait_active(0, WITHIN);
             cluster.nodes[active].kill9();
             cluster.nodes[active].start_with_env(&[("HOTSPARE_FAILPOINTS", &format!("{failpoint}=kill@1"))]);
@@ -130,7 +129,7 @@ fn a_change_of_settings_outlives_whoever_dies_amid_it() {
             cluster.nodes[active].start();
             cluster.wait_ready();
         }
-        // The Raft leader dies as soon as it is asked; nobody who is asked has to be there at the end.
+        // The Raft leader dies right after the request, and another leader must finish the operation.
         let leader = cluster.raft_leader().expect("a leader");
         let tables = window(20);
         std::thread::scope(|scope| {
@@ -143,7 +142,7 @@ fn a_change_of_settings_outlives_whoever_dies_amid_it() {
         });
         wait_applied(cluster, &tables);
         cluster.nodes[leader].wait_exit(WITHIN);
-        // It was away while the settings changed again, and comes back with the file that it began with.
+        // The dead node misses another change and returns with its original configuration file.
         let (code, said) = apply(&tokens, cluster, &window(5));
         assert_eq!(code, 0, "{said}");
         let (code, said) = apply(&tokens, cluster, &window(25));
@@ -180,7 +179,7 @@ fn of_two_operators_the_second_looks_again_and_what_needs_another_state_is_refus
             format!("[input]\ntopic = {:?}\n{}", cluster.topic, window(grace)).parse().expect("TOML");
         serde_json::to_value(config).expect("JSON")
     };
-    // Both looked at the same settings.
+    // Both requests are based on the same current settings.
     let before = status["nodes"][0]["semantics_hash"].clone();
     let ask = |grace: &str| {
         let body = serde_json::json!({ "settings": settings(grace), "before": before });

@@ -6,14 +6,14 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::records::Rec;
 
-const WITHIN: Duration = Duration::from_secs(90);
 const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 const DEVICE: &str = "boiler 7";
 

@@ -1,5 +1,4 @@
-//! What is left when most of it is lost, on real processes: a majority of disks, or all of them; and actives that live and
-//! do not work.
+//! Recovery from the loss of most or all disks, and from actives that hang.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -10,6 +9,7 @@ mod runbooks;
 use std::process::Command;
 use std::time::Duration;
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::{Isolation, Rec};
@@ -17,9 +17,6 @@ use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_validation::verify;
 use hotspare_validation::verify::Options;
 use serde_json::Value;
-
-/// Far more than anything here takes, for a machine that is busy with other things.
-const WITHIN: Duration = Duration::from_secs(90);
 
 fn plan<'b>(broker: &'b Broker, partitions: i32, config: &str) -> ClusterBuilder<'b> {
     let patient = "[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"";
@@ -87,7 +84,7 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
         let output = command.args(["take-over", "--yes", "--cluster-id", &id]).output().expect("the command runs");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    // It is not gone for good before it was silent for a while.
+    // The takeover is refused while the old cluster has written recently.
     let (code, said) = take_over(&cluster);
     assert!(code == Some(3) && said.contains("is still running"), "{code:?} {said}");
     cluster.wait_until("the lost cluster was silent for a while", WITHIN, |cluster| {
@@ -134,7 +131,7 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     refused(recover(&cluster, 0, &["--lost", &c, "--confirm", &c]), "2 of 3 voters are not lost");
     refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "hotspare-1 answers");
     refused(recover(&cluster, 0, &["--lost", "hotspare-1=99", "--confirm", "x"]), "is not a member of this cluster");
-    // A frozen one is not lost.
+    // A frozen node must not be declared lost.
     cluster.nodes[1].sigstop();
     refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "does not respond");
     cluster.nodes[1].sigcont();
@@ -167,13 +164,13 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     cluster.wait_clean();
 }
 
-/// Feeds through a hang of the active of partition 0 at a named point; gives the failover that followed.
+/// Hangs the active of partition 0 at a failpoint, and returns the resulting failover.
 fn hung(point: &str, partitions: i32, reason: &str) -> Value {
     let armed = format!("{point}=hang@60");
     let mut cluster = plan(Broker::shared(), partitions, "[drill]\nenabled = true").prepare();
     let mut first = true;
     for node in &mut cluster.nodes {
-        // One of them will do: its actives go to the others.
+        // Arm only one node, so that the others can take over.
         if std::mem::take(&mut first) {
             node.start_with_env(&[("HOTSPARE_FAILPOINTS", &armed)]);
         } else {
@@ -231,7 +228,7 @@ fn partitions_added_to_the_input_are_named_and_refused_and_the_others_go_on() {
         (cluster.progress(0).last()?.commit > 3).then_some(())
     });
     assert_eq!(epochs(&cluster), before, "nobody was deposed for it");
-    // A restart changes nothing in that, nor does an empty disk.
+    // The preference must survive a restart and an empty disk.
     let standby =
         (0..3).find(|node| (0..2).all(|p| cluster.active_of(p) != Some(*node))).expect("a node without actives");
     cluster.nodes[standby].kill9();
@@ -262,7 +259,7 @@ fn outputs_are_compared_also_after_kafka_has_deleted_the_input_that_they_came_fr
     cluster.broker.delete_records(&cluster.topic, begin);
     cluster.broker.produce(&cluster.topic, &workload.chunk(300));
     cluster.wait_consumed();
-    // With the state that the first check left, and with what the changelog still shows.
+    // Verify once from the saved state of the first check, and once from the changelog.
     for states in [Some(&states), None] {
         let report = check(states);
         let part = &report.partitions[0];

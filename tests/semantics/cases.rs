@@ -1,4 +1,4 @@
-//! The small examples in `tests/cases`, whose results the page's readers agreed on.
+//! Runs the examples in `tests/cases`.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -25,7 +25,7 @@ struct Expected<'a> {
     open: Vec<&'a RawValue>,
 }
 
-/// Names without `.json`, and texts.
+/// The name and the content of each case.
 fn all() -> Vec<(String, String)> {
     let mut cases: Vec<_> = std::fs::read_dir(beside("cases"))
         .expect("tests/cases")
@@ -44,7 +44,7 @@ fn lines_of(case: &Case<'_>) -> String {
     case.records.iter().map(|record| format!("{}\n", record.get().replace('\n', " "))).collect()
 }
 
-/// Name, configuration and records of each.
+/// The name, configuration and records of each case.
 pub fn inputs() -> Vec<(String, String, String)> {
     let inputs = all().into_iter().map(|(name, text)| {
         let case: Case<'_> = serde_json::from_str(&text).expect("a case");
@@ -82,7 +82,7 @@ struct Refused {
     config: String,
 }
 
-/// Whether a configuration is accepted, with a record that all can read.
+/// Whether `hotspare try` accepts the configuration.
 fn is_accepted(config: &str) -> bool {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));

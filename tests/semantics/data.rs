@@ -1,4 +1,4 @@
-//! Real data through this code and through the reference, with windows and rules that the golden files do not have.
+//! Compares with the reference on real data, with settings that the golden files do not cover.
 
 use std::fmt::Write;
 
@@ -6,7 +6,7 @@ use crate::golden::{nab_files, unpacked};
 use crate::reference::compare_records;
 use crate::{beside, tried};
 
-/// Every so many records one comes again, as a sender does that saw no acknowledgement.
+/// Every nth record is duplicated, as by a sender that retries.
 const COPY_EACH: usize = 50;
 
 fn write_record(records: &mut String, offset: usize, timestamp_ms: i64, value: &str) {
@@ -29,7 +29,7 @@ fn telemetry(text: &str) -> String {
     records
 }
 
-/// All devices one after the other: record times leap back each time.
+/// Concatenates the devices, so record timestamps jump back at each new device.
 fn nab() -> String {
     let (mut records, mut offset) = (String::new(), 0);
     for (device, text) in nab_files() {

@@ -1,11 +1,11 @@
-//! `hotspare try --explain`: what it says became of the readings is what became of them.
+//! The outcomes that `hotspare try --explain` prints match the counters.
 
 use std::collections::BTreeMap;
 
 use crate::messy::Messy;
 use crate::{cases, explained, tried};
 
-/// The parts of a line, which are parted by `; ` outside of texts in quotes.
+/// Splits a line at `; ` outside quotes.
 fn parts(line: &str) -> Vec<&str> {
     let (mut parts, mut start, mut is_quoted, mut is_escaped) = (Vec::new(), 0, false, false);
     for (at, character) in line.char_indices() {
@@ -143,7 +143,6 @@ fn a_line_tells_what_was_looked_at_and_why() {
     assert_eq!(text.lines().count(), wanted.len());
 }
 
-/// Each value with what is said of it beside its outcome.
 #[test]
 fn a_value_that_gives_no_reading_is_recognised() {
     let config = "[input]\ntopic = \"t\"\n";

@@ -1,4 +1,4 @@
-//! `docs/guide/mapping-your-data.md` does what it says.
+//! Runs the examples of `docs/guide/mapping-your-data.md`.
 
 use std::collections::BTreeSet;
 
@@ -71,14 +71,14 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
             met.extend(found.into_iter().map(str::to_owned));
         }
     }
-    // What can happen is on the page.
+    // The page must show every outcome.
     let rejected = Reason::ALL.into_iter().filter(|reason| *reason != Reason::InternalError);
     let all = rejected.map(|reason| format!("rejected {reason}"));
     let others = ["counted", "late", "missing", "duplicate", "null_record"].map(str::to_owned);
     assert_eq!(met, all.chain(others).collect());
 }
 
-/// The code blocks of a page, each with the word behind its fence.
+/// The language and the content of each code block.
 fn blocks(page: &str) -> Vec<(String, String)> {
     let (mut blocks, mut open) = (Vec::new(), None::<(String, String)>);
     for line in page.lines() {
@@ -92,7 +92,7 @@ fn blocks(page: &str) -> Vec<(String, String)> {
     blocks
 }
 
-/// `docs/guide/windows-and-aggregates.md`: a configuration, payloads, and for each output shown the fields that it has.
+/// Each example has a configuration, payloads, and some fields of the expected outputs.
 #[test]
 fn the_examples_of_windows_give_what_the_page_shows() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/guide/windows-and-aggregates.md"))

@@ -107,7 +107,7 @@ fn iot(text: &str, name: &str) {
     run.check(name);
 }
 
-/// Names of devices and texts.
+/// The device name and the content of each file.
 pub fn nab_files() -> Vec<(String, String)> {
     let mut paths: Vec<_> = std::fs::read_dir(beside("data/nab"))
         .expect("tests/data/nab")

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::Command;
 
-/// The file has half as much again.
+/// The memory limit. The input file is 50 % larger.
 const MEMORY_KIB: u32 = 96 * 1024;
 
 #[test]

@@ -1,4 +1,4 @@
-//! What a reading, a window and an output mean: the cases of the page, real data, and the reference in Python.
+//! Checks the semantics against the documented cases, real data and the Python reference.
 
 #![allow(unreachable_pub, reason = "a test")]
 
@@ -14,7 +14,7 @@ mod reference;
 
 use std::path::{Path, PathBuf};
 
-/// A file or folder beside this one.
+/// A path under `tests/`.
 fn beside(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(name)
 }

@@ -11,7 +11,7 @@ fn proposed(sample: &str) -> String {
     text
 }
 
-/// Without comments and blanks, each table in one line.
+/// The suggested tables, one on each line, without comments.
 fn settings(text: &str) -> Vec<String> {
     let lines = text.lines().map(|line| line.split("  # ").next().unwrap_or(line).trim());
     let mut tables: Vec<String> = Vec::new();
@@ -39,7 +39,7 @@ fn every_sample_gives_a_configuration_or_an_error_that_says_why_not() {
                 assert!(text.contains("\n# Tried on them: "), "{text}");
                 proposals += 1;
             }
-            // Most of the records of these two are damaged.
+            // Only two cases may fail, because most of their records are damaged.
             Err(error) => {
                 assert!(
                     [
@@ -184,7 +184,7 @@ fn records(key: &str, payload: &str) -> String {
     (0..6).map(of).collect()
 }
 
-/// The proposal's device, time and filters as they are; of the values only the pointers.
+/// The suggested device, time and filter tables, and the value pointers.
 fn mapping(text: &str) -> Vec<String> {
     let short = |table: String| match table.split_once(" pointer = ") {
         Some((start, pointer)) if start.starts_with("[[input.value]]") => pointer.to_owned(),
@@ -328,7 +328,7 @@ fn devices_with_values_of_their_own_need_no_list() {
         "[[input.value]] pointer = \"/data\" members = true",
         "{text}"
     );
-    // All bodies have the same: a list keeps out what a later version of the device may add.
+    // All payloads have the same fields, so they are listed explicitly. Fields of later firmware are then ignored.
     assert_eq!(settings(&proposed(&one)).len(), 5);
 }
 

@@ -1,4 +1,4 @@
-//! Random messy records through this code and through the reference in Python: the same bytes.
+//! Random records must give byte-identical output here and in the Python reference.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -12,7 +12,7 @@ const RECORDS_PER_CONFIG: usize = 500;
 const RANDOM_CONFIGS: usize = 30;
 const DEFAULT_SEED: u64 = 1;
 
-/// Configurations of JSON that together use everything.
+/// JSON configurations that together use every setting.
 const CONFIGS: [&str; 11] = [
     "[input]\ntopic = \"t\"\n",
     "[input]\ntopic = \"t\"\nrecords = \"/r\"\n[input.device]\nfrom = \"document\"\nsegment = 1\n[input.time]\nunit = \"ms\"\n\
@@ -68,7 +68,7 @@ fn referred(config: &str, records: &str) -> String {
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
-/// Runs records through this code and through the reference; gives the result, which is the same.
+/// Asserts that this code and the reference agree, and returns their output.
 pub fn compare_records(name: &str, config: &str, records: &str) -> String {
     let (found, wanted) = (tried(config, records), referred(config, records));
     for (index, (found, wanted)) in found.lines().zip(wanted.lines()).enumerate() {
@@ -79,7 +79,7 @@ pub fn compare_records(name: &str, config: &str, records: &str) -> String {
     wanted
 }
 
-/// Settings that are worth nothing without an output.
+/// Each of these settings must occur in a run that produces output.
 const SETTINGS: [&str; 23] = [
     "hopping",
     "session",
@@ -106,7 +106,7 @@ const SETTINGS: [&str; 23] = [
     "on_absent = \"record_time\"",
 ];
 
-/// Those that every format has.
+/// The number of leading `SETTINGS` that apply to every format.
 const COMMON_SETTINGS: usize = 13;
 
 /// Runs records through this code and through the reference; adds outcomes and settings to the set.
@@ -126,13 +126,13 @@ fn compare(seed: u64, config: &str, messy: &mut Messy, outcomes: &mut BTreeSet<S
     }
 }
 
-/// The seed from which others follow; set `HOTSPARE_TEST_SEED` to try other records than those of every run.
+/// The base seed. `HOTSPARE_TEST_SEED` overrides it.
 fn first_seed() -> u64 {
     let text = std::env::var("HOTSPARE_TEST_SEED").unwrap_or_else(|_| DEFAULT_SEED.to_string());
     text.parse().unwrap_or_else(|error| panic!("HOTSPARE_TEST_SEED={text}: {error}"))
 }
 
-/// The records of every run must meet every reason; those of other seeds need not.
+/// The default seed must cover every rejection reason. Other seeds need not.
 fn assert_met(outcomes: &BTreeSet<String>, reasons: &[&str]) {
     for reason in reasons.iter().filter(|_| first_seed() == DEFAULT_SEED) {
         assert!(outcomes.contains(*reason), "no record met {reason}: {outcomes:?}");
@@ -161,17 +161,17 @@ fn messy_records_give_the_bytes_of_the_reference() {
         compare(seed, config, &mut Messy::new("json", seed), &mut outcomes);
         assert_met(&outcomes, &[&format!("output {seed}")]);
     }
-    // Together they meet every reason that JSON records can have.
+    // Together, the configurations cover every rejection reason of JSON.
     assert_met(&outcomes, &REASONS);
     assert_met(&outcomes, &["bad_json", "no_records", "no_zone", "not_numeric"]);
 }
 
-/// What stands before `[window]` in the settings that follow one another.
+/// The input tables that all settings changes share.
 const CHANGED_INPUT: &str = "[input]\ntopic = \"t\"\n[[input.value]]\nname = \"v\"\npointer = \"/value\"\n";
 const ANOTHER_VALUE: &str = "[[input.value]]\nname = \"w\"\npointer = \"/ts\"\n";
 const MINUTES: &str = "[[window]]\nname = \"minute\"\nsize = \"1m\"\n";
 
-/// Settings that follow one another, each with what it has beside the input.
+/// Sequences of settings changes, without the shared input tables.
 fn successions() -> Vec<Vec<String>> {
     let window = |text: &str| format!("{CHANGED_INPUT}[window]\nsize = \"10m\"\n{text}");
     let in_order =
@@ -217,7 +217,7 @@ fn settings_that_change_amid_the_records_give_the_bytes_of_the_reference() {
     for (number, settings) in (0u64..).zip(successions()) {
         for seed in (first_seed()..).take(SEEDS) {
             let mut messy = Messy::new("json", seed * 100 + number);
-            // Log time should not leap to its end at once.
+            // Avoid timestamps in the far future.
             messy.suit("idle_close");
             let mut lines = String::new();
             for offset in 0..RECORDS_PER_CONFIG {
@@ -237,7 +237,7 @@ fn settings_that_change_amid_the_records_give_the_bytes_of_the_reference() {
     assert!(outputs > 500 || first_seed() != DEFAULT_SEED, "{outputs} outputs");
 }
 
-/// Records of a format through random configurations; what they met.
+/// Compares random configurations of one format. Returns the outcomes and settings that were covered.
 fn compare_random(format: &'static str) -> BTreeSet<String> {
     let mut outcomes = BTreeSet::new();
     for seed in (first_seed()..).take(RANDOM_CONFIGS) {

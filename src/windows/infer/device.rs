@@ -277,7 +277,7 @@ fn of_header(sample: &Sample) -> Option<Device> {
     // In a sample file, the AMQP type byte appears as U+FFFD or as its Latin-1 character.
     let is_amqp = texts.iter().any(|text| text.starts_with(['\u{a1}', '\u{fffd}', '\u{b1}']));
     let encoding = if is_amqp { Encoding::Amqp } else { encoding(texts.iter().map(|text| text.as_bytes())) };
-    Some(Device { encoding, distinct: distinct, ..Device::at(&format!("header:{name}"), None, comment) })
+    Some(Device { encoding, distinct, ..Device::at(&format!("header:{name}"), None, comment) })
 }
 
 fn header<'r>(record: &'r SampleRecord, name: &str) -> Option<&'r str> {

@@ -1,5 +1,4 @@
-//! Reads all partitions of a topic as fast as it gives its records, and does nothing with them: by librdkafka, or by
-//! hotspare's own reader. `tests/bench/run` runs it.
+//! Consumes a topic as fast as possible and discards the records, with librdkafka or with hotspare's client.
 //!
 //! Usage: `drain BOOTSTRAP TOPIC THREADS librdkafka|own`
 

@@ -1,4 +1,4 @@
-//! Random configurations: everything that `[input]` may say, in every combination.
+//! Generates random `[input]` configurations.
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -17,12 +17,11 @@ const EQUALS: [&str; 4] =
     ["[\"good\", 192, true, \"a\", \"t\"]", "[\"m\", \"hum\", 1]", "[21.5, false, \"\"]", "[2.5, -200, \"b\", \"x\"]"];
 
 impl Messy {
-    /// A configuration of the format.
     pub fn config(&mut self) -> String {
         let mut text = format!("[input]\ntopic = \"t\"\nformat = \"{}\"\n", self.format);
         let kinds = self.kinds();
         let names_are_short = self.seed % 5 == 2;
-        // By turns, so that each kind of window meets both.
+        // Alternate, so that each window kind gets both mostly valid and mostly invalid input.
         self.is_sound = self.seed / 4 % 2 == 1 && !names_are_short;
         if self.is_sound {
             self.forms(&mut text);
@@ -40,7 +39,7 @@ impl Messy {
         text
     }
 
-    /// Forms in which sound records are sound too.
+    /// Chooses payload options that keep valid records valid.
     fn forms(&mut self, text: &mut String) {
         if self.format == "json" {
             self.option(text, 30, "documents", &["\"many\""]);
@@ -67,7 +66,7 @@ impl Messy {
         }
     }
 
-    /// Where everything is, in which form, and what is plausible.
+    /// Chooses field locations, encodings and plausibility limits.
     fn places_and_limits(&mut self, text: &mut String, has_calendar: bool, names_are_short: bool) {
         if self.format == "json" {
             self.documents(text);
@@ -83,7 +82,7 @@ impl Messy {
         self.option(text, 30, "max_future", &["\"off\"", "\"0s\"", "\"1h\"", "\"30d\""]);
         self.option(text, 30, "max_past", &["\"off\"", "\"1d\"", "\"30m\""]);
         let times = ["\"2023-12-31T20:00Z\"", "\"1960-01-01T00:00Z\"", "\"0001-01-01T00:00:00Z\""];
-        // Of calendars older rules of zones are not known.
+        // Calendar windows avoid old dates, whose time zone rules are uncertain.
         self.option(text, 30, "min_time", if has_calendar { &times[..1] } else { &times });
         self.option(text, if names_are_short { 100 } else { 15 }, "max_device_id", &["1", "2", "2", "4"]);
         self.option(text, 20, "max_readings_per_record", &["1", "2", "3", "5"]);
@@ -101,7 +100,7 @@ impl Messy {
         }
     }
 
-    /// Readings that are left out, and labels.
+    /// Chooses filters and labels.
     fn choices(&mut self, text: &mut String) {
         if self.chance(10) {
             *text += &format!("[[input.keep]]\npointer = \"{}\"\nequals = {}\n", self.places()[0], EQUALS[0]);
@@ -127,7 +126,7 @@ impl Messy {
         }
     }
 
-    /// A place in a record.
+    /// Chooses the source of a field.
     fn place(&mut self, text: &mut String) {
         if self.chance(25) {
             *text += &format!("from = \"{}\"\n", self.pick(&["key", "header:d", "header:x"]));
@@ -151,7 +150,7 @@ impl Messy {
         }
     }
 
-    /// A line `key = value`, or none.
+    /// Writes `key = value` with a probability of `percent`.
     pub(super) fn option(&mut self, text: &mut String, percent: u32, key: &str, values: &[impl AsRef<str>]) {
         if self.chance(percent) {
             *text += &format!("{key} = {}\n", self.pick(values));

@@ -18,11 +18,11 @@ pub struct Messy {
     format: &'static str,
     seed: u64,
     random: ChaCha8Rng,
-    /// Most readings can be counted: these records are for the windows, the others for what comes before them.
+    /// Generate mostly valid readings, to exercise the windows rather than the decoders.
     is_sound: bool,
-    /// Something depends on log time: it should not leap to the end of time at once.
+    /// The settings depend on log time, so avoid timestamps in the far future.
     has_silence: bool,
-    /// Readings are in arrays, or one is there in place of an array.
+    /// Payloads hold an array of readings, or a single object in its place.
     has_records: bool,
     /// A value may hold several documents.
     has_many_documents: bool,
@@ -32,7 +32,7 @@ pub struct Messy {
     has_json_keys: bool,
     /// Keys are strings of AMQP.
     has_amqp_keys: bool,
-    /// The value of the record before, for copies.
+    /// The previous record's value, for duplicates.
     last: Option<serde_json::Value>,
 }
 
@@ -53,7 +53,7 @@ const DEVICES: [&str; 14] = [
     "true",
 ];
 
-/// What else a body says: whether the reading is good, what it is called, where it is from.
+/// Extra payload fields for filters, metric names and labels.
 const REMARKS: [&str; 16] = [
     "\"good\"",
     "\"good\"",
@@ -193,7 +193,7 @@ impl Messy {
         }
     }
 
-    /// Makes records that the configuration can read, most of them.
+    /// Adapts the generator, so that this configuration accepts most records.
     pub fn suit(&mut self, config: &str) {
         self.has_silence = ["[input.dedup]", "idle_close", "retention"].iter().any(|name| config.contains(name));
         self.has_records = config.contains("records = \"/r\"");
@@ -253,7 +253,7 @@ impl Messy {
         record.to_string()
     }
 
-    /// JSON as the bytes of a key or header: without its quotes, unless the configuration reads them.
+    /// Encodes a key or header. Strips the quotes unless the configuration parses keys as JSON.
     fn bytes(&mut self, text: &str) -> String {
         let is_json = self.has_json_keys && self.chance(80);
         if is_json { text.to_owned() } else { text.trim_matches('"').to_owned() }
@@ -301,7 +301,7 @@ impl Messy {
         }
     }
 
-    /// Cuts the text off somewhere, or puts something in.
+    /// Truncates the text or inserts garbage.
     fn damage(&mut self, text: &mut String) {
         let mut at = self.random.random_range(0..=text.len());
         while !text.is_char_boundary(at) {
@@ -416,7 +416,7 @@ impl Messy {
         }
     }
 
-    /// A time of a reading; often that of another reading too.
+    /// A timestamp near `now_ms`, with frequent collisions.
     fn near(&mut self, now_ms: i64) -> i64 {
         let time_ms = now_ms + self.random.random_range(-4_000_000..60_000);
         if self.is_sound && self.chance(50) { time_ms - time_ms % 60_000 } else { time_ms }

@@ -15,7 +15,7 @@ const METRICS: [&str; 4] = ["[\"value\"]", "[\"value\", \"t\", \"m.f\"]", "[\"é
 impl Messy {
     /// The kinds of one window or of several.
     pub(super) fn kinds(&mut self) -> Vec<&'static str> {
-        // The first by turns, so that a few seeds meet all of them.
+        // Derive the first kind from the seed, so that a few seeds cover all kinds.
         let first = usize::try_from(self.seed).expect("small");
         let count = if self.chance(40) { self.random.random_range(2..=NAMES.len()) } else { 1 };
         (0..count)

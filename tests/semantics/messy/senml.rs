@@ -36,7 +36,7 @@ const NUMBERS: [&str; 12] =
     ["0", "-0.5", "1e-9", "268435455.999", "268435456", "1e30", "1e5000", "-1e22", "-60", "\"1\"", "null", "1e-400"];
 
 impl Messy {
-    /// A pack, or what is nearly one.
+    /// A SenML pack, sometimes malformed.
     pub(super) fn pack(&mut self, now_ms: i64) -> String {
         if self.chance(3) {
             return self.pick(&["[]", "{}", "7", "[7]", "[[]]", "[{}]", "\"[]\"", "{\"n\":\"a\",\"v\":1}"]);
@@ -102,7 +102,7 @@ impl Messy {
         format!("{{{}}}", members.join(","))
     }
 
-    /// One of the first texts, now and then one of the others.
+    /// Usually picks one of the first `good` texts.
     fn mostly(&mut self, texts: &[&str], good: usize) -> String {
         let bad = self.chance(2);
         self.pick(if bad { &texts[good..] } else { &texts[..good] })
