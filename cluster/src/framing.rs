@@ -22,7 +22,7 @@ pub(crate) fn frame(payload: &[u8], to: &mut Vec<u8>) -> io::Result<()> {
 
 /// The result of reading one record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Framed<'a> {
+pub(crate) enum ReadResult<'a> {
     /// The payload of a valid record, and the record's size including the header.
     Record(&'a [u8], usize),
     /// The input is empty.
@@ -32,20 +32,20 @@ pub(crate) enum Framed<'a> {
 }
 
 /// Reads one record from the beginning of `bytes`.
-pub(crate) fn unframe(bytes: &[u8]) -> Framed<'_> {
+pub(crate) fn unframe(bytes: &[u8]) -> ReadResult<'_> {
     if bytes.is_empty() {
-        return Framed::End;
+        return ReadResult::End;
     }
     let (Some(length), Some(crc)) = (read_u32(bytes, 0), read_u32(bytes, 4)) else {
-        return Framed::Torn;
+        return ReadResult::Torn;
     };
     let length = length as usize;
     if length > RECORD_BYTES_MAX {
-        return Framed::Torn;
+        return ReadResult::Torn;
     }
     match bytes.get(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + length) {
-        Some(payload) if crc32fast::hash(payload) == crc => Framed::Record(payload, RECORD_HEADER_BYTES + length),
-        _ => Framed::Torn,
+        Some(payload) if crc32fast::hash(payload) == crc => ReadResult::Record(payload, RECORD_HEADER_BYTES + length),
+        _ => ReadResult::Torn,
     }
 }
 
@@ -62,18 +62,18 @@ mod tests {
         let mut bytes = Vec::new();
         frame(b"first", &mut bytes).unwrap();
         frame(b"", &mut bytes).unwrap();
-        assert_eq!(unframe(&bytes), Framed::Record(b"first", 13));
-        assert_eq!(unframe(&bytes[13..]), Framed::Record(b"", 8));
-        assert_eq!(unframe(&bytes[21..]), Framed::End);
+        assert_eq!(unframe(&bytes), ReadResult::Record(b"first", 13));
+        assert_eq!(unframe(&bytes[13..]), ReadResult::Record(b"", 8));
+        assert_eq!(unframe(&bytes[21..]), ReadResult::End);
         for cut in 1..13 {
-            assert_eq!(unframe(&bytes[..cut]), Framed::Torn, "cut at {cut}");
+            assert_eq!(unframe(&bytes[..cut]), ReadResult::Torn, "cut at {cut}");
         }
         bytes[10] ^= 1;
-        assert_eq!(unframe(&bytes), Framed::Torn);
+        assert_eq!(unframe(&bytes), ReadResult::Torn);
     }
 
     #[test]
     fn an_absurd_length_is_damage_not_an_allocation() {
-        assert_eq!(unframe(&[0xff; 64]), Framed::Torn);
+        assert_eq!(unframe(&[0xff; 64]), ReadResult::Torn);
     }
 }

@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use crate::framing;
-use crate::framing::Framed;
+use crate::framing::ReadResult;
 
 /// Format that this program writes, and the newest it reads.
 pub(crate) const FORMAT: u8 = 1;
@@ -161,7 +161,7 @@ pub(crate) fn save(folder: &Path, identity: &Identity) -> Result<(), IdentityErr
 
 fn decode(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
     let damaged = |why: String| IdentityError::Damaged { path: path.to_owned(), why };
-    let Framed::Record(payload, _) = framing::unframe(bytes) else {
+    let ReadResult::Record(payload, _) = framing::unframe(bytes) else {
         return Err(damaged("its checksum is wrong".into()));
     };
     match payload.split_first() {

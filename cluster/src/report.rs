@@ -43,7 +43,7 @@ pub trait Replicas: Send + Sync + 'static {
     /// explains the refusal.
     fn authorize(&self, token: TokenHash, operation: &str) -> Result<String, String> {
         let _ = token;
-        Err(format!("this node knows no tokens, so nobody may {operation}"))
+        Err(format!("this node has no tokens, so it cannot authorize {operation}"))
     }
 }
 

@@ -7,7 +7,7 @@ use hotspare_cluster::{EventKind, EventResult, HistoryEvent, Reason};
 
 const AS_CHILD: [&str; 3] = ["--exact", "child", "--nocapture"];
 
-/// Not a test: what a child process runs.
+/// The entry point of the child processes that other tests start.
 #[test]
 fn child() {
     common::run_if_child();

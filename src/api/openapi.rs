@@ -6,7 +6,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use crate::document::{PartitionDoc, StatusDoc};
-use crate::operations::{Accepted, Inject, Injected, Join, Joined, ROUTES, Route, TokenRole};
+use crate::operations::{AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, TokenRole};
 use crate::request::inline_schema;
 use crate::responses::{
     CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, WindowsDoc,
@@ -106,7 +106,7 @@ fn post_operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     let mut body = (route.body_schema)();
     body["description"] = (route.schema)()["description"].take();
     body["additionalProperties"] = json!(false);
-    let mut post = post(route.role, &body, &content::<Accepted>(schemas));
+    let mut post = post(route.role, &body, &content::<AcceptedResponse>(schemas));
     post["parameters"] = json!([{"$ref": "#/components/parameters/IdempotencyKey"}]);
     post["responses"]["200"] =
         json!({"description": "The dry run succeeded.", "content": content::<Preflight>(schemas)});
@@ -128,8 +128,8 @@ pub fn document() -> Value {
     for route in ROUTES {
         paths[route.path]["post"] = post_operation(route, schemas);
     }
-    paths[Inject::PATH]["post"] = post(Inject::ROLE, &inline_schema::<Inject>(), &content::<Injected>(schemas));
-    paths[Join::PATH]["post"] = post(Join::ROLE, &inline_schema::<Join>(), &content::<Joined>(schemas));
+    paths[Inject::PATH]["post"] = post(Inject::ROLE, &inline_schema::<Inject>(), &content::<InjectResponse>(schemas));
+    paths[Join::PATH]["post"] = post(Join::ROLE, &inline_schema::<Join>(), &content::<JoinResponse>(schemas));
     let error = json!({"application/problem+json": {"schema": schemas.subschema_for::<ErrorDoc>()}});
     json!({
         "openapi": "3.1.0",

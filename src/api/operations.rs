@@ -395,7 +395,7 @@ impl Request for FinishDrill {
 
 /// The leader has accepted an operation. `/v1/operations/{id}` reports its progress.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Accepted {
+pub struct AcceptedResponse {
     pub operation: OperationId,
 }
 
@@ -416,7 +416,7 @@ impl Inject {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Injected {
+pub struct InjectResponse {
     /// The fault starts this many milliseconds after the response.
     pub in_ms: u64,
 }
@@ -436,7 +436,7 @@ impl Join {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Joined {
+pub struct JoinResponse {
     /// The folder on the node that now holds its old identity and Raft log.
     pub aside: String,
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format, RETRY_DELAY, error_doc};
-use hotspare_api::operations::{Accepted, Command, Join, Joined, Request};
+use hotspare_api::operations::{AcceptedResponse, Command, Join, JoinResponse, Request};
 use hotspare_cluster::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
 };
@@ -50,7 +50,7 @@ impl OperationArgs {
             Ok(reply) if self.dry_run => print_reply(&reply, self.client.format, out, |preflight: &Preflight| {
                 format!("allowed: {}\n{}", preflight.detail, candidates(&preflight.partitions))
             }),
-            Ok(reply) => watch(&client, self, reply.document::<Accepted>()?.operation, out, err),
+            Ok(reply) => watch(&client, self, reply.document::<AcceptedResponse>()?.operation, out, err),
             Err(error) => {
                 if error.is_in_doubt() {
                     writeln!(err, "request id: {request_id}")?;
@@ -75,7 +75,7 @@ pub(crate) fn join(request: Join, args: &ClientArgs, out: &mut dyn Write) -> Com
         return Err(Failure::new(Exit::Usage, "join needs exactly one --server: the removed node"));
     }
     match Client::new(args).post(Join::PATH, &json!(request).to_string(), &uuid::Uuid::new_v4().to_string()) {
-        Ok(reply) => print_reply(&reply, args.format, out, |Joined { aside }| {
+        Ok(reply) => print_reply(&reply, args.format, out, |JoinResponse { aside }| {
             format!("{} joins under a new id; its old identity is in {aside}\n", reply.server)
         }),
         Err(error) => print_refusal("refused", error, args.format, out),

@@ -26,7 +26,7 @@ pub enum LogError {
         offset: i64,
     },
     /// The topic id has changed, so the reader's offsets are invalid.
-    #[error("topic \"{topic}\" was deleted and created anew")]
+    #[error("topic \"{topic}\" was deleted and recreated")]
     TopicRecreated { topic: String },
     #[error("fenced: another writer of this partition has begun")]
     Fenced,

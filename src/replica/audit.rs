@@ -1,6 +1,6 @@
 //! Compares a receipt with what Kafka kept.
 //!
-//! An acknowledged commit is no proof. The coordinator skips the marker for a partition that has no leader, and completes the transaction
+//! An acknowledged commit can be lost. The coordinator skips the marker for a partition that has no leader, and completes the transaction
 //! (`TransactionMarkerChannelManager.addTxnMarkersToBrokerQueue`). The producer's next marker in that partition then decides the records,
 //! so an abort can take back a commit, in some topics and not in others. A power cut or an unclean election loses the records themselves.
 
@@ -214,7 +214,7 @@ impl Auditor<'_> {
                 return Ok(ScanEnd::TooManyForeignRecords);
             }
             chunk = self.chunk(topic, next)?;
-            // This is no proof of a loss: the high watermark of a new leader may lag.
+            // This does not prove a loss: the high watermark of a new leader may lag.
             if chunk.next <= next {
                 return Err(LogError::Unavailable(format!(
                     "the {topic} topic ends at offset {}, not {end}",

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use hotspare_types::batch::{Batch, BatchBuffers, Pending, Records};
+use hotspare_types::batch::{Batch, BatchBuffers, BatchSize, Records};
 use hotspare_types::bytes::{Reader, write_varint};
-use hotspare_types::changelog::{Applied, ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, VERSION};
+use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, RestoreOutcome, VERSION};
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::{MachineSettings, SettingsPlan, SettingsRequest, StateMachine, Summary};
 use hotspare_types::{Epoch, Offset, PartitionId};
@@ -100,8 +100,8 @@ impl StateMachine for Counter {
 
     fn count_lost(&mut self, _: u64) {}
 
-    fn pending(&self) -> Pending {
-        Pending { records: self.open.records - self.sealed.records, ..Pending::default() }
+    fn pending(&self) -> BatchSize {
+        BatchSize { records: self.open.records - self.sealed.records, ..BatchSize::default() }
     }
 
     fn seal(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch<RecordCount> {
@@ -128,17 +128,17 @@ impl StateMachine for Counter {
         self.roll_back();
     }
 
-    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied<RecordCount>, ChangelogError> {
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<RestoreOutcome<RecordCount>, ChangelogError> {
         let applied = if key == PROGRESS_KEY {
             let progress = Progress::<RecordCount>::decode(value.unwrap_or_default())?;
             (self.sealed.records, self.sealed.progress) = (progress.counters.0, Some(progress.clone()));
-            Applied::Progress(progress.into())
+            RestoreOutcome::Progress(progress.into())
         } else if let Some(value) = value {
             self.sealed.sums.insert(key.to_vec(), value[0]);
-            Applied::Entry
+            RestoreOutcome::Entry
         } else {
             self.sealed.sums.remove(key);
-            Applied::Tombstone
+            RestoreOutcome::Tombstone
         };
         self.open = self.sealed.clone();
         Ok(applied)

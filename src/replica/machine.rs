@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hotspare_types::changelog::{Origin, Progress, UnreadableRecords};
-use hotspare_types::invariants::{Between, Commit};
+use hotspare_types::invariants::{Commit, CommitGap};
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId, invariants};
 
@@ -240,7 +240,7 @@ fn check_succession(
     mut before: Commit,
     after: &Commit,
     origin: Option<&Origin>,
-    between: Between,
+    between: CommitGap,
 ) -> Result<(), invariants::Violation> {
     let commits = before.number + 1..=after.number;
     // A reseed may start from an older state.

@@ -10,7 +10,7 @@ const KEPT_BYTES_MAX: usize = 4 << 20;
 
 /// The size of the open batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pending {
+pub struct BatchSize {
     /// The number of changed entries.
     pub entries: usize,
     /// The approximate size of the transaction.
@@ -19,7 +19,7 @@ pub struct Pending {
     pub records: u64,
 }
 
-impl Pending {
+impl BatchSize {
     /// Whether there is nothing to commit.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -138,17 +138,17 @@ pub struct Commit {
 
 /// Whether progress records may be missing between two commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Between {
+pub enum CommitGap {
     /// The commits are consecutive.
-    Nothing,
+    None,
     /// Compaction may have removed progress records.
     Compacted,
 }
 
-pub fn commit_by_one(before: u64, after: u64, between: Between) -> Result<(), Violation> {
+pub fn commit_by_one(before: u64, after: u64, between: CommitGap) -> Result<(), Violation> {
     let holds = match between {
-        Between::Nothing => before.checked_add(1) == Some(after),
-        Between::Compacted => after > before,
+        CommitGap::None => before.checked_add(1) == Some(after),
+        CommitGap::Compacted => after > before,
     };
     ensure(holds, Invariant::CommitByOne, || format!("commit {after} after commit {before}"))
 }
@@ -172,8 +172,8 @@ pub fn watermark_never_falls(before_ms: i64, after_ms: i64) -> Result<(), Violat
 
 /// Checks all invariants between two commits and returns the first violation. In a compacted range a commit may repeat,
 /// because an operator repairs an unreadable progress record by writing it again.
-pub fn succession(before: &Commit, after: &Commit, between: Between) -> Result<(), Violation> {
-    if between == Between::Compacted && before == after {
+pub fn succession(before: &Commit, after: &Commit, between: CommitGap) -> Result<(), Violation> {
+    if between == CommitGap::Compacted && before == after {
         return Ok(());
     }
     epoch_never_falls(before.epoch, after.epoch)
@@ -330,7 +330,7 @@ mod tests {
         let next = |change: fn(&mut Commit)| {
             let mut after = LATER;
             change(&mut after);
-            violated(succession(&EARLIER, &after, Between::Nothing))
+            violated(succession(&EARLIER, &after, CommitGap::None))
         };
         assert_eq!(next(|_| {}), None);
         assert_eq!(next(|after| after.epoch = Epoch(5)), None);
@@ -340,11 +340,11 @@ mod tests {
         assert_eq!(next(|after| after.next_input = Offset(899)), Some(Invariant::InputOffsetNeverFalls));
         assert_eq!(next(|after| after.log_time_ms = 6_999), Some(Invariant::LogTimeNeverFalls));
         let far = Commit { number: 90, ..LATER };
-        assert_eq!(violated(succession(&EARLIER, &far, Between::Compacted)), None);
-        assert_eq!(violated(succession(&LATER, &LATER, Between::Compacted)), None);
-        assert_eq!(violated(succession(&LATER, &LATER, Between::Nothing)), Some(Invariant::CommitByOne));
+        assert_eq!(violated(succession(&EARLIER, &far, CommitGap::Compacted)), None);
+        assert_eq!(violated(succession(&LATER, &LATER, CommitGap::Compacted)), None);
+        assert_eq!(violated(succession(&LATER, &LATER, CommitGap::None)), Some(Invariant::CommitByOne));
         let another = Commit { log_time_ms: LATER.log_time_ms + 1, ..LATER };
-        assert_eq!(violated(succession(&LATER, &another, Between::Compacted)), Some(Invariant::CommitByOne));
+        assert_eq!(violated(succession(&LATER, &another, CommitGap::Compacted)), Some(Invariant::CommitByOne));
     }
 
     #[test]

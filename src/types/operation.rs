@@ -22,7 +22,7 @@ impl FromStr for OperationId {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let number = text.strip_prefix("op-").and_then(|number| number.parse().ok());
-        number.map(Self).ok_or_else(|| format!("\"{text}\" is no id of an operation; one looks like op-812"))
+        number.map(Self).ok_or_else(|| format!("\"{text}\" is not an operation id such as op-812"))
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::batch::{Batch, Pending};
-use crate::changelog::{Applied, ChangelogError, Progress, ProgressCounters};
+use crate::batch::{Batch, BatchSize};
+use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::{Epoch, Offset, PartitionId};
 
@@ -42,7 +42,7 @@ pub trait StateMachine: Send + Sized + 'static {
     fn count_lost(&mut self, records: u64);
 
     /// The size of the open batch.
-    fn pending(&self) -> Pending;
+    fn pending(&self) -> BatchSize;
 
     /// Closes the open batch as the next commit, and opens a new batch.
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch<Self::Counters>;
@@ -56,7 +56,7 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Applies a changelog record while the open batch is empty. An error leaves the state unchanged.
     ///
     /// Entries may be buffered until the next progress record or [`Self::flush`].
-    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied<Self::Counters>, ChangelogError>;
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<RestoreOutcome<Self::Counters>, ChangelogError>;
 
     /// Switches to compatible settings between two batches. If `is_committed` is false, the switch belongs to the next batch,
     /// and [`Self::unseal`] reverts it.

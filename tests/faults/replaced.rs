@@ -44,10 +44,10 @@ fn an_input_that_was_created_anew_is_read_only_once_an_operator_says_from_where(
     cluster.broker.create_topic(&cluster.topic, 1, &[("retention.ms", "-1")]);
     // Fill the new topic beyond the old offset, so that only the topic id reveals the change.
     cluster.broker.produce(&cluster.topic, &workload.chunk(900));
-    wait_named(&mut cluster, "outage", &["created anew", "restart-input --from start"]);
+    wait_named(&mut cluster, "outage", &["recreated", "restart-input --from start"]);
     assert_eq!(cluster.progress(0).last().map(|progress| progress.next_input_offset), Some(before.next_input_offset));
     let (code, said) = run(&cluster, &["verify"]);
-    assert!(code == Some(7) && said.contains("created anew"), "{code:?} {said}");
+    assert!(code == Some(7) && said.contains("recreated"), "{code:?} {said}");
     let (code, said) = run(&cluster, &["topics", "restart-input", "--from", "last", "--yes"]);
     assert!(code == Some(3) && said.contains("from start or end only"), "{code:?} {said}");
     let (code, said) = run(&cluster, &["topics", "restart-input", "--from", "start", "--yes"]);

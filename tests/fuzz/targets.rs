@@ -10,7 +10,7 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
-use hotspare_windows::store::{Applied, Store};
+use hotspare_windows::store::{RestoreOutcome, Store};
 
 const TIMESTAMP_MS: i64 = 1_704_067_200_000;
 const READINGS_MAX: u64 = 50;
@@ -95,18 +95,20 @@ pub fn changelog(bytes: &[u8]) {
     let applied = store.apply_changelog(key, Some(value));
     store.flush();
     match applied {
-        Ok(Applied::Entry) => {
+        Ok(RestoreOutcome::Entry) => {
             let mut entries = Vec::new();
             store.for_each_entry(|key, value| entries.push((key.to_vec(), value.to_vec())));
             assert_eq!(entries, [(key.to_vec(), value.to_vec())]);
             assert_eq!((store.entries(), store.digest()), (1, store.recompute_digest()));
-            assert_eq!(store.apply_changelog(key, None), Ok(Applied::Tombstone));
+            assert_eq!(store.apply_changelog(key, None), Ok(RestoreOutcome::Tombstone));
             store.flush();
             assert_eq!((store.entries(), store.digest(), store.recompute_digest()), (0, 0, 0));
         }
-        Ok(Applied::Progress(progress)) => assert_eq!(progress.encode(), value),
-        Ok(Applied::Tombstone) => panic!("a value was taken for a tombstone"),
-        Ok(Applied::Unknown) => assert!(key.first().is_some_and(|kind| *kind > 4), "a known kind was passed over"),
+        Ok(RestoreOutcome::Progress(progress)) => assert_eq!(progress.encode(), value),
+        Ok(RestoreOutcome::Tombstone) => panic!("a value was taken for a tombstone"),
+        Ok(RestoreOutcome::Unknown) => {
+            assert!(key.first().is_some_and(|kind| *kind > 4), "a known kind was passed over")
+        }
         Err(error) => {
             assert!(!error.to_string().is_empty());
             assert_eq!((store.entries(), store.series(), store.digest()), (0, 0, 0), "{error}");

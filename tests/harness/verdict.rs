@@ -5,7 +5,7 @@ use std::time::Duration;
 use hotspare_cluster::HistoryEvent;
 use hotspare_config::Config;
 use hotspare_types::invariants;
-use hotspare_types::invariants::Between;
+use hotspare_types::invariants::CommitGap;
 use hotspare_validation::verify;
 use hotspare_validation::verify::{Options, Report};
 use hotspare_windows::changelog::Progress;
@@ -113,7 +113,7 @@ impl TestCluster<'_> {
 fn check_chain(progress: &[Progress]) {
     for pair in progress.windows(2) {
         let [before, after] = pair else { continue };
-        let checked = invariants::succession(&before.as_commit(), &after.as_commit(), Between::Nothing);
+        let checked = invariants::succession(&before.as_commit(), &after.as_commit(), CommitGap::None);
         assert!(checked.is_ok(), "{checked:?}: {before:?}, then {after:?}");
     }
 }

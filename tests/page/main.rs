@@ -25,7 +25,7 @@ fn on_path(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH")?).map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
-/// A program of Node.js; none, and a note, without what `tests/run` installs for it.
+/// A Node.js command. Records a skip and returns `None` if the npm packages are missing.
 fn node_js(program: &str, what: &str) -> Option<Command> {
     let is_there = on_path(program).is_some() && folder().join("node_modules").is_dir();
     if !is_there {
@@ -51,7 +51,7 @@ struct Browser(Child);
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // Errors mean that it has ended by itself.
+        // An error means that the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -99,7 +99,7 @@ fn the_page_shows_and_does_what_operators_need() {
     assert!(status.success(), "the browser's part ended with {status}; see above");
 }
 
-/// Does what the browser's part asks for, and answers with the slot of the node in question.
+/// Executes a request of the browser script, and returns the slot of the affected node.
 fn obey(cluster: &mut TestCluster<'_>, order: &str) -> String {
     let words: Vec<&str> = order.split(' ').collect();
     let number = words.last().and_then(|word| word.parse::<u32>().ok());

@@ -99,7 +99,7 @@ fn failovers_on_a_broker_that_loses_requests_change_no_output() {
     assert_eq!(committed(&kafka, "dead-letters"), dead_letters);
 }
 
-/// A node whose active has read so many records and was stopped.
+/// A node whose active has consumed some records and was then stopped.
 fn stopped_after(records: i64) -> (Arc<Mutex<Kafka>>, Node) {
     let kafka = broker();
     let node = start_node(&kafka, 0, 0);
@@ -127,7 +127,7 @@ fn a_recreated_input_is_read_only_once_an_operator_says_from_where() {
     let (_, thread) = node.promote(2);
     let end = thread.join().expect("no panic");
     let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
-    assert!(bar.why.contains("created anew: offset 50 belongs to the one with id"), "{}", bar.why);
+    assert!(bar.why.contains("recreated: offset 50 belongs to the one with id"), "{}", bar.why);
     assert_eq!(committed(&kafka, "windows"), before, "nothing is read");
     let topic_id = node.log.input_reader(P0).expect("a reader").topic_id();
     let amended = amend::<Counters>(&*node.log, P0, |progress, origin| {
@@ -154,7 +154,7 @@ fn an_active_whose_input_is_recreated_stops() {
     node.wait_consumed(1, 50, &running);
     recreate_input(&kafka, 90);
     let end = running.1.join().expect("no panic");
-    assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("created anew")), "{end:?}");
+    assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("recreated")), "{end:?}");
     let read = node.statuses.get(P0).and_then(|status| status.progress).expect("a commit").next_input_offset;
     assert_eq!(read, Offset(50), "nothing of the other topic is counted");
 }

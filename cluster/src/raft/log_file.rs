@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::StorageGuard;
 use super::types::{WireEntry, WireLogId, WireVote};
 use crate::framing;
-use crate::framing::Framed;
+use crate::framing::ReadResult;
 
 /// First byte of each frame.
 const FORMAT: u8 = 1;
@@ -116,15 +116,15 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
     loop {
         let rest = bytes.get(at..).unwrap_or_default();
         match framing::unframe(rest) {
-            Framed::End => return Ok((records, at)),
-            Framed::Torn if followed_by_valid_record(rest) => {
+            ReadResult::End => return Ok((records, at)),
+            ReadResult::Torn if followed_by_valid_record(rest) => {
                 return Err(damaged(format!(
                     "the record at byte {at} is damaged but later records are intact; the disk has lost data. \
                      Repair: give this node an empty folder so that it joins under a new id"
                 )));
             }
-            Framed::Torn => return Ok((records, at)),
-            Framed::Record(payload, taken) => {
+            ReadResult::Torn => return Ok((records, at)),
+            ReadResult::Record(payload, taken) => {
                 let json = match payload.split_first() {
                     Some((&FORMAT, json)) => json,
                     Some((newer, _)) => {
@@ -147,7 +147,7 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
 fn followed_by_valid_record(torn: &[u8]) -> bool {
     let length = torn.get(..4).and_then(|b| b.try_into().ok()).map(u32::from_be_bytes);
     let next = length.and_then(|l| torn.get(framing::RECORD_HEADER_BYTES + l as usize..));
-    next.is_some_and(|rest| matches!(framing::unframe(rest), Framed::Record(payload, _) if !payload.is_empty()))
+    next.is_some_and(|rest| matches!(framing::unframe(rest), ReadResult::Record(payload, _) if !payload.is_empty()))
 }
 
 fn encode(records: &[Record]) -> io::Result<Vec<u8>> {

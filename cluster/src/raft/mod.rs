@@ -232,7 +232,7 @@ impl Group {
         self.raft.change_membership(change, false).await.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Makes learners voters, in one joint change.
+    /// Promotes learners to voters in one joint-consensus change.
     pub(crate) async fn promote(&self, learners: BTreeSet<NodeId>) -> Result<(), String> {
         let change = ChangeMembers::AddVoterIds(learners.into_iter().map(|id| id.0).collect());
         self.raft.change_membership(change, true).await.map(drop).map_err(|e| e.to_string())
@@ -257,7 +257,7 @@ impl Group {
         Some(m.last_log_index.unwrap_or(0).saturating_sub(matched))
     }
 
-    /// Answers a peer's request.
+    /// Handles a peer's request.
     pub(crate) async fn serve(&self, body: &[u8]) -> Vec<u8> {
         let response = match network::decode::<RaftRequest>(body) {
             Ok(request) => self.handle(request).await.unwrap_or_else(RaftResponse::Failed),

@@ -41,12 +41,12 @@ pub(crate) trait RaftTransport: Send + Sync + 'static {
     ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, RequestError>> + Send + 'a>>;
 }
 
-/// Why a request got no answer.
+/// Why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("no connection to {0}")]
     Unreachable(Slot),
-    /// The connection broke, or the answer took too long.
+    /// The connection broke, or the response timed out.
     #[error("no answer from {slot}: {why}")]
     Failed { slot: Slot, why: String },
 }

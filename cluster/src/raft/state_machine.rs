@@ -19,7 +19,7 @@ use super::types::{ApplyResult, LogId, SnapshotMeta, StoredMembership, Types, Wi
 use crate::assignment::AssignmentPublisher;
 use crate::compat::HAD_STATE_SINCE;
 use crate::framing;
-use crate::framing::Framed;
+use crate::framing::ReadResult;
 use crate::state::{Batch, Effect, State};
 
 /// First byte of a snapshot.
@@ -149,7 +149,7 @@ fn load(path: &Path) -> io::Result<Option<OurSnapshot>> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(e),
     };
-    let Framed::Record(payload, _) = framing::unframe(&bytes) else {
+    let ReadResult::Record(payload, _) = framing::unframe(&bytes) else {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(

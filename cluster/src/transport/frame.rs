@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     Hello = 1,
     /// The server's handshake response.
     Welcome = 2,
-    /// One way: heartbeat, goodbye, orders.
+    /// A one-way message, such as a heartbeat or an assignment.
     Notice = 3,
     Request = 4,
     Response = 5,

@@ -230,7 +230,7 @@ fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<F
         let text = match (snapshot.view.is_leader, document.quorum_age_ms) {
             (true, Some(age)) => format!("no quorum answered the Raft leader for {age} ms"),
             (true, None) => "no quorum answered the Raft leader yet".to_owned(),
-            (false, _) => "no quorum is known here; actives go on working, but no failover is possible".to_owned(),
+            (false, _) => "no quorum is known here; actives keep working, but no failover is possible".to_owned(),
         };
         findings.push(finding(Problem::NoQuorum, text));
     }
@@ -308,7 +308,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
     let others: Vec<&str> = others.map(|node| node.slot.0.as_str()).collect();
     if !others.is_empty() {
         let text = format!(
-            "[input], [window] or [output] in the configuration of {} are not those of the cluster, which goes on with its own: \
+            "[input], [window] or [output] in the configuration of {} are not those of the cluster, which keeps its own: \
              hotspare config diff shows them, hotspare config apply applies them",
             others.join(", ")
         );

@@ -14,7 +14,7 @@
 //! - the last stable offset, readers of either isolation, positions that pass over control records and aborted ones;
 //! - segments, rolled by `segment.ms` as `LogSegment.shouldRoll` does; compaction of whole ones, which spares the active one and
 //!   what follows the first that is not stable, and tombstones that expire at the first pass after their horizon (KIP-534; `Cleaner`);
-//! - topics that are created anew under a transaction or a reader, which then reads nothing of the new one, and records deleted from
+//! - topics that are recreated under a transaction or a reader, which then reads nothing of the new one, and records deleted from
 //!   the front;
 //! - transactional ids that are forgotten after long silence;
 //! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;

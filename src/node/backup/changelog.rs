@@ -7,7 +7,7 @@ use hotspare_replica::scan::scan;
 use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::{ChangelogError, Counters, Origin, Progress};
-use hotspare_windows::store::{Applied, Store};
+use hotspare_windows::store::{RestoreOutcome, Store};
 
 use super::{BackupError, settings_of};
 use crate::replication::LastCommit;
@@ -56,7 +56,7 @@ pub(super) fn read_state(
                 return;
             }
             match store.apply_changelog(record.key.unwrap_or_default(), record.value) {
-                Ok(Applied::Progress(_)) => origin = Origin::from_headers(&record.headers()),
+                Ok(RestoreOutcome::Progress(_)) => origin = Origin::from_headers(&record.headers()),
                 Err(error @ ChangelogError::Newer { .. }) => too_new = Some(error),
                 // The digest shows whether a corrupt record matters.
                 Ok(_) | Err(ChangelogError::Corrupt { .. }) => {}

@@ -9,7 +9,9 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use hotspare_api::openapi;
-use hotspare_api::operations::{self, Accepted, Body, Inject, Injected, Join, Joined, Route, TokenRole};
+use hotspare_api::operations::{
+    self, AcceptedResponse, Body, Inject, InjectResponse, Join, JoinResponse, Route, TokenRole,
+};
 use hotspare_api::responses::{CanStopDoc, OperationList};
 use hotspare_cluster::{JoinError, Operation, OperationKind, OperationRequest, OperationResponse, TokenHash};
 use hotspare_types::units::Timespan;
@@ -78,7 +80,7 @@ async fn submit(shared: &Shared, request: OperationRequest, token: Option<TokenH
     Ok(match shared.source.submit(request, token).await? {
         OperationResponse::Begun(operation) => {
             let location = format!("/v1/operations/{operation}");
-            (StatusCode::ACCEPTED, [(header::LOCATION, location)], Json(Accepted { operation })).into_response()
+            (StatusCode::ACCEPTED, [(header::LOCATION, location)], Json(AcceptedResponse { operation })).into_response()
         }
         OperationResponse::WouldDo(preflight) => Json(preflight).into_response(),
     })
@@ -102,7 +104,7 @@ pub(super) async fn inject(
     shared.auth.check(&headers, Some(from), Inject::ROLE)?;
     let Inject { drill, slot, fault } = parse_json(&headers, &body)?;
     match shared.source.inject(slot.clone(), drill, fault, token_hash(&headers)).await {
-        Ok(in_ms) => Ok((StatusCode::ACCEPTED, Json(Injected { in_ms })).into_response()),
+        Ok(in_ms) => Ok((StatusCode::ACCEPTED, Json(InjectResponse { in_ms })).into_response()),
         Err(why) => Err(HttpError::refused(format!("{slot}: {why}"))),
     }
 }
@@ -118,7 +120,9 @@ pub(super) async fn join(
         return Err(HttpError::refused("a removed node must drop its old state to rejoin: set \"discard_state\""));
     }
     match shared.source.rejoin().await {
-        Ok(aside) => Ok((StatusCode::ACCEPTED, Json(Joined { aside: aside.display().to_string() })).into_response()),
+        Ok(aside) => {
+            Ok((StatusCode::ACCEPTED, Json(JoinResponse { aside: aside.display().to_string() })).into_response())
+        }
         Err(JoinError::Refused(detail)) => Err(HttpError::refused(detail)),
         Err(JoinError::Failed(detail)) => Err(HttpError::internal(detail)),
     }

@@ -105,7 +105,7 @@ pub(super) async fn standby(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     let no = |detail: String| Err(HttpError::unavailable("not_standby", detail));
     let replicas = shared.source.replicas();
     let Some(status) = replicas.get(&requested).filter(|status| status.role == Role::Standby) else {
-        return no(format!("{slot} is no standby for partition {requested}"));
+        return no(format!("{slot} is not a standby for partition {requested}"));
     };
     let Some(max_age) = max_age else {
         return Ok("ok\n".into_response());

@@ -213,7 +213,7 @@ impl<M: StateMachine> Tenure<M> {
         if next < first {
             let why = format!(
                 "input offsets {next} to {first} are not in the topic any more: its retention deleted them before they were \
-                 read. Repair: raise retention.ms of the input topic; hotspare restart-input --from start --all goes on \
+                 read. Repair: raise retention.ms of the input topic; hotspare restart-input --from start --all continues \
                  without them"
             );
             return Err(TenureEnd::Barred(PromotionBar {
@@ -227,7 +227,7 @@ impl<M: StateMachine> Tenure<M> {
         if next > end && leader_epoch.is_none() {
             return Err(TenureEnd::Failed(format!(
                 "the changelog says that the input was read up to offset {next}, and it ends at {end}: the topic has lost records, or \
-                 somebody else wrote the progress record. Repair: hotspare restart-input --from end --all goes on with what \
+                 another program wrote the progress record. Repair: hotspare restart-input --from end --all continues with what \
                  comes next; who may write to the changelog is in docs/operate/kafka.md"
             )));
         }

@@ -109,7 +109,7 @@ impl CheckpointFile {
         Ok(self)
     }
 
-    /// Visits all entries and verifies the checksums. The caller must also call [`Self::check_digest`], and must
+    /// Visits all entries and verifies the checksums. The caller must also call `check_digest`, and must
     /// discard the entries after an error.
     pub fn for_each_entry(&mut self, mut entry: impl FnMut(&[u8], &[u8])) -> Result<(), RefusedCheckpoint> {
         let half = self.header.entries / 2;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
-use hotspare_types::changelog::{Applied, Progress, RESEED_KEY};
-use hotspare_types::invariants::{self, Between};
+use hotspare_types::changelog::{Progress, RESEED_KEY, RestoreOutcome};
+use hotspare_types::invariants::{self, CommitGap};
 use hotspare_types::state_machine::{MachineSettings, StateMachine, recompute_digest};
 
 use super::{DigestMismatch, Replica, check_succession};
@@ -72,10 +72,10 @@ impl<M: StateMachine> Replica<M> {
         if self.unreadable.track(offset, key, value, applied.as_ref().err().cloned()) && first {
             tracing::error!(partition = %self.partition(), record = %self.unreadable, "changelog record cannot be read");
         }
-        self.at_commit = matches!(applied, Ok(Applied::Progress(_)));
+        self.at_commit = matches!(applied, Ok(RestoreOutcome::Progress(_)));
         self.is_mid_commit = !self.at_commit;
-        self.has_skipped |= matches!(applied, Ok(Applied::Unknown));
-        let Ok(Applied::Progress(progress)) = applied else { return Ok(false) };
+        self.has_skipped |= matches!(applied, Ok(RestoreOutcome::Unknown));
+        let Ok(RestoreOutcome::Progress(progress)) = applied else { return Ok(false) };
         // Ignore the settings of commits that a later reseed has superseded.
         let is_superseded = progress.commit < self.reseeded_at;
         if !is_superseded {
@@ -88,7 +88,7 @@ impl<M: StateMachine> Replica<M> {
         // A checkpoint may hold a commit that the changelog has lost. Only the digest can judge what follows it.
         let is_from_checkpoint = self.progress_offset.replace(offset).is_none();
         if let Some(before) = before.filter(|_| !is_superseded && !is_from_checkpoint) {
-            let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), Between::Compacted);
+            let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), CommitGap::Compacted);
             invariants::uphold(checked, partition);
         }
         self.epoch_seen = self.epoch_seen.max(progress.epoch);

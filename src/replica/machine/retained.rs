@@ -91,7 +91,7 @@ impl<M: StateMachine> Replica<M> {
     /// Replaces another replica of the partition, and inherits its counters and the epochs that it has seen.
     pub fn replace(&mut self, other: Self) {
         self.epoch_seen = self.epoch_seen.max(other.epoch_seen);
-        // A difference during a rebuild shows what the changelog lacked. It is no divergence.
+        // A difference during a rebuild shows what the changelog lacked. That is not a divergence.
         self.checks = DigestChecks { equal: self.checks.equal + other.checks.equal, ..other.checks };
         let observer = other.observer.clone();
         // Dropping a replica detaches its partition from the observer, so attach afterwards.

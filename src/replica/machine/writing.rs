@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use hotspare_kafka::CommitResult;
 use hotspare_system::failpoints;
-use hotspare_types::batch::{Batch, Pending};
+use hotspare_types::batch::{Batch, BatchSize};
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress};
-use hotspare_types::invariants::{self, Between};
+use hotspare_types::invariants::{self, CommitGap};
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Epoch, Offset};
@@ -87,7 +87,7 @@ impl<M: StateMachine> Replica<M> {
         let batch = self.state.seal(epoch, next_input);
         let after = batch.progress.as_commit();
         let origin = self.tenure_origin.as_deref();
-        let checked = before.map_or(Ok(()), |before| check_succession(before, &after, origin, Between::Nothing));
+        let checked = before.map_or(Ok(()), |before| check_succession(before, &after, origin, CommitGap::None));
         invariants::uphold(checked, Some(self.partition()));
         let (repaired, origin) = (self.repair(&batch), origin.cloned().unwrap_or_default());
         self.is_in_flight = true;
@@ -164,7 +164,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// The size of the open batch.
     #[must_use]
-    pub fn pending(&self) -> Pending {
+    pub fn pending(&self) -> BatchSize {
         self.state.pending()
     }
 }

@@ -20,7 +20,7 @@ pub const RESEED_KEY: &[u8] = &[5];
 
 /// The effect of applying a changelog record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Applied<C> {
+pub enum RestoreOutcome<C> {
     /// An entry was inserted or replaced.
     Entry,
     /// An entry was deleted, or did not exist.

@@ -80,7 +80,7 @@ impl<C: ProgressCounters> Progress<C> {
     pub fn decode(value: &[u8]) -> Result<Self, ChangelogError> {
         let rest = strip_version(Self::key(), value, VERSION)?;
         decode_payload(&mut Reader::new(rest))
-            .ok_or_else(|| ChangelogError::corrupt(Self::key(), Some(value), "it is no progress record"))
+            .ok_or_else(|| ChangelogError::corrupt(Self::key(), Some(value), "the value is not a progress record"))
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hotspare_api::client::{Client, ClientArgs, ClientError};
 use hotspare_api::document::StatusDoc;
-use hotspare_api::operations::{Accepted, Request};
+use hotspare_api::operations::{AcceptedResponse, Request};
 use hotspare_types::OperationId;
 use hotspare_types::units::Timespan;
 use serde::Serialize;
@@ -45,7 +45,7 @@ impl ClusterClient {
     }
 
     pub(super) fn submit<R: Request>(&mut self, request: &R, reason: &str) -> Result<OperationId, ClientError> {
-        Ok(self.post::<Accepted>(R::PATH, &request.body(reason, false), &new_request_id())?.operation)
+        Ok(self.post::<AcceptedResponse>(R::PATH, &request.body(reason, false), &new_request_id())?.operation)
     }
 
     /// `id` is the idempotency key, so a retry on another node does not repeat the operation.

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hotspare_api::client::ClientArgs;
-use hotspare_api::operations::{Accepted, Request as _, StartDrill};
+use hotspare_api::operations::{AcceptedResponse, Request as _, StartDrill};
 use hotspare_types::OperationId;
 use hotspare_types::units::Timespan;
 
@@ -29,7 +29,7 @@ impl Lease {
         let body = StartDrill { scenarios, duration: Timespan::from_ms(LEASE_MS) }.body(&options.reason, false);
         // Repeating the request with the same id renews the lease.
         let (id, mut client) = (new_request_id(), ClusterClient::for_operations(args));
-        let mut request = move || client.post::<Accepted>(StartDrill::PATH, &body, &id);
+        let mut request = move || client.post::<AcceptedResponse>(StartDrill::PATH, &body, &id);
         let drill = request()?.operation;
         let renewal = Worker::spawn("drill-lease", move |stop| {
             let (mut renewed_at, mut tried_at) = (Instant::now(), Instant::now());

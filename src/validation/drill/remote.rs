@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use hotspare_api::document::StatusDoc;
-use hotspare_api::operations::{Drain, Inject, Injected, Request, Selection, Switchover, Undrain};
+use hotspare_api::operations::{Drain, Inject, InjectResponse, Request, Selection, Switchover, Undrain};
 use hotspare_cluster::{Fault, Liveness, Operation};
 use hotspare_config::Config;
 use hotspare_replica::status::RECENT_PERIOD;
@@ -85,7 +85,7 @@ impl RemoteCluster<'_> {
     /// Requests that a node applies a fault to itself. Returns the time at which the fault takes effect.
     fn inject(&mut self, slot: &Slot, fault: Fault) -> Result<Instant, DrillError> {
         let (request, start) = (Inject { drill: self.lease.drill, slot: slot.clone(), fault }, Instant::now());
-        let Injected { in_ms } = self.operations.post(Inject::PATH, &request, &new_request_id())?;
+        let InjectResponse { in_ms } = self.operations.post(Inject::PATH, &request, &new_request_id())?;
         Ok(start + Duration::from_millis(in_ms))
     }
 

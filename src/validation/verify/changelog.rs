@@ -7,7 +7,7 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
-use hotspare_windows::store::{Applied, Store};
+use hotspare_windows::store::{RestoreOutcome, Store};
 
 use super::reader::RangeReader;
 use super::{Findings, VerifyError, state};
@@ -84,7 +84,7 @@ impl Changelog {
             }
             let before = this.store.progress().map(Progress::as_commit);
             let applied = this.store.apply_changelog(key, record.value);
-            if let Ok(Applied::Progress(progress)) = &applied {
+            if let Ok(RestoreOutcome::Progress(progress)) = &applied {
                 let origin = Origin::from_headers(&record.headers()).unwrap_or_default();
                 let before = before.map(|mut before| {
                     if (before.number + 1..=progress.commit).contains(&origin.begun_anew_at) {

@@ -166,7 +166,7 @@ mod tests {
         };
         assert_eq!(choose(0, 0, None), Some(7));
         assert_eq!(choose(701, 0, None), Some(8), "the input before is deleted");
-        assert_eq!(choose(0, 9, None), Some(9), "the input was begun anew with commit 9");
+        assert_eq!(choose(0, 9, None), Some(9), "the input was restarted with commit 9");
         assert_eq!(choose(901, 0, None), None);
         assert_eq!(choose(0, 0, Some(2999)), Some(8));
         assert_eq!(choose(0, 0, Some(999)), None, "compaction has removed what was then");

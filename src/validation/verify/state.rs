@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::invariants::{Between, Commit};
+use hotspare_types::invariants::{Commit, CommitGap};
 use hotspare_types::{PartitionId, invariants};
 use hotspare_windows::changelog::{Counters, EntryKey, Progress};
 use hotspare_windows::store::Store;
@@ -71,7 +71,7 @@ pub(super) fn check_succession(
 ) {
     let after = progress.as_commit();
     if let Some(before) = before
-        && let Err(violation) = invariants::succession(before, &after, Between::Compacted)
+        && let Err(violation) = invariants::succession(before, &after, CommitGap::Compacted)
     {
         findings.wrong(|| Example {
             partition,

@@ -26,7 +26,7 @@ pub(super) struct Proposal {
     pub(super) text: String,
     /// Whether any field looks like a measurement.
     pub(super) has_values: bool,
-    /// Whether each body has a device, a time or a metric of its own.
+    /// Whether each array element has its own device, time or metric.
     pub(super) has_own_identity: bool,
     pub(super) is_record_time: bool,
 }

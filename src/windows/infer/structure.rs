@@ -120,7 +120,7 @@ pub(super) struct Body<'v> {
 #[derive(Debug)]
 pub(super) struct View<'v> {
     pub(super) sample: &'v Sample,
-    /// The array that the bodies are in.
+    /// The array that holds the readings.
     pub(super) records: Option<PointerCount>,
     /// Objects found at `records` in place of an array.
     pub(super) single_objects: Vec<&'v Value>,

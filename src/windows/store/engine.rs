@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_types::batch::Pending;
+use hotspare_types::batch::BatchSize;
 use hotspare_types::{Offset, PartitionId, invariants};
 
 use super::allocator::Backing;
@@ -155,8 +155,8 @@ impl Engine {
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 
-    pub(super) fn pending(&self) -> Pending {
-        Pending { entries: self.open.entries, bytes: self.open.bytes, records: self.open.records }
+    pub(super) fn pending(&self) -> BatchSize {
+        BatchSize { entries: self.open.entries, bytes: self.open.bytes, records: self.open.records }
     }
 
     pub(super) fn has_changes(&self) -> bool {

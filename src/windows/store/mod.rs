@@ -30,7 +30,7 @@ pub use allocator::Backing;
 use dead_letter::DeadLetterBuilder;
 use engine::Engine;
 use explain::AppliedCandidate;
-pub use hotspare_types::batch::{ChangelogRecord, Output, Pending};
+pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
@@ -47,7 +47,7 @@ use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
 use crate::settings::{Change, ReconfigureError, Semantics};
 use crate::text::as_string;
 
-pub type Applied = hotspare_types::changelog::Applied<Counters>;
+pub type RestoreOutcome = hotspare_types::changelog::RestoreOutcome<Counters>;
 pub type Batch = hotspare_types::batch::Batch<Counters>;
 
 /// The complete state of one partition.
@@ -191,7 +191,7 @@ impl Store {
 
     /// The size of the open batch.
     #[must_use]
-    pub fn pending(&self) -> Pending {
+    pub fn pending(&self) -> BatchSize {
         self.engine.pending()
     }
 
@@ -250,7 +250,7 @@ impl Store {
     /// Standby only, with no open batch.
     ///
     /// A corrupt record, or one from a newer version, returns an error and leaves the state unchanged.
-    pub fn apply_changelog(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied, ChangelogError> {
+    pub fn apply_changelog(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<RestoreOutcome, ChangelogError> {
         debug_assert!(!self.has_changes(), "a changelog record in an open batch");
         let damaged = || ChangelogError::corrupt(key, value, "malformed key");
         match EntryKey::decode(key).ok_or_else(damaged)? {
@@ -259,11 +259,11 @@ impl Store {
                 let progress = Progress::decode(value)?;
                 self.engine.restore_progress(&self.semantics, Some(&progress));
                 (self.progress, self.previous_commit) = (Some(progress.clone()), None);
-                Ok(Applied::Progress(Box::new(progress)))
+                Ok(RestoreOutcome::Progress(Box::new(progress)))
             }
             EntryKey::Window(window) => self.apply_window(&window, key, value),
             // The entry belongs to different settings. The next progress record will reveal the mismatch.
-            _ if !self.semantics.has_series_entries() => Ok(Applied::Unknown),
+            _ if !self.semantics.has_series_entries() => Ok(RestoreOutcome::Unknown),
             EntryKey::Series(series) => {
                 let metadata = value.map(|value| decode_series(key, value)).transpose()?;
                 self.engine.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));
@@ -280,7 +280,7 @@ impl Store {
                 self.engine.change_fact(before, log_time_ms);
                 Ok(applied(value))
             }
-            EntryKey::Unknown => Ok(Applied::Unknown),
+            EntryKey::Unknown => Ok(RestoreOutcome::Unknown),
         }
     }
 
@@ -289,7 +289,7 @@ impl Store {
         window: &WindowKey<'_>,
         key: &[u8],
         value: Option<&[u8]>,
-    ) -> Result<Applied, ChangelogError> {
+    ) -> Result<RestoreOutcome, ChangelogError> {
         let semantics = &self.semantics;
         let rules = semantics
             .windows()
@@ -456,8 +456,8 @@ impl Store {
     }
 }
 
-fn applied(value: Option<&[u8]>) -> Applied {
-    if value.is_some() { Applied::Entry } else { Applied::Tombstone }
+fn applied(value: Option<&[u8]>) -> RestoreOutcome {
+    if value.is_some() { RestoreOutcome::Entry } else { RestoreOutcome::Tombstone }
 }
 
 /// Applies a candidate, counts its outcome, and adds it to the dead letter if required.

@@ -8,7 +8,7 @@ use hotspare_types::state_machine::{
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Applied, Backing, Batch, Pending, Store};
+use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Progress};
 use crate::formats::InputRecord;
 use crate::settings::Semantics;
@@ -63,7 +63,7 @@ impl StateMachine for Store {
         self.count_lost(records);
     }
 
-    fn pending(&self) -> Pending {
+    fn pending(&self) -> BatchSize {
         self.pending()
     }
 
@@ -82,7 +82,7 @@ impl StateMachine for Store {
     }
 
     #[inline]
-    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Applied, ChangelogError> {
+    fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<RestoreOutcome, ChangelogError> {
         self.apply_changelog(key, value)
     }
 

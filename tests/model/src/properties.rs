@@ -1,6 +1,6 @@
 //! The properties of the model: invariants of every reachable state, and states that the search must reach.
 
-use hotspare_types::invariants::{Between, Violation};
+use hotspare_types::invariants::{CommitGap, Violation};
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, invariants};
 use stateright::{Model, Property};
 
@@ -134,11 +134,11 @@ pub fn coverage() -> Vec<Property<Protocol>> {
 pub fn is_log_sound(world: &World) -> Result<(), Violation> {
     let log = &world.broker.log;
     if let Some(first) = log.first() {
-        invariants::commit_by_one(0, first.commit.into(), Between::Nothing)?;
+        invariants::commit_by_one(0, first.commit.into(), CommitGap::None)?;
     }
     log.windows(2).try_for_each(|pair| {
         let [before, after] = pair else { return Ok(()) };
-        invariants::succession(&before.as_commit(), &after.as_commit(), Between::Nothing)
+        invariants::succession(&before.as_commit(), &after.as_commit(), CommitGap::None)
     })
 }
 

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::{BASE_MS, MINUTE_MS, Output, Record, is_final, outputs, semantics, store};
 use crate::changelog::Progress;
 use crate::settings::Semantics;
-use crate::store::{Applied, Batch, DeadLetter, Store};
+use crate::store::{Batch, DeadLetter, RestoreOutcome, Store};
 
 /// A compacted changelog: the last value of each key.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -148,7 +148,7 @@ impl<'a> Run<'a> {
             self.standby.apply_changelog(record.key, record.value).expect("an entry");
         }
         let progress = self.standby.apply_changelog(Progress::key(), Some(&batch.progress.encode()));
-        assert_eq!(progress, Ok(Applied::Progress(Box::new(batch.progress.clone()))));
+        assert_eq!(progress, Ok(RestoreOutcome::Progress(Box::new(batch.progress.clone()))));
         self.result.outputs.extend(outputs(&batch));
         self.result.dead_letters.extend(batch.dead_letters);
         self.result.progress = Some(batch.progress);

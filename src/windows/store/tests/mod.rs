@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hotspare_types::{Epoch, Offset, PartitionId};
 
-use super::{Applied, Batch, Store};
+use super::{Batch, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters};
 use crate::formats::{InputRecord, Reason};
 use crate::settings::Semantics;
@@ -142,7 +142,7 @@ fn pending_grows_and_is_empty_after_the_commit() {
     assert!(pending.bytes > 100);
     store.batch(Epoch(1), Offset(3));
     store.committed();
-    assert_eq!((store.pending(), store.has_changes()), (super::Pending::default(), false));
+    assert_eq!((store.pending(), store.has_changes()), (super::BatchSize::default(), false));
     store.raise_log_time(i64::MAX, usize::MAX);
     assert!(store.has_changes());
 }
@@ -196,10 +196,10 @@ fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() 
     let mut other_start = key.clone();
     *other_start.last_mut().expect("bytes") += 1;
     assert!(matches!(refuse(&other_start, &value), ChangelogError::Corrupt { .. }));
-    assert_eq!(standby.apply_changelog(&[200], Some(b"?")), Ok(Applied::Unknown));
-    assert_eq!(standby.apply_changelog(&key, None), Ok(Applied::Tombstone));
-    assert_eq!(standby.apply_changelog(&key, Some(&value)), Ok(Applied::Entry));
-    assert_eq!(standby.apply_changelog(&key, Some(&value)), Ok(Applied::Entry));
+    assert_eq!(standby.apply_changelog(&[200], Some(b"?")), Ok(RestoreOutcome::Unknown));
+    assert_eq!(standby.apply_changelog(&key, None), Ok(RestoreOutcome::Tombstone));
+    assert_eq!(standby.apply_changelog(&key, Some(&value)), Ok(RestoreOutcome::Entry));
+    assert_eq!(standby.apply_changelog(&key, Some(&value)), Ok(RestoreOutcome::Entry));
     standby.flush();
     assert_eq!((standby.digest(), standby.entries()), (batch.progress.digest, 1));
 }
