@@ -176,7 +176,8 @@ mod tests {
 
     use clap::CommandFactory as _;
 
-    /// A doc comment on shared flags would replace the description of every operation.
+    /// Guards against a doc comment on a flattened argument struct: clap would show it as the description of every command that
+    /// uses the struct.
     #[test]
     fn every_command_has_its_own_description() {
         let root = super::Arguments::command();

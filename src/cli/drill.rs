@@ -49,7 +49,7 @@ pub(crate) struct RunArgs {
     /// An earlier report.json to show for comparison.
     #[arg(long, value_name = "FILE")]
     pub baseline: Option<PathBuf>,
-    /// Reason for the history.
+    /// Reason to record in the history.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reason: String,
     /// Abort if output does not resume within this time.

@@ -15,7 +15,7 @@ pub(crate) type CommandResult = Result<Exit, Failure>;
 
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// A refusal counts as the command's result, so it goes to stdout.
+    /// The command was refused. The reason counts as the command's result, so it goes to stdout.
     Refused(String),
     Error(Exit, String),
 }

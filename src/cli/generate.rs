@@ -86,7 +86,7 @@ fn positive(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "expected a number above 0".to_owned())
 }
 
-/// Records per second of a synthetic fleet without `--rate`.
+/// The default `--rate` for synthetic readings, in records per second.
 const DEFAULT_RATE: f64 = 1000.0;
 
 struct Job {

@@ -173,7 +173,7 @@ fn details(text: &mut String, event: &HistoryEvent) {
     }
 }
 
-/// Renders phase durations. Optional phases are omitted if they took no time.
+/// Renders the duration of each phase of a failover or switchover. Optional phases are omitted if they took no time.
 pub(crate) fn phases(phases: &Phases) -> String {
     let Phases { prepare, last_commit, detect, held, elect, decide, fence, catch_up, first_output } = *phases;
     let planned = [("prepare", prepare), ("last commit", last_commit)];

@@ -39,7 +39,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::printable::Printable;
 use crate::state::StateCommand;
 
-/// Runs the program. The binary passes in the commit, so that a new commit does not rebuild any library.
+/// Runs the program. The binary passes in the Git commit hash, so that a new hash does not rebuild any library.
 #[must_use]
 pub fn main(commit: &'static str) -> ExitCode {
     hotspare_node::http::COMMIT.get_or_init(|| commit);
@@ -53,7 +53,7 @@ pub fn main(commit: &'static str) -> ExitCode {
 
 fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     match command {
-        // The node logs its own error.
+        // Return only an exit code, because the node has already logged any error.
         Command::Node(config) => Ok(hotspare_node::run_process(load(&config)?).map_or(Exit::Error, |()| Exit::Done)),
         Command::Try { config, explain, records } => try_sample(&config, &records, explain, err),
         Command::Config { command } => match command {

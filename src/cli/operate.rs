@@ -182,7 +182,7 @@ fn render(operation: &Operation) -> String {
     let end = match (operation.state, longest, &operation.detail) {
         (OperationState::Failed, _, detail) => format!("failed: {}", detail.as_deref().unwrap_or("?")),
         (_, Some(ms), _) => format!("done: pause {ms:.0} ms"),
-        // The old active did not report when it stopped, so the pause is unknown.
+        // The old active did not report when it stopped, so the length of the output pause is unknown.
         _ if matches!(operation.kind, OperationKind::Switchover { .. }) => "done: pause ?".to_owned(),
         (_, None, Some(detail)) => format!("done: {detail}"),
         (_, None, None) => "done".to_owned(),

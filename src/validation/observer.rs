@@ -113,8 +113,8 @@ impl TopicReader {
     fn event(&self, found: Result<BorrowedMessage<'_>, KafkaError>, sink: &mut dyn FnMut(Event<'_>)) {
         match found {
             Ok(message) => deliver(&message, sink),
-            // The rdkafka crate omits the offset of the EOF. At least the records up to the end known at assignment
-            // have been read.
+            // The rdkafka crate omits the offset of the EOF. Report the last stable offset at the time of assignment, which is a
+            // lower bound.
             Err(KafkaError::PartitionEOF(partition)) => {
                 let partition = PartitionId(partition.unsigned_abs());
                 if let Some(end) = self.ends.get(&partition) {
@@ -135,7 +135,8 @@ impl TopicReader {
 impl Reader for TopicReader {
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
         self.unassign(partition)?;
-        // Query with the same client so that it caches the leader. Otherwise the first fetch can take a second.
+        // Query the offsets with the consumer that will fetch, so that it caches the partition leader. Otherwise the first fetch
+        // can take a second.
         let (_, end) = self.bounds(partition)?;
         let position = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
         self.client.incremental_assign(&position).map_err(log_error)?;

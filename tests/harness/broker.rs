@@ -58,7 +58,7 @@ impl std::fmt::Debug for Broker {
 /// The size of a partition's log at one moment; see [`Broker::truncate`].
 #[derive(Clone, Debug)]
 pub struct LogSize {
-    /// The segment that was active.
+    /// The path of the newest log segment when the size was taken.
     segment: PathBuf,
     bytes: u64,
 }
@@ -66,7 +66,7 @@ pub struct LogSize {
 #[derive(Debug)]
 struct BrokerProcess {
     child: Child,
-    /// When this closes, the watcher kills the broker and removes the data folder.
+    /// The watchdog's stdin. When it closes, the watchdog kills the broker and removes the data folder.
     watchdog: ChildStdin,
 }
 
@@ -171,7 +171,8 @@ impl Broker {
 
     /// The size of a partition without its last batch, if that batch is a transaction marker.
     pub fn size_without_last_marker(&self, topic: &str, partition: i32) -> Option<LogSize> {
-        // In the header of a record batch: its length field, the low byte of its attributes, and the control flag.
+        // The positions of the length field and the low attributes byte in a record batch header, and the attribute bit that
+        // marks a control batch.
         const LENGTH: std::ops::Range<usize> = 8..12;
         const ATTRIBUTES: usize = 22;
         const CONTROL: u8 = 0x20;
@@ -219,7 +220,7 @@ impl Broker {
 
     fn end(&self, signal: Signal) -> ExitStatus {
         let mut running = self.running().take().expect("the broker is running");
-        // Dismiss the watcher, which would otherwise delete the data.
+        // Tell the watchdog process to exit. It would otherwise delete the broker's data.
         running.watchdog.write_all(b"leave\n").expect("the broker's watcher listens");
         let pid = Pid::from_child(&running.child);
         kill_process(pid, signal).expect("the broker takes the signal");

@@ -5,7 +5,8 @@ use std::process::Command;
 
 use super::node::Node;
 
-/// Source of a library that is preloaded together with libfaketime.
+/// C source of a preloaded library that makes `cnd_timedwait` follow the shifted clock. librdkafka uses that call, and
+/// libfaketime does not intercept it.
 const WAITS: &str = include_str!("clock.c");
 
 #[derive(Debug)]
@@ -25,7 +26,7 @@ impl Clock {
             ("FAKETIME_TIMESTAMP_FILE", clock.file.display().to_string()),
             ("FAKETIME_NO_CACHE", "1".to_owned()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-            // Otherwise libfaketime may reuse another process's settings from shared memory.
+            // Disable shared memory, through which libfaketime could pick up another process's settings.
             ("FAKETIME_DISABLE_SHM", "1".to_owned()),
         ] {
             node.env.insert(name.to_owned(), value);

@@ -78,14 +78,14 @@ impl<'b> ClusterBuilder<'b> {
         self
     }
 
-    /// Runs each node on its own network host.
+    /// Runs each node in its own network namespace.
     #[must_use]
     pub fn hosts(mut self, hosts: &[NetworkHost]) -> Self {
         self.hosts = hosts.to_vec();
         self
     }
 
-    /// Creates the input topic and the files; starts nothing.
+    /// Creates the input topic and the configuration files, but starts no node.
     pub fn prepare(self) -> TestCluster<'b> {
         let name = self.config.get("cluster").and_then(|cluster| cluster.get("name")).and_then(Value::as_str);
         let name = name.map_or_else(|| unique_name("test"), str::to_owned);
@@ -146,7 +146,7 @@ pub struct TestCluster<'b> {
     pub partitions: i32,
     /// The nodes; `nodes[i]` has the slot `hotspare-i`.
     pub nodes: Vec<Node>,
-    /// Owns the folder and the ports.
+    /// Keeps the cluster's temporary folder and port reservations alive.
     local: LocalCluster,
 }
 

@@ -1,4 +1,4 @@
-//! The producer context of test brokers.
+//! An rdkafka producer context that records failed deliveries.
 
 use hotspare_system::sync::Mutex;
 use rdkafka::ClientContext;

@@ -69,7 +69,7 @@ impl Network {
         format!("{}{name}", self.prefix)
     }
 
-    /// The name must be unique and short enough for an interface name.
+    /// Adds a host to the network. `name` must be unique and short enough for a Linux interface name.
     pub fn add_host(&mut self, name: &str) -> Result<NetworkHost, String> {
         self.host_count += 1;
         let (namespace, switch) = (self.name(name), self.name("switch"));

@@ -152,7 +152,7 @@ impl Broker {
         for record in records {
             send(producer, topic, record);
         }
-        // Not `flush`, which sleeps for 100 ms.
+        // Poll for the acknowledgements instead of calling `flush`, which sleeps for 100 ms.
         let begin = Instant::now();
         while producer.in_flight_count() > 0 {
             assert!(begin.elapsed() < TIMEOUT, "records for {topic} are not all written after {TIMEOUT:?}");
@@ -188,7 +188,8 @@ impl Broker {
     pub fn read(&self, topic: &str, isolation: Isolation) -> Vec<Rec> {
         let begin = Instant::now();
         let consumer = self.consumer(isolation);
-        // Query with the same client so that it caches the leaders. Otherwise the first fetch takes a second.
+        // Query the end offsets with the consumer that will fetch, so that it caches the partition leaders. Otherwise the first
+        // fetch takes a second.
         let ends = ends(&consumer, topic);
         let mut assignment = TopicPartitionList::new();
         let mut open = Vec::new();

@@ -1,4 +1,4 @@
-//! Checks the results of a test cluster against a clean run.
+//! Checks the results of a test cluster against results recomputed from its input.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ impl TestCluster<'_> {
             .unwrap_or_else(|errors| panic!("{errors}"))
     }
 
-    /// Waits until all input is consumed, and returns the comparison with a clean run.
+    /// Waits until all input is consumed, and returns the verification report.
     pub fn wait_consumed(&mut self) -> Report {
         let config = self.loaded_config();
         let mut last = String::new();
@@ -54,7 +54,7 @@ impl TestCluster<'_> {
         )
     }
 
-    /// Waits until all input is consumed. Asserts that all results equal those of a clean run, that every record is
+    /// Waits until all input is consumed. Asserts that all results equal those of an uninterrupted run, that every record is
     /// counted, and that the changelog had one writer at a time.
     pub fn wait_clean(&mut self) -> Report {
         let report = self.wait_consumed();

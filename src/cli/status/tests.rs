@@ -64,7 +64,7 @@ fn a_node_that_knows_nothing_yet_can_be_shown() {
     assert!(text.starts_with("plant-a 7f3c  OUTAGE: no partition is known here"), "{text}");
 }
 
-/// Serves a document to one client and runs the command against it.
+/// Runs `hotspare status` against a one-shot HTTP server that returns `document`.
 fn command(document: &StatusDoc, change: impl FnOnce(&mut StatusArgs)) -> (Exit, String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let body = serde_json::to_string(document).unwrap();

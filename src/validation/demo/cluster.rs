@@ -74,7 +74,7 @@ pub(super) fn client_args(nodes: &[LocalNode]) -> ClientArgs {
 }
 
 impl Target for DemoCluster<'_> {
-    /// `--kill-every` sets the pace instead.
+    /// Zero, because `--kill-every` already spaces out the kills.
     const STABLE_FOR: Duration = Duration::ZERO;
 
     fn tick(&mut self, status: &StatusDoc) -> Result<(), DrillError> {
@@ -88,7 +88,8 @@ impl Target for DemoCluster<'_> {
         Duration::from_secs(90)
     }
 
-    /// Ignores the overall health, because warnings such as a missed time objective must not stop the demo.
+    /// The demo's health check ignores the cluster's overall health, because warnings such as a slow failover must not stop the
+    /// demo.
     fn missing(&mut self, status: &StatusDoc, _waited: Duration) -> Result<Option<String>, DrillError> {
         let Options { nodes, partitions, standbys, .. } = *self.options;
         let is_redundant = |part: &&PartitionDoc| part.confirmed && part.promotable >= standbys.min(nodes - 1);

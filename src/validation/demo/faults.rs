@@ -81,7 +81,7 @@ impl Drill<'_, DemoCluster<'_>> {
             drill.refresh();
             Ok(!matches!(child.try_wait(), Ok(None)))
         });
-        // The command is still running after a timeout or an interruption.
+        // Kill the restart command in case the wait timed out or was interrupted.
         let _ = child.kill();
         let status = child.wait().map_err(|error| failed(&error))?;
         if !has_exited? {
@@ -97,8 +97,8 @@ impl Drill<'_, DemoCluster<'_>> {
     }
 }
 
-/// Returns the index and role of the next node to kill. The choice rotates: an active Raft follower, the leader if it is
-/// active, and the leader in any case.
+/// Returns the index and role of the next node to kill. Of every three turns, the first picks a Raft follower with an active
+/// partition, the second picks the leader if it has one, and the third always picks the leader.
 fn choose_victim(turn: u32, leader: usize, is_active: &[bool], random: u64) -> (usize, &'static str) {
     let followers: Vec<usize> = (0..is_active.len()).filter(|node| is_active[*node] && *node != leader).collect();
     if followers.is_empty() || turn % 3 == 2 || (turn % 3 == 1 && is_active[leader]) {

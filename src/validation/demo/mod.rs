@@ -137,7 +137,7 @@ fn run_drill(
     }
     let check = verify::Options { stop: Arc::clone(&options.stop), ..verify::Options::default() };
     let mut verify = verify::Report::default();
-    // The reported lag may be a second old, so repeat until the verification covers all input.
+    // The input lag in the status may be a second old, so repeat the verification until it covers all input.
     drill.wait(CATCH_UP_TIMEOUT, |_| {
         verify = verify::run(config, &check)?;
         Ok(verify.unverified() == 0)

@@ -87,7 +87,7 @@ impl LoadPlan {
         Self { copies: copies as u32, speed: rate / (sample_rate * copies) }
     }
 
-    /// Assumes the three devices of the built-in sample.
+    /// The number of simulated devices, assuming that the sample has three devices like the built-in one.
     pub(super) fn devices(self) -> u32 {
         self.copies * 3
     }

@@ -1,4 +1,4 @@
-//! Presents the drill's samples in the demo's report format. Scripts depend on the JSON field names.
+//! The demo's report, built from the measurements of each fault. Scripts depend on the JSON field names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +19,7 @@ use crate::verify;
 #[derive(Default, Serialize)]
 pub(super) struct Kill {
     slot: String,
-    /// `active`, `leader` (of Raft) or `both`.
+    /// The role of the killed node: `active`, `leader` (of Raft) or `both`.
     role: &'static str,
     partitions: Vec<u32>,
     outages_ms: Times,
@@ -27,7 +27,7 @@ pub(super) struct Kill {
     pub(super) outage_ms: Option<f64>,
     /// The longest output gap of any partition during the failover.
     gap_max_ms: f64,
-    /// The time from the kill until all standbys were warm again.
+    /// The time from the kill until all standbys had caught up again.
     healthy_ms: f64,
     #[serde(serialize_with = "serialize_failovers")]
     failovers: Vec<HistoryEvent>,
@@ -76,7 +76,7 @@ fn format_phases(ms: &BTreeMap<&str, f64>) -> String {
     phases.iter().filter_map(|phase| Some(format!("{phase} {:.1}", ms.get(phase)?))).collect::<Vec<_>>().join(", ")
 }
 
-/// Both times count from the start of the restart command.
+/// How long the broker and the cluster took to recover, both measured from the start of the restart command.
 #[derive(Serialize)]
 pub(super) struct BrokerRestart {
     pub(super) broker_back_ms: f64,
@@ -119,7 +119,7 @@ impl Report {
         checks.into_iter().chain(exits).filter_map(|(has_failed, text)| has_failed.then_some(text)).collect()
     }
 
-    /// Outages by the role of the killed node, and under `all`.
+    /// Outage statistics keyed by the role of the killed node. The key `all` covers every role.
     fn outages(&self) -> BTreeMap<&'static str, Summary> {
         let outages = self.kills.iter().filter_map(|kill| Some((kill.role, kill.outage_ms?)));
         summarize(outages.flat_map(|(role, ms)| [(role, ms), ("all", ms)]))

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// An operation may have to wait for the election of a Raft leader.
+/// This timeout allows for a Raft election, which an operation may have to wait for.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One client for each node. The node that responded last is tried first.

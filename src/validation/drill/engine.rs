@@ -28,7 +28,7 @@ pub(crate) trait Target {
     /// How long the cluster must stay healthy to count as recovered.
     const STABLE_FOR: Duration;
 
-    /// Runs at every step of every wait. An error aborts the drill.
+    /// A hook that is called on each poll while the drill waits. An error aborts the drill.
     fn tick(&mut self, status: &StatusDoc) -> Result<(), DrillError>;
 
     fn recovery_timeout(&self) -> Duration;
@@ -110,7 +110,7 @@ impl<'a, T: Target> Drill<'a, T> {
         Self { target, reader, status, client, refreshed_at: Instant::now(), stop }
     }
 
-    /// Like [`poll`], but also ticks the target.
+    /// Like [`poll`], but also calls `Target::tick` in each iteration.
     pub(crate) fn wait(
         &mut self,
         timeout: Duration,
@@ -131,7 +131,7 @@ impl<'a, T: Target> Drill<'a, T> {
         self.wait(timeout, |drill| Ok(drill.refresh() && condition(&drill.status)))
     }
 
-    /// Lets time pass while the status stays current.
+    /// Waits for `duration` and keeps polling the cluster status meanwhile.
     pub(crate) fn pause(&mut self, duration: Duration) -> Result<(), DrillError> {
         self.wait_for_status(duration, |_| false).map(drop)
     }
@@ -183,7 +183,8 @@ impl<'a, T: Target> Drill<'a, T> {
         )))
     }
 
-    /// Runs `fault` and waits for recovery. The inner result is that of the recovery, so a sample survives a failed recovery.
+    /// Runs `fault` and waits for recovery. Returns the measurements and the result of the recovery separately, so that a failed
+    /// recovery does not discard the measurements.
     pub(crate) fn sample(
         &mut self,
         victim: &Victim,
@@ -214,9 +215,10 @@ impl<'a, T: Target> Drill<'a, T> {
         Ok(self.client.get::<History>(&format!("/v1/history?limit={limit}"))?.events)
     }
 
-    /// Measures the time from the start of the tracker to each successor's first output.
+    /// Measures the outage of each of the victim's partitions: the time from the fault to the successor's first output.
     ///
-    /// After `timeout`, a partition without a successor fails the drill. A partition whose successor published nothing is omitted.
+    /// After `timeout`, a partition without a successor fails the drill. A partition whose successor published nothing is
+    /// omitted.
     pub(crate) fn measure_outages(&mut self, victim: &Victim, timeout: Duration) -> Result<Times, DrillError> {
         let (start, before, mut times) = (Instant::now(), self.status.clone(), Times::new());
         let is_done = self.wait(timeout + STATUS_INTERVAL * 5, |drill| {

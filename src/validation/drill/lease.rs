@@ -17,7 +17,7 @@ const LEASE_MS: u64 = 60_000;
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Renews itself in the background until dropped.
+/// A drill's exclusive right to inject faults. It is renewed in the background until dropped.
 pub(super) struct Lease {
     pub(super) drill: OperationId,
     renewal: Worker,

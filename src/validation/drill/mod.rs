@@ -31,7 +31,7 @@ use crate::verify::VerifyError;
 #[derive(Clone, Debug)]
 pub struct Options {
     pub scenarios: Vec<Scenario>,
-    /// The number of samples for each scenario.
+    /// How many times each scenario runs.
     pub repeat: u32,
     /// Targets the active of this partition. `None` rotates through all partitions.
     pub partition: Option<PartitionId>,
@@ -41,7 +41,7 @@ pub struct Options {
     pub abort_after: Duration,
     /// How long to wait for a terminated node to restart.
     pub back_within: Duration,
-    /// A scratch folder for the initial states, from which verification starts.
+    /// A scratch folder for each partition's state before the drill. Verification starts from these states.
     pub states: PathBuf,
     /// Set this flag to cancel.
     pub stop: Arc<AtomicBool>,

@@ -58,7 +58,7 @@ impl Source for Probe {
         record.value.clear();
         let (name, time) = (serde_json::Value::from(device.as_str()).to_string(), self.shape.time(*time_ms));
         self.shape.write(&mut record.value, &name, &time, |_, out| out.extend_from_slice(b"1"));
-        // The next reading closes every window that this one opened.
+        // Advance the device's event time so that its next reading closes every window that this reading opened.
         let mut end_ms = *time_ms;
         for rules in self.semantics.windows() {
             rules.shape.windows_of(*time_ms, &mut |start, end| end_ms = end_ms.max(rules.due_ms(start, end)));

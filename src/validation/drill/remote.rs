@@ -20,7 +20,7 @@ use super::{DrillError, Options};
 /// How long the replicas of a restarted node may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(240);
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Gaps are measured until this long after a planned change has completed.
+/// Output gaps are measured until this long after a planned operation, such as a switchover, has completed.
 const GAP_MARGIN: Duration = Duration::from_secs(1);
 const FREEZE_MS: u64 = 5000;
 const PROMOTION_POINTS: [(PromotionPoint, &str); 4] = [
@@ -35,7 +35,7 @@ pub(super) struct RemoteCluster<'a> {
     pub(super) options: &'a Options,
     pub(super) operations: ClusterClient,
     pub(super) lease: Lease,
-    /// The redundancy before the drill.
+    /// The number of live nodes and promotable standbys before the drill.
     pub(super) redundancy: Redundancy,
     /// A node that the drill must undrain if it aborts.
     pub(super) drained: Option<Slot>,
@@ -108,7 +108,8 @@ impl Drill<'_, RemoteCluster<'_>> {
         turn: u32,
     ) -> Result<(Sample, Result<(), DrillError>), DrillError> {
         self.wait_recovered()?;
-        // The planner compares a node's Kafka delays with recent delays of other nodes. Let those of the last sample age out.
+        // The planner compares a node's Kafka delays with recent delays of other nodes, so wait until the delays caused by the
+        // previous fault have aged out.
         if scenario == Scenario::CutKafka {
             self.pause(RECENT_PERIOD * 2)?;
         }

@@ -21,20 +21,20 @@ pub struct Sample {
     /// The variant of the scenario, if it has several.
     pub detail: String,
     pub at: WallTime,
-    /// The measured time of each affected partition.
+    /// The outage or longest output gap of each affected partition.
     pub times_ms: BTreeMap<PartitionId, f64>,
     /// The maximum of `times_ms`, or `None` if an affected partition produced no output.
     pub time_ms: Option<f64>,
     /// Time until the cluster regained its redundancy, or `None` if it did not.
     pub whole_ms: Option<f64>,
-    /// The history events during the sample.
+    /// The events that the cluster added to its history during this fault or operation.
     pub events: Vec<HistoryEvent>,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ScenarioReport {
     pub scenario: Scenario,
-    /// The quantity that the samples measure.
+    /// Whether this scenario measures outages or output gaps.
     pub measure: Measure,
     pub objective_ms: Option<f64>,
     pub verdict: Verdict,
@@ -79,10 +79,10 @@ pub struct Report {
     /// Nodes and their versions.
     pub nodes: BTreeMap<String, String>,
     pub partitions: usize,
-    /// Settings on which the times depend, in milliseconds.
+    /// The cluster settings that affect the measured outages, in milliseconds.
     pub settings_ms: BTreeMap<&'static str, f64>,
     pub before: Condition,
-    /// `None` if no node responded at the end of the drill.
+    /// The cluster's health after the drill, or `None` if no node responded.
     pub after: Option<Condition>,
     /// The reason, if the drill was aborted.
     pub ended_early: Option<String>,
@@ -99,7 +99,7 @@ pub(crate) fn ms(time: Duration) -> f64 {
 }
 
 impl ScenarioReport {
-    /// Derives a verdict from the times only. [`Report::judge`] adds the verification result.
+    /// Derives a scenario's verdict from the measured outages or gaps only. [`Report::judge`] adds the verification result.
     pub(super) fn of(scenario: Scenario, objective: Option<Duration>, wanted: u32, samples: Vec<Sample>) -> Self {
         let times: Vec<f64> = samples.iter().filter_map(|sample| sample.time_ms).collect();
         let (summary, objective_ms) = (Summary::of(&times), objective.map(ms));

@@ -42,7 +42,7 @@ pub fn run(
     progress: &mut dyn FnMut(String),
 ) -> Result<Report, DrillError> {
     let status = dry_run(args, options)?;
-    // Probe readings must match the windows that the cluster uses, which may differ from the file.
+    // Probe readings must match the cluster's current window settings, which may differ from the configuration file.
     let config = &verify::effective_config(config)?;
     let reader = OutputReader::start(config)?;
     let lease = Lease::acquire(args, options)?;

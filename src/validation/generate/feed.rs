@@ -36,7 +36,7 @@ type Producer = BaseProducer<Context<Deliveries>>;
 pub struct FeedOptions {
     pub kafka: KafkaSection,
     pub topic: String,
-    /// `None` sends until the source ends or `stop` is set.
+    /// How long to send. `None` sends until the source ends or `stop` is set.
     pub duration: Option<Duration>,
     /// A file that receives each acknowledged record, in the format that `hotspare try` reads.
     pub ledger: Option<PathBuf>,

@@ -120,7 +120,8 @@ pub struct Replay {
     is_endless: bool,
     begin_ms: i64,
     pass_ms: i64,
-    /// The indices of the next reading, copy and pass.
+    /// What to send next: the index of the reading, the index of the device copy, and the number of completed loops over the
+    /// readings.
     position: (usize, u32, i64),
     sent: u64,
 }
@@ -132,7 +133,7 @@ impl Replay {
     pub fn new(readings: Readings, pace: Pace, copies: u32, is_endless: bool) -> Self {
         let begin_ms = readings.0.iter().map(|reading| reading.at_ms).min().unwrap_or(0);
         let span_ms = readings.span_ms();
-        // Separate two passes by the average interval between readings.
+        // When the replay loops, leave the average interval between the last reading and the repeated first one.
         let gap_ms = (span_ms / i64::try_from(readings.len().max(1)).unwrap_or(1)).max(1);
         let pass_ms = span_ms + gap_ms;
         Self { readings, pace, copies: copies.max(1), is_endless, begin_ms, pass_ms, position: (0, 0, 0), sent: 0 }
@@ -279,7 +280,7 @@ mod tests {
         let replay = Replay::new(readings("x.json", ARRAY).unwrap(), Pace::Rate(10.0), 2, true);
         let all = texts(replay, 6);
         assert_eq!(all[1], ("a-001".to_owned(), r#"{"device_id":"a-001","ts":1000.5,"v":1}"#.to_owned(), 100));
-        // A pass takes 3.5 s, and the gap between passes is 1.75 s.
+        // One loop over the readings takes 3.5 s, and the gap between loops is 1.75 s.
         assert_eq!(all[4].1, r#"{"device_id":"a-000","ts":1005.75,"v":1}"#);
         assert_eq!(all[4].2, 400);
     }

@@ -12,7 +12,8 @@ use rustix::process::{Pid, Signal, kill_process};
 /// With this environment variable, a node asks the kernel to kill it when the thread that started it exits.
 const DIE_WITH_PARENT: &str = "HOTSPARE_DIE_WITH_PARENT";
 
-/// Starts a watchdog and executes the program. The watchdog kills the program if stdin closes before the line `leave` arrives.
+/// A shell script that starts a watchdog and executes the program. The watchdog kills the program if stdin closes before the line
+/// `leave` arrives.
 const WATCHDOG: &str = r#"exec 3<&0
 ( (read -r line <&3; [ "$line" = leave ] || kill -KILL $$) >/dev/null 2>&1 & )
 exec "$@" </dev/null 3<&-"#;
@@ -22,7 +23,7 @@ exec "$@" </dev/null 3<&-"#;
 pub struct LocalNode {
     pub slot: String,
     pub config: PathBuf,
-    /// Standard output and standard error of all runs.
+    /// The log file, which collects stdout and stderr across restarts.
     pub log: PathBuf,
     /// The `host:port` of the HTTP server.
     pub http: String,
@@ -62,7 +63,7 @@ impl LocalNode {
         self.reap();
         let mut log = File::options().create(true).append(true).open(&self.log)?;
         writeln!(log, "--- start of {} {:?}", self.slot, self.env)?;
-        // Configuration overrides in our own environment are meant for other nodes.
+        // Do not let the child inherit `HOTSPARE_SECTION__KEY` variables, which would override its configuration file.
         for (name, _) in std::env::vars_os() {
             if name.to_str().is_some_and(|name| name.starts_with("HOTSPARE_") && name.contains("__")) {
                 command.env_remove(name);
@@ -73,7 +74,7 @@ impl LocalNode {
         Ok(())
     }
 
-    /// `None` before the first start and after [`Self::reap`].
+    /// The process id, or `None` before the first start and after [`Self::reap`].
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }

@@ -4,7 +4,8 @@ use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
 
-/// Below the ephemeral range, so that no outgoing connection takes a port while its node is down. `deploy/kafka` starts at 20000.
+/// The ports to choose from. They lie below the ephemeral range, so that no outgoing connection takes a port while its node is
+/// down. `deploy/kafka` uses ports from 20000 up.
 const PORTS: Range<u16> = 10_000..20_000;
 const LOOPBACK: &str = "127.0.0.1";
 
@@ -17,7 +18,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// A fixed port on a host that the caller has to itself.
+    /// Uses a fixed port without reserving it. The caller must be the only user of `host`.
     pub fn at(host: &str, number: u16) -> Self {
         Self { number, host: host.to_owned(), _lock: None }
     }

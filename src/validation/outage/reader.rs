@@ -45,7 +45,7 @@ impl OutputReader {
         Ok(Self { tracker, _worker: worker.map_err(|error| LogError::Configuration(error.to_string()))?, partitions })
     }
 
-    /// Release the guard quickly, because it delays the recording of arrivals.
+    /// Locks the tracker. Release the guard quickly, because the reader thread needs it to record arrival times.
     pub fn tracker(&self) -> MutexGuard<'_, OutageTracker> {
         self.tracker.lock()
     }

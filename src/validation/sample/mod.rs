@@ -37,7 +37,7 @@ pub enum TryError {
     #[error("{} line {line}: {message}", path.display())]
     Line {
         path: PathBuf,
-        /// Starts at 1.
+        /// The line number, starting at 1.
         line: u64,
         message: String,
     },

@@ -12,8 +12,8 @@ use hotspare_windows::store::{RestoreOutcome, Store};
 use super::reader::RangeReader;
 use super::{Findings, VerifyError, state};
 
-/// A commit at which the changelog read so far matches the commit's digest. At other commits, compaction has removed
-/// entries that later records replaced.
+/// A commit whose state can still be restored: replaying the changelog up to it yields its digest. For other commits, compaction
+/// has removed entries that later records replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CompleteCommit {
     /// The changelog offset after the commit's progress record.
@@ -42,19 +42,19 @@ impl CompleteCommit {
 
 pub(super) struct Changelog {
     pub(super) store: Store,
-    /// The commits at which the changelog holds a complete state whose settings are still recorded.
+    /// The commits whose state can still be restored from the changelog and whose settings are still known.
     pub(super) complete_commits: Vec<CompleteCommit>,
     /// The offset up to which the changelog was read.
     pub(super) end: Offset,
-    /// The origin of the newest commit.
+    /// The origin header of the newest progress record.
     pub(super) origin: Origin,
     /// The epoch of commit 1, unless compaction has removed that commit.
     pub(super) first_epoch: Option<Epoch>,
-    /// The time in milliseconds of the oldest remaining commit since the input offset was last moved.
+    /// The Unix time in milliseconds of the first commit that is still in the changelog after the last reset of the input offset.
     pub(super) restarted_ms: Option<i64>,
     /// The time in milliseconds of the oldest remaining commit since the last reseed.
     pub(super) reseeded_ms: Option<i64>,
-    /// Progress records that do not follow from their predecessors.
+    /// Findings about consecutive progress records that are inconsistent with each other.
     pub(super) findings: Findings,
 }
 
@@ -106,7 +106,7 @@ impl Changelog {
             if let Some(why) = this.origin.topic_mismatch(input_topic_id, progress.next_input_offset) {
                 return Err(VerifyError::Replaced { partition, why });
             }
-            // With other settings the entries look damaged, so this error comes first.
+            // Report a settings mismatch before unreadable records, because entries written with other settings look corrupt.
             let (found, wanted) = (progress.semantics_hash, settings.hash());
             if found != wanted {
                 return Err(VerifyError::OtherSemantics { partition, found, wanted });

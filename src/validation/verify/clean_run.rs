@@ -12,7 +12,7 @@ use hotspare_windows::store::{Batch, Store};
 /// Runs a store with a commit after every record, so it passes through every state that a cluster could have published.
 pub(super) struct CleanRun {
     pub(super) store: Store,
-    /// Log-time advances that are not applied yet, each with the input offset that it precedes.
+    /// Pending log-time facts, each with the input offset that it precedes.
     facts: VecDeque<(Offset, i64)>,
     /// Settings changes that are not applied yet, oldest first.
     changes: VecDeque<(Change, Arc<Semantics>)>,
@@ -20,7 +20,7 @@ pub(super) struct CleanRun {
 
 impl CleanRun {
     pub(super) fn starting_from(store: Store, facts: impl Iterator<Item = (Offset, i64)>) -> Self {
-        // The state already includes older log-time advances. Their offsets may refer to an earlier input topic.
+        // Skip the log-time facts that the store already includes. Their offsets may refer to an earlier input topic.
         let facts = facts.filter(|(_, log_time_ms)| *log_time_ms > store.log_time_ms()).collect();
         Self { store, facts, changes: VecDeque::new() }
     }
@@ -35,7 +35,7 @@ impl CleanRun {
         self
     }
 
-    /// Applies the next settings change if it is due at `offset`. Returns the batch of the commit before the change.
+    /// If the next settings change is due at `offset`, commits, applies the change and returns the committed batch.
     pub(super) fn apply_due_change(&mut self, offset: Offset) -> Option<Batch> {
         let (change, settings) = self.changes.pop_front_if(|(change, _)| change.offset <= offset)?;
         self.facts_until(change.offset, change.log_time_ms);
@@ -57,7 +57,7 @@ impl CleanRun {
         self.commit(Offset(record.offset.0.saturating_add(1)))
     }
 
-    /// Applies the log-time advances after the last record and commits.
+    /// Applies the log-time facts that follow the last input record, and commits.
     pub(super) fn finish(&mut self, end: Offset) -> Batch {
         self.facts_until(end, i64::MAX);
         self.commit(end)

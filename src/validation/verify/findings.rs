@@ -5,15 +5,15 @@ use serde::Serialize;
 
 const EXAMPLES_MAX: usize = 5;
 
-/// One difference between Kafka and the clean run.
+/// One difference between the results in Kafka and the recomputed results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Example {
     pub partition: PartitionId,
-    /// `final`, `change`, `dead_letter`, `entry`, `progress`, `counters` or `digest`.
+    /// The kind of result that differs: `final`, `change`, `dead_letter`, `entry`, `progress`, `counters` or `digest`.
     pub what: &'static str,
     /// The offset of the record in its topic, if the record exists.
     pub offset: Option<i64>,
-    /// The result of the clean run, if there is one.
+    /// The recomputed result, if there is one.
     pub expected: Option<String>,
     /// The content found in Kafka, if available.
     pub found: Option<String>,
@@ -32,7 +32,7 @@ pub struct Examples {
 pub struct Findings {
     pub lost: u64,
     pub duplicated: u64,
-    /// Results that differ from the clean run, or that the clean run does not have.
+    /// The number of results in Kafka that differ from their recomputed counterpart or have none.
     pub wrong: u64,
     pub examples: Examples,
 }

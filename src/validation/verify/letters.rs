@@ -1,4 +1,4 @@
-//! Compares the dead-letter topic with the dead letters of the clean run.
+//! Compares the dead-letter topic with the dead letters recomputed from the input.
 
 use std::borrow::Cow;
 use std::collections::hash_map::Entry;
@@ -23,7 +23,7 @@ struct ObservedLetter {
 pub(super) struct DeadLetterCheck {
     partition: PartitionId,
     seen: HashMap<i64, ObservedLetter>,
-    /// Hashes of the dead letters from before the input was restarted.
+    /// Hashes of the dead letters that were published before the input offset was reset.
     earlier: HashSet<u64>,
 }
 
@@ -65,13 +65,13 @@ impl DeadLetterCheck {
         }
     }
 
-    /// Records a dead letter from before an input restart. Such a letter is not checked, and need not be published
+    /// Records a dead letter that was published before the input offset was reset. It is not checked, and need not be published
     /// again.
     pub(super) fn read_earlier(&mut self, (key, value): (Option<&[u8]>, Option<&[u8]>), headers: &Headers<'_>) {
         self.earlier.insert(hash(key, value, headers.iter().map(|(name, value)| (name.as_ref(), *value))));
     }
 
-    /// Checks that the topic contains a dead letter of the clean run.
+    /// Checks that the topic contains this recomputed dead letter.
     pub(super) fn expect(&mut self, letter: &DeadLetter, is_checked: bool, findings: &mut Findings) {
         let partition = self.partition;
         let example = |offset, note| {
@@ -94,7 +94,7 @@ impl DeadLetterCheck {
         }
     }
 
-    /// Reports dead letters for input offsets in `read` that the clean run did not produce.
+    /// Reports published dead letters for input offsets in `read` that the recomputation did not produce.
     pub(super) fn finish(self, read: Range<i64>, findings: &mut Findings) {
         let mut unexpected: Vec<_> = self
             .seen

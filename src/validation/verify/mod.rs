@@ -40,7 +40,7 @@ use crate::observer::Observer;
 /// The maximum number of partitions that are verified in parallel.
 const WORKERS_MAX: usize = 4;
 
-/// The topics to compare with the clean run.
+/// The topics to compare with the recomputed results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ComparedTopics {
     pub output: bool,
@@ -56,16 +56,16 @@ impl Default for ComparedTopics {
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// `None` selects all partitions.
+    /// The partitions to verify. `None` selects all.
     pub partitions: Option<Vec<PartitionId>>,
     /// Results of input before this offset are recomputed but not checked.
     pub from: Option<Offset>,
-    /// Ends the clean run before this input offset. If that is before the newest commit, the changelog is not compared,
+    /// Ends the recomputation before this input offset. If that is before the newest commit, the changelog is not compared,
     /// because it holds only the newest state.
     pub to: Option<Offset>,
     /// Resumes from the last commit at or before this Unix time in milliseconds. `None` starts as early as possible.
     pub since_ms: Option<i64>,
-    /// Folder of saved states. The clean run resumes from them, and a successful verification replaces them.
+    /// Folder of saved partition states. The recomputation resumes from them, and a successful verification replaces them.
     pub states: Option<PathBuf>,
     pub against: ComparedTopics,
     /// Id of the input topic; empty if it is not known.
@@ -86,7 +86,7 @@ pub struct Report {
     pub unread: u64,
     pub lost: u64,
     pub duplicated: u64,
-    /// Results that differ from the clean run, or that the clean run does not have.
+    /// The number of results in Kafka that differ from their recomputed counterpart or have none.
     pub wrong: u64,
     pub examples: Examples,
     pub partitions: Vec<PartitionReport>,
@@ -140,7 +140,7 @@ pub enum VerifyError {
     Log { what: String, source: LogError },
     #[error("cannot read {what}: no progress for {waited_s} s at offset {at} of {wanted}; is the broker up?")]
     Stalled { what: String, waited_s: u64, at: i64, wanted: i64 },
-    /// No state is available from which the clean run could start.
+    /// No state is available from which the recomputation could start.
     #[error("partition {partition}: {}", no_start(since.as_deref(), oldest.as_deref(), *input_begin))]
     NoStart { partition: PartitionId, since: Option<String>, oldest: Option<String>, input_begin: Offset },
     /// The changelog begins with an empty state in the middle of the input, and nothing records why.
@@ -149,7 +149,7 @@ pub enum VerifyError {
          Windows that were open then may lack readings. Check the time after that start with --since"
     )]
     StartedEmpty { partition: PartitionId, evidence: String },
-    /// The changelog holds a part of a reseed.
+    /// A reseed of the changelog has started but not finished.
     #[error(
         "partition {partition}: a reseed of the changelog is unfinished; see hotspare status, and verify again afterwards"
     )]
@@ -194,7 +194,7 @@ pub fn save_states(config: &Config, options: &Options) -> Result<(), VerifyError
 fn observe(config: &Config, options: &Options) -> Result<(Observer, Options), VerifyError> {
     let error = |source| VerifyError::Log { what: "from Kafka".to_owned(), source };
     let log = Observer::new(config).map_err(error)?;
-    // The rdkafka crate does not expose topic ids.
+    // Fetch the topic ids with our own Kafka client, because the rdkafka crate does not expose them.
     let admin = config.kafka_admin();
     let topics = [config.input.topic.as_str(), config.topics.changelog()];
     let mut found = admin.find(&topics).map_err(error)?;
@@ -254,7 +254,7 @@ fn for_each_partition<T: Send>(
     Ok(done.into_inner())
 }
 
-/// Replaces the settings from the file with those that the changelog names, as nodes do.
+/// Returns `config` with the settings recorded in the changelog. As on a node, they take precedence over the configuration file.
 fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: PartitionId) -> Result<Config, VerifyError> {
     let error = |source| VerifyError::Log { what: format!("the changelog of partition {partition}"), source };
     let (_, settings) = effective_settings::<Store>(log, config.semantics(), partition).map_err(error)?;

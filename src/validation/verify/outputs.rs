@@ -1,4 +1,4 @@
-//! Compares the output topic with the outputs of the clean run.
+//! Compares the output topic with the outputs recomputed from the input.
 //!
 //! Only about 50 bytes of hashes are kept for each output, so millions of outputs fit in memory.
 
@@ -52,7 +52,8 @@ pub(super) struct OutputCheck {
     changes: HashMap<(u128, u64), ObservedOutput>,
     /// The highest reading count published for each window.
     newest: HashMap<u128, u64>,
-    /// By window, the largest count that was published before the state was imported or discarded; `u64::MAX` for a final output.
+    /// The highest reading count published for each window before `hotspare state import` or `discard` replaced the state.
+    /// `u64::MAX` marks a final output.
     earlier: HashMap<u128, u64>,
 }
 
@@ -132,8 +133,8 @@ impl OutputCheck {
         self.earlier.get(&identity.window).is_some_and(|rank| *rank >= identity.rank())
     }
 
-    /// Checks an output of the clean run against the topic. A final output must be present. A change is optional,
-    /// because commit boundaries decide which changes are published. Reports nothing unless `is_checked`.
+    /// Checks a recomputed output against the topic. A final output must be present. An intermediate output is optional, because
+    /// commit boundaries decide which ones are published. Reports nothing unless `is_checked`.
     pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_checked: bool, findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
         let what = if identity.is_final { "final" } else { "change" };
@@ -163,7 +164,7 @@ impl OutputCheck {
         }
     }
 
-    /// Checks that the topic has the latest state of a window that is open at the end of the clean run.
+    /// Checks that the topic has the latest state of a window that is still open after the recomputation.
     pub(super) fn expect_current(&self, value: &[u8], findings: &mut Findings) {
         let Some(identity) = Identity::of(self.format, value) else { return };
         if !self.changes.contains_key(&(identity.window, identity.count)) && !self.was_published_earlier(identity) {
@@ -178,8 +179,9 @@ impl OutputCheck {
         }
     }
 
-    /// Reports outputs that the clean run did not produce. Ignores outputs at or after `covered_end`, which may belong to a
-    /// later commit. A resumed run also ignores outputs before its first match, which belong to earlier commits.
+    /// Reports published outputs that the recomputation did not produce. Ignores outputs at or after `covered_end`, which may
+    /// belong to a later commit. Unless `is_from_start`, also ignores outputs before the first expected one, which belong to
+    /// earlier commits.
     pub(super) fn finish(self, is_from_start: bool, covered_end: i64, findings: &mut Findings) {
         let of = |what| move |seen: ObservedOutput| (seen.is_expected, seen.offset, what);
         let finals = self.finals.into_values().map(of("final"));

@@ -33,24 +33,25 @@ pub struct PartitionReport {
     pub epoch: Epoch,
     /// Number of the newest commit.
     pub commit: u64,
-    /// The input offset at which the clean run started.
+    /// The input offset at which the recomputation started.
     pub first_input_offset: Offset,
-    /// Time of the commit from which the clean run resumed, or `None` if it started at the first input record.
+    /// Time of the commit from which the recomputation resumed, or `None` if it started at the first input record.
     pub since: Option<String>,
-    /// The commit at which the input offset was last set, by a repair or a late start. Nothing before it can be computed again.
+    /// The commit at which the input offset was last reset, by a repair or by starting in the middle of the topic. Earlier
+    /// results cannot be recomputed.
     pub input_restarted_at: Option<u64>,
     /// The commit that completed the last reseed of the changelog.
     pub reseeded_at: Option<u64>,
     /// Input records that were deleted before they were read, as `restart-input` recorded them.
     pub input_lost: u64,
-    /// The input offset at which the clean run ended (exclusive).
+    /// The input offset at which the recomputation ended (exclusive).
     pub next_input_offset: Offset,
     pub input_end: Offset,
     /// Records that were in the input when verification started and that the cluster has not consumed.
     pub unread: u64,
-    /// Input records that the clean run read.
+    /// Input records that the recomputation read.
     pub records: u64,
-    /// Readings that the clean run added to windows.
+    /// Readings that the recomputation added to windows.
     pub counted: u64,
     pub windows_final: u64,
     pub windows_open: u64,
@@ -62,7 +63,7 @@ pub struct PartitionReport {
     pub wrong: u64,
 }
 
-/// The state at the start of the clean run. The report counts only changes since then.
+/// The state at the start of the recomputation. The report counts only changes since then.
 #[derive(Default)]
 struct InitialState {
     next_input: Offset,
@@ -143,8 +144,8 @@ impl<'a> Check<'a> {
     fn run(mut self) -> Result<(PartitionReport, Findings), VerifyError> {
         let against = self.options.against;
         let (input_begin, initial_input_end) = self.reader(Topic::Input).bounds()?;
-        // Take the end of the output first. The progress record that is read next then covers all outputs before this
-        // offset.
+        // Fetch the end offset of the output topic before reading the changelog, so that the newest progress record covers all
+        // outputs below that offset.
         let covered_output_end = if against.output { self.reader(Topic::Output).bounds()?.1 } else { Offset(0) };
         let replayed = self.changelog()?;
         let changelog = &replayed.store;
@@ -152,7 +153,8 @@ impl<'a> Check<'a> {
         let progress = changelog.progress().cloned();
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         let since_ms = start.as_ref().map(|start| start.at_ms);
-        // After a reseed from an older state, the results of the replay were published before the reseed.
+        // After a reseed from an older state, the active reprocesses input whose results were published before the reseed. Read
+        // back to the state's log time to find those results.
         let published_ms = start.as_ref().map(|start| match replayed.reseeded_ms {
             Some(_) => start.at_ms.min(start.store.log_time_ms()),
             None => start.at_ms,
@@ -177,7 +179,8 @@ impl<'a> Check<'a> {
             state::compare(self.partition, changelog, &clean, &mut self.findings);
         }
         let Self { config, log, options, partition, outputs: output_check, letters, mut findings } = self;
-        // A run that ends early cannot classify later outputs as unexpected.
+        // If the recomputation stopped before the newest commit, or the active is still reprocessing input after a reseed,
+        // unmatched outputs may be valid. An end offset of 0 ignores them.
         output_check.finish(
             since_ms.is_none(),
             if reaches_newest && !is_replaying { covered_output_end.0 } else { 0 },
@@ -217,7 +220,7 @@ impl<'a> Check<'a> {
         Ok((report, findings))
     }
 
-    /// Chooses the state from which the clean run resumes. `None` means an empty state and the first input record.
+    /// Chooses the state from which the recomputation resumes. `None` means an empty state and the first input record.
     fn start(&self, input_begin: Offset, replayed: &Changelog) -> Result<Option<StartState>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
         let (begun_anew_at, is_folded) = (replayed.origin.begun_anew_at, self.config.semantics().folded_changes() > 0);
@@ -244,7 +247,7 @@ impl<'a> Check<'a> {
         let mut store = Store::new(start::settings_of(self.config, commit.semantics_hash), partition);
         let (begin, _) = self.reader(Topic::Changelog).bounds()?;
         self.reader(Topic::Changelog).read(begin, commit.end, |record| {
-            // The digest of this commit has shown that no unreadable record is part of its state.
+            // Ignore unreadable records. This commit's digest matched in the first read, so they are not part of its state.
             store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
             Ok(())
         })?;
@@ -287,7 +290,7 @@ impl<'a> Check<'a> {
         Ok(changelog)
     }
 
-    /// Returns the input offset at which the clean run ends, and whether it is the offset of the newest commit.
+    /// Returns the input offset at which the recomputation ends, and whether it is the offset of the newest commit.
     fn end_of_run(&self, progress: Option<&Progress>) -> (Offset, bool) {
         let end = progress.map_or(Offset(0), |progress| progress.next_input_offset);
         match self.options.to {
@@ -296,7 +299,8 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Returns the number of outputs and the time of the last one. Outputs up to `replaced_ms` are from before an import or a discard.
+    /// Reads the output topic, and returns the number of outputs and the timestamp of the last one. Outputs up to `replaced_ms`
+    /// predate `hotspare state import` or `discard` and are not checked.
     fn read_outputs(&mut self, since_ms: Option<i64>, replaced_ms: Option<i64>) -> Result<(u64, i64), VerifyError> {
         if !self.options.against.output {
             return Ok((0, i64::MIN));
@@ -320,7 +324,8 @@ impl<'a> Check<'a> {
         Ok((count, last_ms))
     }
 
-    /// Dead letters up to `restarted_ms` name input offsets that may have been reused since.
+    /// Reads the dead-letter topic. Records up to `restarted_ms` predate a reset of the input offset and are not checked, because
+    /// their input offsets may have been reused.
     fn read_letters(&mut self, since_ms: Option<i64>, restarted_ms: Option<i64>) -> Result<(), VerifyError> {
         if !self.options.against.dead_letters {
             return Ok(());
@@ -342,8 +347,8 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    /// Recomputes the input from `start` to `end` (exclusive), with the log-time advances from the changelog. Adds the
-    /// windows that were open at a settings change to `unchanged`.
+    /// Recomputes the input from `start` to `end` (exclusive), with the log-time facts from the changelog. Adds the windows that
+    /// were open at a settings change to `unchanged`.
     fn clean_run(
         &mut self,
         start: Option<StartState>,
@@ -404,7 +409,7 @@ impl<'a> Check<'a> {
         Ok(clean.store)
     }
 
-    /// Fails if retention may have deleted the missing records, because they cannot be reported as lost then.
+    /// Fails if retention may have deleted the missing outputs or dead letters, because their absence then does not prove a loss.
     fn check_deleted(&self, since_ms: Option<i64>, missing: u64) -> Result<(), VerifyError> {
         let against = self.options.against;
         for (topic, is_read) in [(Topic::Output, against.output), (Topic::DeadLetters, against.dead_letters)] {
@@ -429,7 +434,7 @@ fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
     Some(format!("the first commit has epoch {epoch}, so the partition had an active before"))
 }
 
-/// Reads the outputs of the examples again, because the first pass kept only hashes.
+/// Fetches the content of the wrong outputs that the report shows as examples. The comparison kept only their hashes.
 fn load_example_outputs(output: &RangeReader<'_>, findings: &mut Findings) -> Result<(), VerifyError> {
     for example in &mut findings.examples.wrong {
         let is_output = example.what == "final" || example.what == "change";

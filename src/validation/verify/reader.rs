@@ -82,7 +82,7 @@ impl RangeReader<'_> {
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::Configuration(_))) => {
                     result = Err(self.error(error));
                 }
-                // librdkafka retries by itself.
+                // Ignore other errors, because librdkafka retries by itself.
                 Event::Error(..) | Event::Undecided(..) => {}
             });
             if at > before {

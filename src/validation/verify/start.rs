@@ -1,5 +1,5 @@
-//! Chooses the starting point of a clean run: the first input record, a state saved by an earlier verification, or a
-//! commit whose complete state is still in the changelog.
+//! Chooses where the recomputation starts: the first input record, a state saved by an earlier verification, or a commit whose
+//! complete state is still in the changelog.
 
 use std::io;
 use std::path::Path;
@@ -22,7 +22,7 @@ use super::{Options, VerifyError};
 pub(super) struct ReplayableRange {
     /// The log start offset of the input.
     pub(super) input_begin: Offset,
-    /// The commit at which an operator restarted the input, or 0.
+    /// The commit at which the input offset was last reset, or 0 if it never was.
     pub(super) restarted_at: u64,
 }
 
@@ -48,14 +48,14 @@ impl ReplayableRange {
     }
 }
 
-/// The state from which a clean run resumes.
+/// The state from which the recomputation resumes.
 pub(super) struct StartState {
     pub(super) store: Store,
     /// Commit time in Unix milliseconds.
     pub(super) at_ms: i64,
 }
 
-/// The state at which an earlier check ended.
+/// The partition state that an earlier verification saved when it ended.
 pub(super) struct SavedState {
     pub(super) start: StartState,
     changelog_topic_id: String,
@@ -67,13 +67,14 @@ impl SavedState {
         topic_id.is_empty() || self.changelog_topic_id.is_empty() || self.changelog_topic_id == topic_id
     }
 
-    /// Whether the changelog's state must follow from this state and the input.
+    /// Whether verification can resume from this saved state: applying the remaining input to it should yield the changelog's
+    /// state.
     pub(super) fn leads_to(&self, changelog: &Changelog, replayable: ReplayableRange, is_recreated: bool) -> bool {
         let Some(saved) = self.start.store.progress() else { return false };
         let newest = changelog.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let origin = &changelog.origin;
         let is_rewound = origin.reseeded_at > 0 && saved.next_input_offset > newest;
-        // Only a reseed that keeps the input offsets carries a state into a new topic.
+        // A recreated changelog topic continues the saved state only if it was reseeded without a reset of the input offset.
         let is_carried = !is_recreated || origin.reseeded_at > origin.begun_anew_at;
         is_carried && !is_rewound && replayable.contains(saved.commit, saved.next_input_offset)
     }
@@ -106,7 +107,7 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     start
 }
 
-/// Finds the settings with this hash among the current settings and their predecessors.
+/// Finds the settings with this hash among the current settings and their earlier versions.
 pub(super) fn settings_of(config: &Config, hash: u64) -> Arc<Semantics> {
     let settings = config.semantics();
     Arc::clone(settings.lineage().find(|settings| settings.hash() == hash).unwrap_or(settings))

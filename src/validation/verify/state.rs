@@ -1,4 +1,4 @@
-//! Compares the state in the changelog with the state of the clean run.
+//! Compares the state in the changelog with the state recomputed from the input.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
         let (expected, found) = (show(stored, changelog.entries()), show(progress.digest, progress.entries));
         findings.wrong(differs("digest", expected, found, "the progress record's digest does not match the entries"));
     }
-    // Both sides have the same count of lost input records, so all counters must match.
+    // Compare all counters. Even the count of lost input records must be equal in the changelog and the recomputed state.
     if changelog.counters() != clean.counters() {
         let (expected, found) = (format_counters(clean.counters()), format_counters(changelog.counters()));
         findings.wrong(differs(
@@ -49,8 +49,8 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
     }
 }
 
-/// The state digest without log-time entries. These entries are an input of the clean run, not a result, and after a
-/// reuse of offsets their expiry depends on commit boundaries.
+/// The state digest without log-time facts. Facts are an input of the recomputation, not a result, and once input offsets have
+/// been reused, their expiry depends on commit boundaries.
 fn digest_without_facts(store: &Store) -> u128 {
     let mut digest = 0u128;
     store.for_each_entry(|key, value| {

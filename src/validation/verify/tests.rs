@@ -73,7 +73,7 @@ fn clean(mut each: impl FnMut(&Batch)) -> Clean {
     Clean { outputs, letters, run }
 }
 
-/// Compares the content of an output topic with the clean run.
+/// Compares the content of an output topic with the recomputed outputs.
 fn compare(topic: &[Output]) -> Findings {
     let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
     for (offset, output) in (0..).zip(topic) {

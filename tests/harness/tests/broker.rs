@@ -1,4 +1,4 @@
-//! The harness itself: what the other tests rely on.
+//! Tests of the harness itself.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use rdkafka::producer::Producer;
 const SECONDS_5: Duration = Duration::from_secs(5);
 const SECONDS_30: Duration = Duration::from_secs(30);
 
-/// Is this process there, and no zombie?
+/// Whether the process exists and is not a zombie.
 fn is_alive(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
@@ -60,7 +60,8 @@ fn a_committed_reader_sees_committed_records_only() {
     let values = |records: Vec<Rec>| records.iter().map(Rec::text).collect::<Vec<_>>();
     assert_eq!(values(broker.read_committed(&topic)), ["committed"]);
     assert_eq!(values(broker.read(&topic, Isolation::Uncommitted)), ["committed", "aborted", "open"]);
-    // committed, its marker, aborted, its marker; then the open one, before which the last stable offset stays.
+    // Offsets 0 to 3 hold the committed and the aborted record, each with its marker. The open transaction keeps the last stable
+    // offset at 4.
     assert_eq!(broker.end_offsets(&topic, Isolation::Committed), [4]);
     assert_eq!(broker.end_offsets(&topic, Isolation::Uncommitted), [5]);
 }
@@ -198,11 +199,11 @@ fn an_observer_reads_what_is_committed_and_is_told_the_end() {
         found
     });
     assert_eq!(seen, [(Some(b"committed".to_vec()), vec![header])]);
-    // Behind the last record are the marker of its commit, the aborted record and its marker.
+    // The committed record is followed by its commit marker, the aborted record and the abort marker.
     assert_eq!(end, Offset(4));
 }
 
-/// Not a test: a victim for the next one, which runs it in a process of its own.
+/// Not a test: `what_a_killed_test_started_ends_with_it` runs this helper in a child process and kills it.
 #[test]
 #[ignore = "run by what_a_killed_test_started_ends_with_it"]
 fn victim() {
