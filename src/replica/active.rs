@@ -129,7 +129,7 @@ struct ActiveLoop<M: StateMachine> {
 
 enum ReadOutcome {
     More,
-    /// The next record's timestamp makes so much work due that the batch must be committed first.
+    /// Advancing log time to the next record fires so many timers that the batch must be committed first.
     Full,
     Again(ApplyPanic),
     /// The input has lost its records from this offset on.
@@ -138,7 +138,6 @@ enum ReadOutcome {
 }
 
 impl<M: StateMachine> Tenure<M> {
-    /// Runs the tenure until it ends.
     pub fn run(self, report: impl Fn(TenureEvent)) -> TenureEnd {
         let (partition, epoch) = (self.partition, self.epoch);
         let role_before = self.statuses.all().get(&partition).map_or(Role::Standby, |status| status.role);
@@ -330,7 +329,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 }
                 Event::Undecided(_, offset) => idle_clock.blocked_by_transaction(offset, Instant::now()),
                 Event::Error(_, LogError::Truncated { offset }) => outcome = ReadOutcome::Truncated(Offset(offset)),
-                // The next promotion diagnoses the topic and reports the repair.
+                // End the tenure. The next promotion finds the exact cause and tells the operator how to repair it.
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::TopicRecreated { .. })) => {
                     outcome = ReadOutcome::Lost(format!(
                         "the input cannot be resumed at offset {next_input}: {error}. Repair: hotspare restart-input"
@@ -377,7 +376,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.reported_at = Instant::now();
         let partition = self.tenure.partition;
         if !self.tenure.control.takes_checkpoints() {
-            // No later checkpoint of this replica would clear the error.
+            // Clear any old checkpoint error: this active takes no checkpoints, so no successful write would clear it.
             self.tenure.statuses.update(partition, |status| status.checkpoint_problem = None);
         }
         self.input.note_progress(partition, self.committed_input);

@@ -19,14 +19,15 @@ pub struct InputRestart {
     pub from: Offset,
     /// Where reading resumes.
     pub to: Offset,
-    /// Whether `from` belongs to the topic that exists now.
+    /// False if the input topic has been recreated since the last commit.
     pub is_same_topic: bool,
     /// Log time of the last commit, in milliseconds.
     since_ms: i64,
 }
 
 impl InputRestart {
-    /// Plans the restart after a commit, for the input with this id and these bounds. `None`: the commit's offset can be read.
+    /// Plans a restart, given the input topic's current id and offset range. Returns `None` if the committed input offset is
+    /// still valid.
     #[must_use]
     pub fn plan<C>(
         progress: &Progress<C>,
@@ -39,7 +40,7 @@ impl InputRestart {
         (!restart.is_same_topic || !(first..=end).contains(&restart.from)).then_some(restart)
     }
 
-    /// As [`InputRestart::plan`], but also where the commit's offset can be read.
+    /// Like [`InputRestart::plan`], but plans a restart even if the committed input offset is still valid.
     #[must_use]
     pub fn new<C>(
         progress: &Progress<C>,
@@ -57,7 +58,7 @@ impl InputRestart {
         Self { from, to, is_same_topic, since_ms: progress.log_time_ms }
     }
 
-    /// Records the restart in the origin of the commit that makes it, and returns the number of lost records for the counters.
+    /// Marks `commit` as an input restart in its origin, and returns the number of skipped input records.
     #[must_use]
     pub fn record(&self, origin: &mut Origin, commit: u64) -> u64 {
         origin.begun_anew_at = commit;
@@ -65,13 +66,13 @@ impl InputRestart {
         self.lost()
     }
 
-    /// Records that will never be read. The number is unknown, and 0, for a topic that is gone.
+    /// The number of input records that the restart skips, or 0 (unknown) if the topic was recreated.
     #[must_use]
     pub fn lost(&self) -> u64 {
         if self.is_same_topic { u64::try_from(self.to.0 - self.from.0).unwrap_or(0) } else { 0 }
     }
 
-    /// What is lost, for the operator. `until_ms` is the timestamp of the first record after the gap, if it is known.
+    /// Describes the skipped input for the operator. `until_ms` is the timestamp of the first record after the gap, if known.
     #[must_use]
     pub fn describe(&self, until_ms: Option<i64>) -> String {
         let Self { from, to, since_ms, is_same_topic } = *self;

@@ -66,13 +66,13 @@ pub(super) struct Expectation {
 }
 
 impl Expectation {
-    /// Whether the changelog starts too late to be sure that it has all entries.
+    /// Whether the changelog's log start offset has advanced, so that entries may have been deleted.
     pub(super) fn is_trimmed(&self, changelog: &Chunk) -> bool {
         self.progress.is_some() && changelog.start > self.changelog_start
     }
 }
 
-/// Reads back the topics of one writer.
+/// Reads back what a writer has committed, to detect records that Kafka has lost.
 #[derive(Clone, Copy)]
 pub(super) struct Auditor<'a> {
     pub(super) log: &'a dyn Log,
@@ -81,7 +81,7 @@ pub(super) struct Auditor<'a> {
 }
 
 impl Auditor<'_> {
-    /// The first chunk of the changelog and of each receipt's topic, in one round trip.
+    /// Fetches from the changelog and from each receipt's topic at the offsets of the last commit, in one round trip.
     pub(super) fn first_chunks(&self, expected: &Expectation) -> Result<(Chunk, Vec<Chunk>), LogError> {
         let mut from: Vec<_> = expected.receipts.iter().map(|(topic, receipt)| (*topic, receipt.from)).collect();
         from.push((Topic::Changelog, expected.progress_from));
@@ -135,11 +135,13 @@ impl Auditor<'_> {
         }
         let is_expected = receipt.records > 0 && receipt.from >= chunk.start;
         let mut outcome = (receipt.records == 0).then_some(Outcome::Kept);
-        // The receipt has another producer id than the writer if the transactional id has expired since.
+        // Also accept the producer id of the receipt's transaction. It differs from the writer's if the transactional id has
+        // expired since.
         let (mut own, mut has_later) = (vec![self.writer.producer_id()], false);
         let end =
             self.scan(topic, chunk, &mut |LoggedTransaction { producer_id, is_committed, mut records, .. }| {
-                // Without its own marker, a transaction is merged with the next one.
+                // Search all records for the receipt's hash, because a transaction whose marker was lost merges with the next
+                // one.
                 if outcome.is_none()
                     && let Some(last) =
                         records.iter().rposition(|record| hash(&record.message(topic)) == receipt.last_hash)
@@ -157,7 +159,8 @@ impl Auditor<'_> {
         Ok(match (end, outcome) {
             (ScanEnd::Open, _) => Outcome::Open,
             (_, Some(outcome)) => outcome,
-            // With later commits, the log cleaner or an earlier repair has replaced the records.
+            // Missing records count as lost only if no commit follows. Otherwise compaction or an earlier repair has replaced
+            // them.
             (ScanEnd::Complete, None) if is_expected && !has_later => Outcome::Lost,
             (_, None) => Outcome::Kept,
         })
@@ -178,7 +181,7 @@ impl Auditor<'_> {
         Ok(())
     }
 
-    /// Passes each decided transaction from this chunk to the end of the log to `each`.
+    /// Calls `each` for every committed or aborted transaction, from `chunk` to the end of the log.
     fn scan(
         &self,
         topic: Topic,
@@ -214,7 +217,7 @@ impl Auditor<'_> {
                 return Ok(ScanEnd::TooManyForeignRecords);
             }
             chunk = self.chunk(topic, next)?;
-            // This does not prove a loss: the high watermark of a new leader may lag.
+            // An empty fetch before the expected end does not prove a loss: the high watermark of a new leader may lag.
             if chunk.next <= next {
                 return Err(LogError::Unavailable(format!(
                     "the {topic} topic ends at offset {}, not {end}",

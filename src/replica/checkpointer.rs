@@ -95,9 +95,10 @@ impl<M: StateMachine> Checkpointer<M> {
         *self.last.lock() = (None, Offset(0));
     }
 
-    /// Writes the state of the replica's last commit among the set-aside files. Blocks, and only logs a failure.
+    /// Writes a checkpoint of the replica's last commit to the `set-aside` folder, for manual recovery. Blocks, and only logs a
+    /// failure.
     ///
-    /// The file carries the origin at every format level, because older programs never look into that folder.
+    /// The file carries the origin at every format level, because older releases never read that folder.
     pub(crate) fn save_aside(&self, replica: &Replica<M>) {
         let Some(header) = self.header(replica) else { return };
         let (partition, state) = (self.partition, replica.state());

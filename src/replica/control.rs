@@ -8,7 +8,7 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::SettingsRequest;
 use hotspare_types::{InputPosition, Offset, OperationId, PromotionPhases};
 
-/// One partition's share of an operation.
+/// The work that one partition's active does for an operator's request, such as `configure`.
 #[derive(Debug)]
 pub struct Task {
     pub operation: OperationId,
@@ -81,7 +81,7 @@ impl TenureControl {
         self.checkpoint.store(is_enabled, Ordering::Release);
     }
 
-    /// Sets whether every node of the cluster supports this program's rules.
+    /// Sets whether every node of the cluster supports the newest computation rules of this release.
     pub fn allow_new_rules(&self, is_allowed: bool) {
         self.new_rules_allowed.store(is_allowed, Ordering::Release);
     }
@@ -90,12 +90,13 @@ impl TenureControl {
         self.new_rules_allowed.load(Ordering::Acquire)
     }
 
-    /// Whether the active should look for newer rules now. True once, and once more after each [`Self::recheck_rules`].
+    /// Whether the active should try to upgrade its computation rules now. When upgrades are allowed, returns true once, and once
+    /// more after each [`Self::recheck_rules`].
     pub(super) fn take_rules_check(&self) -> bool {
         self.allows_new_rules() && !self.rules_checked.swap(true, Ordering::AcqRel)
     }
 
-    /// Requests another rules check, because new settings may depend on other rules.
+    /// Makes the active check again for newer computation rules, because changed settings may use different rules.
     pub(super) fn recheck_rules(&self) {
         self.rules_checked.store(false, Ordering::Release);
     }

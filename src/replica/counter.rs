@@ -46,7 +46,7 @@ pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {
 impl StateMachine for Counter {
     type Settings = NoSettings;
     type Counters = RecordCount;
-    /// Counts the states that a node has created.
+    /// Counts the state machines that a node has created, so that tests can detect a rebuild.
     type Storage = Arc<AtomicU32>;
 
     fn empty(_: Arc<NoSettings>, _: PartitionId, created: &Arc<AtomicU32>) -> Self {

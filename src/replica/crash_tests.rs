@@ -59,7 +59,7 @@ fn run_last_round(kafka: &Mutex<Kafka>, node: &Node<Counter>, epoch: u64) -> Out
     (committed(kafka, "windows"), progress.digest, progress.counters.0)
 }
 
-/// Feeds the second round, and cuts the active off after this many further requests and responses.
+/// Appends the second round of input, and disconnects the active from Kafka after `steps` more requests and responses.
 fn crash_in_second_round(kafka: &Mutex<Kafka>, active: &Node<Counter>, steps: u64) {
     let count = AtomicU64::new(0);
     feed(kafka, 1);

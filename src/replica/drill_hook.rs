@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint};
 
-/// The point, partition and epoch at which to call the function.
+/// A function to call when the promotion of this partition and epoch reaches this point.
 pub type PromotionHook = (PromotionPoint, PartitionId, Epoch, fn());
 
 static IS_ARMED: AtomicBool = AtomicBool::new(false);

@@ -46,13 +46,14 @@ pub struct Replica<M: StateMachine> {
     progress_offset: Option<Offset>,
     is_unconfirmed: bool,
     is_detached: bool,
-    /// While a retained replica is promoted: the older state that the changelog holds.
+    /// The older state that the changelog holds after losing this replica's commits. A promotion can replay the input from it to
+    /// recompute lost outputs.
     fallback: Option<Box<Replica<M>>>,
-    /// Whether the marker of an unfinished reseed is live.
+    /// Whether a reseed is unfinished: the replica has read a `RESEED_KEY` record, but not its tombstone.
     is_reseeding: bool,
     /// Whether the replica started empty at an offset above 0 and has not matched the active's digest since.
     is_trimmed: bool,
-    /// Commits before this one are superseded by a reseed, and may have unrelated settings.
+    /// The commit that completed the last reseed. Earlier commits are superseded, and may have unrelated settings.
     reseeded_at: u64,
 }
 

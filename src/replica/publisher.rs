@@ -20,13 +20,13 @@ const LOOK_BACK: i64 = 1_000;
 /// The kind of an incident, and its description for the operator.
 pub(super) type Finding = (IncidentKind, String);
 
-/// Returns the identity and version of an output, as the state machine's settings define them.
+/// Returns the deduplication key and the version of an output, as the state machine's settings define them.
 pub(super) type IdentifyOutput = Arc<dyn Fn(&[u8]) -> Option<(u128, u64)> + Send + Sync>;
 
-/// The publishing side of an active.
+/// Tracks what an active has written to the output and dead-letter topics.
 pub(super) struct Publisher {
     topics: [TopicPublisher; 2],
-    /// A replay is over when an input record at or after this offset is committed.
+    /// Deduplication of replayed outputs ends when an input record at or after this offset is committed.
     pub(super) replay_end: Offset,
 }
 
@@ -36,7 +36,7 @@ struct TopicPublisher {
     journal: Journal,
     /// Lost records that the next transaction writes again.
     missing: Vec<OwnedRecord>,
-    /// During a replay, what the topic already holds.
+    /// While input is replayed, the records that the topic already holds and that must not be published again.
     ahead: Option<PublishedSet>,
     is_denied: bool,
 }
@@ -65,13 +65,13 @@ impl Publisher {
         self.topics.iter().map(|own| (own.topic, &own.receipt))
     }
 
-    /// The topics that this client may read back.
+    /// The topics that Kafka's ACLs allow this client to read.
     pub(super) fn readable_topics(&self) -> impl Iterator<Item = Topic> {
         self.topics.iter().filter(|own| !own.is_denied).map(|own| own.topic)
     }
 
-    /// Compares the receipts with the topics after a fence, and plans the repair. `chunks` has the first chunk for each receipt.
-    /// `is_detached` says that the changelog lacks the last commit.
+    /// Compares the receipts with the topics after a fence, and plans the repair. `chunks` has one fetch result per receipt,
+    /// starting at its offset. `is_detached` means that the changelog lacks the last commit.
     pub(super) fn recover(
         &mut self,
         auditor: Auditor<'_>,
@@ -100,7 +100,7 @@ impl Publisher {
         }
     }
 
-    /// Takes over the receipts of a committed transaction, and journals its records.
+    /// Stores the receipts of a committed transaction, and keeps copies of its records in case Kafka loses them.
     pub(super) fn committed(&mut self, transaction: &Transaction) {
         let mut receipts = transaction.origin.receipts.clone();
         for own in &mut self.topics {
@@ -136,7 +136,7 @@ impl TopicPublisher {
                 );
                 findings.push((IncidentKind::ReadBackDenied, detail));
             }
-            // Without reading, only the offsets and the fate of the changelog hint at a loss.
+            // Without read access, assume a loss if the topic ends too early or the changelog has lost the last commit.
             let is_short = usize::try_from(chunk.end.0 - self.receipt.from.0).unwrap_or(0) < self.receipt.records;
             if !is_replaced(&self.receipt, &chunk) && (is_short || (is_detached && self.receipt.records > 0)) {
                 findings.push((IncidentKind::OutputsLost, describe_loss(topic, None)));
@@ -182,7 +182,7 @@ impl TopicPublisher {
         Ok(())
     }
 
-    /// Returns the journaled records that the topic has lost, and reports a loss that reaches further back.
+    /// Returns the lost records of which the active still has copies. Reports an incident if older records are lost too.
     fn recover_tail(
         &self,
         auditor: Auditor<'_>,
@@ -219,9 +219,9 @@ fn describe_loss(topic: Topic, since_ms: Option<i64>) -> String {
     )
 }
 
-/// The newest transactions that this replica has committed to a topic.
+/// In-memory copies of the newest transactions that this replica has committed to a topic, for rewriting them after a loss.
 struct Journal {
-    /// The receipt of the transaction before them.
+    /// The receipt of the transaction that precedes the oldest one in `transactions`.
     before: Receipt,
     transactions: VecDeque<JournalEntry>,
     bytes: usize,
@@ -268,7 +268,7 @@ impl Journal {
 /// The outputs and dead letters that a topic holds.
 struct PublishedSet {
     identify: IdentifyOutput,
-    /// The highest published version of each identity. Records without versions have `u64::MAX`.
+    /// The highest published version for each deduplication key. Records without versions have `u64::MAX`.
     versions: BTreeMap<u128, u64>,
 }
 
@@ -294,7 +294,7 @@ impl PublishedSet {
         self.versions.get(&identity).is_some_and(|known| *known >= version)
     }
 
-    /// Returns the records that are not covered, each once, and adds them to the set.
+    /// Returns the records that are not yet published, without duplicates, and adds them to the set.
     fn missing<'a>(&mut self, topic: Topic, records: impl IntoIterator<Item = &'a OwnedRecord>) -> Vec<OwnedRecord> {
         let mut missing = Vec::new();
         for record in records {

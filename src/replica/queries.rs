@@ -74,7 +74,7 @@ pub enum QueryError {
     /// The replica was last caught up this long ago, or never.
     Stale(Option<Duration>),
     Busy,
-    /// The cursor belongs to another replica, or the replica has been rebuilt since.
+    /// The pagination cursor belongs to another replica, or the replica has been rebuilt since it was issued.
     OtherState,
 }
 
@@ -105,7 +105,7 @@ impl<M: StateMachine> Queries<M> {
         let respond = Box::new(move |state: &M| {
             let position = state.progress().map(|it| (it.epoch, it.commit, it.next_input_offset));
             let (epoch, commit, next_input) = position.unwrap_or((Epoch(0), 0, Offset(0)));
-            // The client may have disconnected.
+            // Ignore a failed send, because the client may have disconnected.
             drop(sender.send(read(state).map(|found| QueryResponse { found, epoch, commit, next_input })));
         });
         let client = Arc::new(());

@@ -37,7 +37,7 @@ pub enum RewriteError {
     /// A transaction failed.
     #[error(transparent)]
     Commit(#[from] CommitError),
-    /// Nothing was written.
+    /// The state failed its digest check, so nothing was written.
     #[error("the state does not have the digest of its progress record")]
     Unproven,
 }
@@ -105,8 +105,8 @@ pub(super) fn reseed<M: StateMachine>(
     Ok(ReseedCommit { progress, origin, committed, records: batch.records, found_commit })
 }
 
-/// Builds receipts for a state that has none, from its timestamp in Unix milliseconds, so that a replay publishes
-/// nothing twice.
+/// Builds receipts for a state that has none. They point to the topics' offsets at `time_ms`, the state's Unix timestamp, so that
+/// replaying the input publishes nothing twice.
 pub fn receipts_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Result<Receipts, LogError> {
     let since =
         |topic| log.offset_for_time(topic, partition, time_ms).map(|from| Some(Receipt { from, ..Receipt::default() }));

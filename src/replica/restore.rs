@@ -194,7 +194,8 @@ impl<M: StateMachine> Restorer<M> {
         Some(replica)
     }
 
-    /// Whether Kafka aborted the commit after an active had checkpointed it. If this cannot be seen, the digest shows it later.
+    /// Whether Kafka aborted the commit after an active had checkpointed it. Returns false if the marker cannot be read; a later
+    /// digest check then detects the abort.
     fn is_aborted(&self, header: &Header) -> bool {
         let from = [(Topic::Changelog, Offset(header.changelog_offset.0 - 1))];
         let chunks = self.log.read_back(header.partition, &from).unwrap_or_default();
@@ -224,7 +225,8 @@ impl<M: StateMachine> Restorer<M> {
     }
 }
 
-/// Checks that the changelog continues the checkpoint. Offsets cannot show this: a truncated changelog grows again.
+/// Checks by commit number that the changelog still has the checkpoint's commit and was not reseeded since. Offsets cannot show
+/// this, because a truncated changelog grows again.
 fn check_commit<C: ProgressCounters>(header: &Header, newest: Option<&LastCommit<C>>) -> Result<(), RefusalReason> {
     let progress = Progress::<C>::decode(&header.progress)?;
     let commit = progress.commit;

@@ -169,7 +169,8 @@ struct Worker<M: StateMachine> {
     statuses: Statuses<M>,
     on_event: Box<dyn Fn(StandbyEvent) + Send>,
     replicas: BTreeMap<PartitionId, OwnedReplica<M>>,
-    /// Proven states that the changelog may lack. Their partitions are rebuilt in `replicas` meanwhile.
+    /// Replicas with a verified digest whose commits the changelog may have lost. Their partitions are rebuilt in `replicas`
+    /// meanwhile.
     retained: BTreeMap<PartitionId, Box<Replica<M>>>,
     requested: BTreeMap<PartitionId, ReplicaRequest<M>>,
     lso_refreshed_at: Instant,
@@ -303,7 +304,7 @@ impl<M: StateMachine> Worker<M> {
             }
             let result = match event {
                 Event::Record(_, record) => follow(owned, retained.get(&partition).map(Box::as_ref), &record, statuses),
-                // The marker of the replica's commit may still be on its way.
+                // Keep waiting: the transaction marker of the replica's last commit may not be written yet.
                 Event::End(_, end) if owned.0.is_unconfirmed() && end < owned.0.next() => Ok(()),
                 Event::End(..) if owned.0.is_unconfirmed() => Err(FollowError::lost_commit()),
                 Event::End(_, end) => {

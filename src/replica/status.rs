@@ -19,13 +19,13 @@ use crate::machine::{DigestChecks, Replica};
 use crate::queries::{DatedResponse, Queries, QueryError};
 use crate::rate::Rate;
 
-/// A recent maximum is reported for between one and two of these periods.
+/// The bucket length of `RecentMax` values. A sample expires after one to two of these periods.
 pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The max number of characters of a problem text in a heartbeat.
 const PROBLEM_CHARS_MAX: usize = 1_000;
 
-/// Incidents that may wait for the next heartbeat. Further incidents are only logged and counted.
+/// The max number of incidents queued for the next heartbeat. Further incidents are only logged and counted.
 const QUEUED_INCIDENTS_MAX: usize = 1_024;
 
 /// The status that a replica's thread last reported.
@@ -46,11 +46,12 @@ pub struct ReplicaStatus<C> {
     pub commit_at: Option<Instant>,
     /// The last progress record.
     pub progress: Option<Progress<C>>,
-    /// The items consumed since the first record. Counted separately, to check that the outcome counters add up.
+    /// The total number of input items consumed; one record can hold several. Counted separately, to check that the outcome
+    /// counters add up.
     pub consumed: u64,
     /// Readings per second in this partition, across tenures.
     pub rate: Rate,
-    /// Series of the state.
+    /// The number of series in the state.
     pub series: usize,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
@@ -83,7 +84,7 @@ pub struct ReplicaStatus<C> {
     pub failure: Option<String>,
     /// Why the replica must not be promoted.
     pub barred: Option<PromotionBar>,
-    /// The replica is writing its whole state into the changelog. Only counts in the roles `Promoting` and `Active`.
+    /// The replica is writing its whole state into the changelog. Ignored unless the role is `Promoting` or `Active`.
     pub reseeding: bool,
     /// The origin in the last progress record.
     pub origin: Option<Arc<Origin>>,
@@ -98,16 +99,17 @@ pub struct ReplicaStatus<C> {
 pub struct PromotionBar {
     pub why: String,
     pub code: Problem,
-    /// The changelog's origin when the bar was set.
+    /// The changelog's origin when the promotion was refused.
     pub origin: Option<Arc<Origin>>,
-    /// The committed input offset, if that offset is the cause of the bar.
+    /// The committed input offset, if the promotion was refused because of it.
     pub next_input: Option<Offset>,
 }
 
 impl PromotionBar {
     fn still_applies<M: StateMachine>(&self, replica: &Replica<M>) -> bool {
         if self.origin.is_none() && self.next_input.is_none() {
-            // The changelog was empty. Any progress record ends the bar, also one without an origin.
+            // The promotion was refused because the changelog was empty. Any progress record allows it again, even one without an
+            // origin.
             return replica.progress().is_none();
         }
         let of = |origin: Option<&Arc<Origin>>| {
@@ -364,7 +366,7 @@ impl<M: StateMachine> Statuses<M> {
         let was_reseeding = status.reseeding;
         change(status);
         if was_reseeding && !status.reseeding {
-            // Otherwise the planner would take the duration of the reseed for a stall.
+            // Reset the stall timers, or the planner would mistake the duration of the reseed for a stall.
             status.looped_at = Instant::now();
             status.waiting_since = status.waiting_since.and(Some(status.looped_at));
         }

@@ -28,12 +28,12 @@ pub const BEGIN_MS: i64 = 1_800_000_000_000;
 
 pub const WITHIN: Duration = Duration::from_secs(60);
 
-/// Seeded faults with the real clock. While the node is cut off, all its requests are lost.
+/// Injects seeded Kafka faults, using the real clock. While the node is cut off, all its requests are lost.
 pub struct RealTimeWorld {
     chance: SeededWorld,
     begin: Instant,
     pub is_cut_off: AtomicBool,
-    /// Checked before and after each request: once it holds, the node is cut off.
+    /// A condition that is checked before and after each request. Once it holds, the node is cut off from Kafka.
     pub dies_when: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 

@@ -25,7 +25,7 @@ pub struct Transaction {
     pub(super) commit: Commit,
     /// The indexes of the batch's outputs that are already published.
     suppressed: BTreeSet<usize>,
-    /// Dead letters that were too large for the broker, by index.
+    /// Shortened replacements for dead letters that were too large for the broker, by index.
     shortened: BTreeMap<usize, DeadLetter>,
     pub(super) origin: Origin,
     /// The encoded progress record and its headers.
@@ -108,8 +108,8 @@ impl Transaction {
         self.repaired.len() + self.buffers.entries.changelog().len() + self.rewritten.len() + outputs
     }
 
-    /// Drops the value of a dead letter that is too large for the broker, and the second time the whole input record. Returns false for
-    /// any other message.
+    /// Shrinks a dead letter that is too large for the broker: first drops its value, then also its original key and headers.
+    /// Returns false if the message at `index` is not a dead letter or cannot shrink further.
     pub fn shorten(&mut self, index: usize) -> bool {
         let Some(index) = index.checked_sub(self.letters_at()) else { return false };
         let Some(letter) = self.dead_letters.get(index) else { return false };

@@ -22,7 +22,8 @@ macro_rules! problems {
         impl Problem {
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// The status raises a replica's problem to an outage while its partition has no working active.
+            /// The default severity. The cluster status raises a replica's problem to an outage while its partition has no
+            /// working active.
             #[must_use]
             pub fn severity(self) -> Severity {
                 match self {

@@ -26,7 +26,7 @@ pub trait StateMachine: Send + Sized + 'static {
     /// The progress record that was last sealed or restored.
     fn progress(&self) -> Option<&Progress<Self::Counters>>;
 
-    /// Must be cheap, because replicas call it in every loop iteration.
+    /// Returns the state's digest and statistics. Must be cheap, because replicas call it in every loop iteration.
     fn summary(&self) -> Summary;
 
     /// Visits the key and value of every entry in any order, including the changes of the open batch.
@@ -70,7 +70,7 @@ pub trait StateMachine: Send + Sized + 'static {
         allows_upgrade: bool,
     ) -> SettingsPlan<Self::Settings>;
 
-    /// Plans a switch to this program's newest rules, if the settings were recorded with older rules.
+    /// Plans a switch to the newest computation rules of this release, if the settings were recorded with older rules.
     fn plan_upgrade(&self, _offset: Offset) -> Option<SettingsPlan<Self::Settings>> {
         None
     }
@@ -107,7 +107,7 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
     /// The hashes of all settings whose state can continue with these settings, starting with [`Self::hash`].
     fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64>;
 
-    /// The text to record in the origin of a commit.
+    /// Serializes the settings for the origin of a commit.
     fn encode(&self) -> &str;
 
     /// Decodes the settings of a commit, if they have this hash and a node configured with `self` can run them.
@@ -127,14 +127,14 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
         false
     }
 
-    /// The identity and version of an output that later outputs can replace. A replay publishes only newer versions. With
-    /// `None`, the bytes of the record identify the output.
+    /// The deduplication key and version of an output that later outputs can replace. Replaying the input publishes only newer
+    /// versions. With `None`, the output is deduplicated by its bytes.
     fn identify_output(&self, _value: &[u8]) -> Option<(u128, u64)> {
         None
     }
 }
 
-/// Key figures of a state.
+/// The digest and statistics of a state.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
     pub partition: PartitionId,

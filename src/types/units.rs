@@ -96,7 +96,7 @@ pub enum UnitError {
     #[error("{text} has no unit; write {examples}")]
     NoUnit {
         text: String,
-        /// The number with suggested units.
+        /// Suggestions for the error message: the given number with units appended.
         examples: String,
     },
     #[error("\"{text}\" has the unit \"{unit}\"; it must be a whole number and one of {known}")]

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 pub struct WallTime(pub i64);
 
 impl WallTime {
-    /// Adds `ms` milliseconds.
     #[must_use]
     pub fn after(self, ms: u64) -> Self {
         Self(self.0.saturating_add_unsigned(ms))

@@ -16,7 +16,7 @@ use super::{
 };
 
 const TOPICS: [&str; 3] = ["changelog", "windows", "dead-letters"];
-/// So many records give one commit that writes to all three topics.
+/// The number of input records that yields one commit with changelog entries, outputs and dead letters.
 const BATCH: i64 = 100;
 /// Each case consumes this many records in all.
 const TOTAL: i64 = 5 * BATCH;
@@ -27,11 +27,11 @@ static EXPECTED: LazyLock<(Vec<String>, Vec<String>)> = LazyLock::new(|| calm_ru
 /// What the active does after the loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// It gets more input.
+    /// The active gets more input.
     Continues,
-    /// It gets no more input, so only its periodic check can find the loss.
+    /// The active gets no more input, so only its periodic check of topic offsets can find the loss.
     Idles,
-    /// It dies, and the standby takes over.
+    /// The active dies, and the standby takes over.
     Dies,
     /// Both nodes die, and a node without state takes over.
     AllDie,
@@ -51,10 +51,11 @@ struct Pair {
 }
 
 impl Pair {
-    /// Leaves two batches to the test, and one more for afterwards unless the active idles.
+    /// Starts both nodes and replicates the first input batches. Leaves two batches for the test, and one for `assert_recovers`
+    /// unless the active idles.
     fn start(fate: Fate) -> Self {
         let kafka = broker();
-        // A reseed takes several transactions.
+        // Keep transactions tiny, so that a reseed needs several.
         let [active, standby] = [0, 1].map(|seed| Node { commit_entries_max: 2, ..start_node(&kafka, seed, 0) });
         let mut pair = Self { running: active.promote(1), kafka, active, standby, fate, fed: 0 };
         for _ in 0..if fate == Fate::Idles { 3 } else { 2 } {
@@ -98,7 +99,8 @@ impl Pair {
         assert!(self.active.world.is_cut_off.load(Ordering::Relaxed), "the active never reached the step");
     }
 
-    /// Lets the active meet its fate and feeds the rest. The topics and all replicas must end up as after an undisturbed run.
+    /// Kills the nodes that `fate` names and appends the remaining input. Asserts that the topics and all replicas match an
+    /// undisturbed run.
     fn assert_recovers(self) {
         let Self { kafka, active, mut standby, mut running, fate, fed } = self;
         if fate == Fate::AllDie {
@@ -190,7 +192,7 @@ fn the_open_transaction_of_a_dead_active_stays_invisible_without_its_abort_marke
     in_parallel(subsets(), |topics| {
         let mut pair = Pair::start(Fate::Dies);
         topics.iter().for_each(|topic| pair.kafka().lose_next_marker(topic, 0, false));
-        // The dead letters are the last records before the commit.
+        // Kill the active just before it commits, when it has written its dead letters.
         pair.kill_active_when(|kafka| kafka.bounds("dead-letters", 0).is_ok_and(|bounds| bounds.stable < bounds.end));
         pair.feed_batch();
         pair.wait_for_death();
@@ -200,7 +202,8 @@ fn the_open_transaction_of_a_dead_active_stays_invisible_without_its_abort_marke
     });
 }
 
-/// The topics lose their last two commits, and `extra` offsets more: 1 is the marker of the commit before.
+/// Truncates the last two commits and `extra` more offsets from the topics. With `extra` = 1, the preceding commit loses its
+/// transaction marker.
 fn lose_tails((fate, topics, extra): (Fate, Vec<&str>, i64)) {
     let mut pair = Pair::start(fate);
     let ends: Vec<_> = topics.iter().map(|topic| (topic, pair.end_of(topic) - extra)).collect();
@@ -282,8 +285,8 @@ fn a_node_without_state_does_not_start_empty_on_a_deleted_changelog() {
     assert!(matches!(&end, TenureEnd::Barred(bar) if bar.why.contains("hotspare state reseed")), "{end:?}");
 }
 
-/// Deletes the changelog under an idle active, which dies when the new changelog has reached this end. Returns the offsets between
-/// the first and the last record with the reseed's marker key.
+/// Recreates the changelog under an idle active, and kills the active when its reseed reaches offset `end`. Returns the offset
+/// range from the first to the last `RESEED_KEY` record.
 fn reseed_until(end: Option<i64>) -> Option<Range<i64>> {
     let mut pair = Pair::start(Fate::Idles);
     pair.replicate_batch();
@@ -305,7 +308,7 @@ fn reseed_until(end: Option<i64>) -> Option<Range<i64>> {
 #[test]
 fn the_standby_completes_a_reseed_that_is_interrupted_at_any_step() {
     let reseed = reseed_until(None).expect("a reseed of several transactions");
-    // The tombstone of the marker key, the progress record and the commit marker end the reseed.
+    // A reseed ends with three offsets: the `RESEED_KEY` tombstone, the progress record and the commit marker.
     in_parallel(reseed.start + 1..=reseed.end + 3, |end| {
         reseed_until(Some(end));
     });

@@ -185,7 +185,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             status.lso = status.applied;
             status.caught_up_at = Some(Instant::now());
             status.end_wait();
-            // Input that was read during the commit is still waiting.
+            // Input that was read during this commit now waits for the next one.
             status.waiting_since = is_waiting.then_some(self.committed_at);
             (status.problem, status.failure) = (None, None);
         });

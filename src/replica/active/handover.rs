@@ -58,7 +58,7 @@ impl<M: StateMachine> Tenure<M> {
     ) -> Result<Handover, TenureEnd> {
         let partition = self.partition;
         if let Err(error) = self.log.prepare(partition) {
-            // If the error persists, the fence reports it.
+            // Only log the connection error. If it persists, the fence fails and reports it.
             tracing::debug!(%partition, %error, "not connected before the switchover");
         }
         fail_point!("handover_before_ready");

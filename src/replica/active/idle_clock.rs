@@ -93,7 +93,7 @@ mod tests {
         idle_clock.reached_end();
         idle_clock.blocked_by_transaction(Offset(7), after(12_000));
         assert_eq!(idle_clock.tick(1_006_000, after(12_000), i64::MAX), None);
-        // A record with a later timestamp becomes the new anchor.
+        // After a record with a later timestamp, the clock advances from that timestamp.
         idle_clock.reached_end();
         assert_eq!(idle_clock.tick(2_000_000, after(13_000), i64::MAX), None);
         assert_eq!(idle_clock.tick(2_000_000, after(15_000), i64::MAX), Some(2_002_000));

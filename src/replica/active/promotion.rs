@@ -62,7 +62,7 @@ impl<M: StateMachine> Tenure<M> {
         fail_point!("after_fence");
         drill_hook::trigger(PromotionPoint::Fenced, self.partition, self.epoch);
         let fenced_at = Instant::now();
-        // This is the only place that sets the offset, so the call cannot fail.
+        // Tell the standby thread how far to catch up. Nothing else sets `until`, so the call cannot fail.
         let _ = until.set(lso);
         fail_point!("between_fence_and_catch_up");
         let mut owned = self.wait_for_replica(&receiver, begin, lso)?;
@@ -79,7 +79,7 @@ impl<M: StateMachine> Tenure<M> {
         let started = self.check_origin(owned.0.origin(), owned.0.next_input(), &*input).and_then(|()| {
             self.recover(&mut owned, &mut *writer)?;
             if restarts(status.origin.as_ref()) != restarts(owned.0.origin()) {
-                // The prefetched input belongs to obsolete offsets.
+                // Discard the prefetched input, because an input restart or a reseed may have moved the input offset.
                 input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
             }
             self.begin_input(&mut owned.0, &mut *input, begin)
@@ -232,7 +232,8 @@ impl<M: StateMachine> Tenure<M> {
             )));
         }
         if next > end {
-            // A fetch at this very offset makes the broker report where the logs diverge.
+            // The input was truncated. Force a new fetch at the committed offset, so that the broker reports the truncation
+            // point.
             input.unassign(self.partition).map_err(failed)?;
         }
         input.resume(self.partition, next, leader_epoch).map_err(failed)?;
@@ -287,7 +288,7 @@ impl<M: StateMachine> Tenure<M> {
         Ok(())
     }
 
-    /// The problem in the replica's status.
+    /// Describes the replica's current problem, for an error message.
     fn problem(&self) -> String {
         let status = self.statuses.get(self.partition);
         status

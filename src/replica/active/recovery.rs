@@ -25,10 +25,10 @@ use crate::status::PromotionBar;
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 
-/// The state of the periodic check, which finds the losses that no later write would show.
+/// The state of the periodic check of topic offsets, which detects data loss even in topics that get no further writes.
 #[derive(Default)]
 pub(super) struct EndWatch {
-    /// The writer's ends after its last commit.
+    /// The end offset of each topic after the writer's last commit.
     pub(super) ends: Vec<(Topic, Offset)>,
     /// The end offsets at the previous check. Their transaction markers have had time to arrive since.
     earlier: Vec<(Topic, Offset)>,
@@ -47,7 +47,8 @@ pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), 
 }
 
 impl<M: StateMachine> Tenure<M> {
-    /// Reads back after the fence. Reseeds the changelog if it lacks the state, and plans the repair of the other topics.
+    /// Checks after the fence that Kafka has kept the last commit. Reseeds the changelog if it lacks the state, and plans the
+    /// repair of the output and dead-letter topics.
     pub(super) fn recover(&self, owned: &mut OwnedReplica<M>, writer: &mut dyn Writer) -> Result<(), TenureEnd> {
         let (replica, checkpoints) = &mut *owned;
         if replica.progress().is_none() && (self.had_state || checkpoints.had_state()) {
@@ -69,7 +70,7 @@ impl<M: StateMachine> Tenure<M> {
         let (changelog, chunks) = auditor.first_chunks(&expected).map_err(interrupted)?;
         let (is_trimmed, topic_id) = (expected.is_trimmed(&changelog), changelog.topic_id.clone());
         if !replica.is_detached() && !auditor.has_last_commit(&expected, changelog).map_err(interrupted)? {
-            // The standby thread finds out whether the changelog holds a newer state.
+            // Return the replica to the standby thread, which rereads the changelog to see whether it holds a newer state.
             replica.detach();
             return Err(TenureEnd::Interrupted("the changelog does not end with this replica's commit".to_owned()));
         }
@@ -80,7 +81,8 @@ impl<M: StateMachine> Tenure<M> {
             && findings.iter().any(|(kind, _)| *kind == IncidentKind::OutputsLost)
             && self.can_replay(&older, replica).map_err(interrupted)?
         {
-            // A replay from the changelog's state computes the lost outputs again. Only a new epoch supersedes the retained states.
+            // Fall back to the changelog's older state, and replay the input to recompute the lost outputs. This needs a new
+            // epoch, or standbys would keep their newer states.
             if replica.epoch_seen() >= self.epoch {
                 return Err(TenureEnd::Overtaken(replica.epoch_seen()));
             }
@@ -103,14 +105,15 @@ impl<M: StateMachine> Tenure<M> {
         Ok(())
     }
 
-    /// Whether the input still holds all records between two states, and the replay can see which outputs are published.
+    /// Whether the input still holds all records between two states, and the output and dead-letter topics are readable for
+    /// deduplication.
     fn can_replay(&self, older: &Replica<M>, newer: &Replica<M>) -> Result<bool, LogError> {
         let (from, to) = (older.next_input().unwrap_or_default(), newer.next_input().unwrap_or_default());
         let (start, end) = self.log.bounds(Topic::Input, self.partition)?;
         if from < start || to > end || newer.publisher.readable_topics().count() < newer.publisher.receipts().count() {
             return Ok(false);
         }
-        // The input may have lost its tail as well, and grown again.
+        // Check the leader epoch too, because the input may have been truncated and have grown again.
         let mut input = self.log.reader(Topic::Input, "replay")?;
         input.resume(self.partition, to, newer.origin().and_then(|origin| origin.input_leader_epoch))?;
         let mut is_intact = None;
@@ -149,7 +152,8 @@ impl<M: StateMachine> Tenure<M> {
         Ok(())
     }
 
-    /// Waits until all topics are available again, so that the replica with the journal stays the active through an outage of Kafka.
+    /// Waits until all topics are available again. This replica thus stays the active through a Kafka outage, because only it has
+    /// copies of the recent outputs that Kafka may have lost.
     pub(super) fn await_kafka(&self, reason: String) -> TenureEnd {
         let partition = self.partition;
         tracing::warn!(%partition, epoch = %self.epoch, reason, "interrupted, reading back when kafka is available");
@@ -179,7 +183,7 @@ impl<M: StateMachine> Tenure<M> {
 }
 
 impl<M: StateMachine> ActiveLoop<M> {
-    /// A job for another thread: compare the bounds of the topics with what the writer has written.
+    /// Returns a background job that checks whether the topics' offset ranges still cover what the writer has committed.
     pub(super) fn watch_ends(&mut self) -> impl FnOnce(&dyn Log) + Send + use<M> {
         let (partition, is_suspicious) = (self.tenure.partition, Arc::clone(&self.watch.is_suspicious));
         let (ends, expected) = (self.watch.ends.clone(), self.owned.0.expectation());
@@ -193,7 +197,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
     }
 
-    /// Audits the last commit if the periodic check found an unexpected offset.
+    /// Reads the last commit back from Kafka if the job from `watch_ends` found an unexpected offset.
     pub(super) fn check_if_suspicious(&mut self) -> Result<(), TenureEnd> {
         if !self.watch.is_suspicious.swap(false, Ordering::Relaxed) {
             return Ok(());

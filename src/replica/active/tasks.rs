@@ -1,4 +1,4 @@
-//! Work that an active does between commits: changes of settings, and upgrades of the rules.
+//! Work that an active does between commits: changing settings, and upgrading the versioned rules by which results are computed.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         Ok(plan.map(|change| change.description))
     }
 
-    /// Switches to this program's rules at the next input offset.
+    /// Switches to the newest computation rules of this release, starting at the next input offset.
     fn upgrade_rules(&mut self) -> Result<(), TenureEnd> {
         self.commit_changes()?;
         let (partition, offset) = (self.tenure.partition, self.next_input);

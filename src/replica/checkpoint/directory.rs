@@ -344,8 +344,7 @@ impl Directory {
         }
     }
 
-    /// Deletes the oldest checkpoints beyond `keep`, and sets aside files that are damaged or belong to another
-    /// history.
+    /// Deletes the oldest checkpoints beyond `keep`, and sets aside files that are damaged or do not match the current changelog.
     fn prune(&self, state: &mut State, written: &Path, newest: &Header) -> Vec<PathBuf> {
         let precedes =
             |header: Header| header.same_history(newest) && header.changelog_offset <= newest.changelog_offset;
@@ -371,7 +370,7 @@ impl Directory {
         })
     }
 
-    /// Polls, because the lock is held across disk writes and a simulated thread must yield while it waits.
+    /// Takes the lock by polling, because it is held across disk writes and a simulated thread must yield while it waits.
     fn state(&self) -> MutexGuard<'_, State> {
         loop {
             match self.state.try_lock() {
@@ -387,7 +386,7 @@ fn read_back(file: &mut AtomicFile) -> Result<(), RefusalReason> {
     let path = file.sync().map_err(|error| RefusalReason::Io { error: error.to_string() })?;
     let check = || {
         let loaded = CheckpointFile::open_header(path)?;
-        // If the kernel ignores this hint, the check still detects encoding bugs, but not disk faults.
+        // If the kernel does not evict the cached pages, the check still detects encoding bugs, but not disk faults.
         let _ = rustix::fs::fadvise(&loaded.file, 0, None, rustix::fs::Advice::DontNeed);
         loaded.check()
     };

@@ -168,7 +168,7 @@ pub(super) fn encode_start(format: u32, header_json: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The trailer and the end magic.
+/// Encodes the trailer and the magic bytes that end the file.
 pub(super) fn encode_trailer(blocks: u32, entries: u64, whole: u128) -> Vec<u8> {
     let length = TRAILER_PAYLOAD_BYTES as u32;
     let mut bytes = Vec::with_capacity(FRAME_HEAD_BYTES + TRAILER_PAYLOAD_BYTES + 12);
@@ -186,10 +186,10 @@ pub(super) fn encode_trailer(blocks: u32, entries: u64, whole: u128) -> Vec<u8> 
 /// Collects entries into blocks, with their count and digest.
 #[derive(Debug, Default)]
 pub(super) struct BlockBuilder {
-    /// Frame head (filled in at the end) and payload.
+    /// The current block: its prefix, which is filled in when the block is closed, and its payload.
     bytes: Vec<u8>,
     entries_in_block: u32,
-    /// Entries of all blocks so far.
+    /// The number of entries in all blocks so far.
     pub(super) entries: u64,
     /// Digest of all blocks so far.
     pub(super) digest: u128,

@@ -82,10 +82,11 @@ impl<M: StateMachine> Replica<M> {
             self.follow_settings(progress.semantics_hash).inspect_err(|_| self.at_commit = false)?;
         }
         if progress.epoch > self.epoch_seen {
-            // Another tenure has begun, so the journal is obsolete.
+            // Another tenure has begun, so drop the copies of recent outputs that this replica kept as the active.
             self.publisher = Publisher::default();
         }
-        // A checkpoint may hold a commit that the changelog has lost. Only the digest can judge what follows it.
+        // Skip the commit-order invariants right after a checkpoint, whose commit the changelog may have lost. The digest is
+        // still compared.
         let is_from_checkpoint = self.progress_offset.replace(offset).is_none();
         if let Some(before) = before.filter(|_| !is_superseded && !is_from_checkpoint) {
             let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), CommitGap::Compacted);

@@ -1,4 +1,4 @@
-//! A replica whose changelog may have lost the replica's commits.
+//! The transitions that let a replica keep its state when the changelog may have lost its commits.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{DigestChecks, Replica};
 use crate::reseed::ReseedCommit;
 
 impl<M: StateMachine> Replica<M> {
-    /// Sets where a rebuilt state is stored, and the commit that completed the changelog's last reseed.
+    /// Sets the storage options for later rebuilds, and the number of the commit that completed the changelog's last reseed.
     #[must_use]
     pub fn restored(mut self, storage: &M::Storage, reseeded_at: u64) -> Self {
         (self.storage, self.reseeded_at) = (storage.clone(), reseeded_at);
@@ -40,7 +40,8 @@ impl<M: StateMachine> Replica<M> {
         (self.is_detached, self.fallback) = (true, None);
     }
 
-    /// Prepares a retained replica for its promotion. Keeps the rebuilt replica if a replay of the input leads from it to this state.
+    /// Before a promotion, keeps the older replica that was `rebuilt` from the changelog, if replaying the input from it
+    /// reproduces this state.
     pub(crate) fn set_fallback(&mut self, rebuilt: Box<Self>) {
         let lineage = |replica: &Self| Some((replica.progress()?.semantics_hash, replica.origin()?.begun_anew_at));
         self.epoch_seen = self.epoch_seen.max(rebuilt.epoch_seen);
@@ -60,7 +61,7 @@ impl<M: StateMachine> Replica<M> {
         offset.unwrap_or(self.next)
     }
 
-    /// Whether the first record after [`Replica::rewind`] is still to come.
+    /// Whether the replica has yet to reread its last progress record after [`Replica::rewind`].
     #[must_use]
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_unconfirmed
@@ -91,7 +92,7 @@ impl<M: StateMachine> Replica<M> {
     /// Replaces another replica of the partition, and inherits its counters and the epochs that it has seen.
     pub fn replace(&mut self, other: Self) {
         self.epoch_seen = self.epoch_seen.max(other.epoch_seen);
-        // A difference during a rebuild shows what the changelog lacked. That is not a divergence.
+        // Do not count the digest mismatches of the rebuild: they come from gaps in the changelog, not from a divergence.
         self.checks = DigestChecks { equal: self.checks.equal + other.checks.equal, ..other.checks };
         let observer = other.observer.clone();
         // Dropping a replica detaches its partition from the observer, so attach afterwards.

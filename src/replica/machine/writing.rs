@@ -123,7 +123,7 @@ impl<M: StateMachine> Replica<M> {
         self.notify_observer();
     }
 
-    /// Moves to the end of a commit that this replica has written.
+    /// Advances the changelog position past a commit that this replica has written.
     pub(super) fn advance_to_own_commit(
         &mut self,
         epoch: Epoch,

@@ -1,7 +1,8 @@
-//! The last good copy of a state is never discarded.
+//! Keeps the last good copy of a state when the changelog loses commits.
 //!
-//! If the changelog does not continue a proven replica, the standby retains that replica and rebuilds a second one. The retained replica
-//! is dropped when the rebuilt one is proven and at least as new. Until then a promotion gets the retained replica, and reseeds.
+//! A replica is *proven* if it is complete and matches the digest of its commit. If the changelog lacks that commit, the standby
+//! retains the replica and rebuilds a second one. The retained replica is dropped when the rebuilt one is proven and at least as
+//! new. Until then a promotion gets the retained replica, and reseeds.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +12,13 @@ use hotspare_types::{Offset, PartitionId, Role};
 use super::{Command, FollowError, OwnedReplica, Worker};
 use crate::machine::{Replica, SyncState};
 
-/// Whether a replica is proven, and newer than the retained one.
+/// Whether `replica` has a verified digest and is newer than the `retained` copy, if there is one.
 pub(super) fn is_best_copy<M: StateMachine>(replica: &Replica<M>, retained: Option<&Replica<M>>) -> bool {
     replica.is_proven() && retained.is_none_or(|retained| !retained.supersedes(replica))
 }
 
-/// The role and the problem of a standby at the end of the changelog. Drops the retained replica if it is obsolete.
+/// Returns the role and the problem of a standby at the end of the changelog. Drops the partition's copy in `retained` once the
+/// standby has caught up with it.
 pub(super) fn judge<M: StateMachine>(
     sync_state: SyncState,
     (replica, checkpoints): &mut OwnedReplica<M>,
@@ -51,8 +53,8 @@ pub(super) fn judge<M: StateMachine>(
 }
 
 impl<M: StateMachine> Worker<M> {
-    /// Retains the best copy of a partition, and follows the changelog from its start with an empty replica. Returns false if there is
-    /// nothing to retain.
+    /// Keeps the partition's newest verified replica in `retained`, and rebuilds another from the start of the changelog. Returns
+    /// false if there is no verified replica.
     pub(super) fn retain_and_rebuild(&mut self, partition: PartitionId) -> bool {
         let retained = self.retained.get(&partition).map(Box::as_ref);
         let is_best = self.replicas.get(&partition).is_some_and(|(replica, _)| is_best_copy(replica, retained));
@@ -60,7 +62,7 @@ impl<M: StateMachine> Worker<M> {
             return false;
         }
         let Some((mut replica, checkpoints)) = self.replicas.remove(&partition) else { return false };
-        // A wrong guess makes the fetch fail, and leads here again.
+        // Assume 0 if the log start offset is unknown. If that is wrong, the fetch fails and this function runs again.
         let start = self.reader.bounds(partition).map_or(Offset(0), |(start, _)| start);
         let empty = Box::new(replica.empty_copy(start));
         if is_best {

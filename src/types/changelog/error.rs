@@ -1,6 +1,6 @@
 //! Errors of decoding changelog records.
 
-/// The first version of every kind of value.
+/// The initial format version of changelog values, stored in their first byte.
 pub const VERSION: u8 = 1;
 
 /// A changelog record that cannot be applied.

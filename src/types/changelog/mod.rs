@@ -15,7 +15,8 @@ pub use progress::{COUNTER_MAX, PROGRESS_KEY, Progress, ProgressCounters};
 pub use receipts::{Receipt, Receipts};
 pub use unreadable::UnreadableRecords;
 
-/// The key of the record that is live during a reseed of several transactions. It makes standbys retain their state.
+/// A reseed that spans several transactions writes this key first and deletes it last. While it exists, standbys keep their
+/// previous state.
 pub const RESEED_KEY: &[u8] = &[5];
 
 /// The effect of applying a changelog record.

@@ -37,7 +37,8 @@ pub struct Origin {
     /// The leader epoch of the last consumed input batch, used to detect truncation of the input.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input_leader_epoch: Option<i32>,
-    /// The commit that completed the last reseed; 0: never. It need not follow from the commit before it.
+    /// The commit that completed the last reseed, or 0 if there was none. Its state may be older than that of the preceding
+    /// commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reseeded_at: u64,
     /// The log start offset of the changelog at the last reseed. A higher start offset means that entries may be gone.

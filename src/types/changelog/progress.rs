@@ -34,7 +34,7 @@ pub struct Progress<C> {
     pub commit: u64,
     /// The first input record that is not part of the state.
     pub next_input_offset: Offset,
-    /// Log time in milliseconds since 1970 (SEMANTICS 1).
+    /// Log time in Unix milliseconds.
     pub log_time_ms: i64,
     /// Exact counters since the first record.
     pub counters: C,

@@ -12,8 +12,8 @@ pub struct Receipts {
     pub dead_letters: Option<Receipt>,
 }
 
-/// Identifies the last transaction that wrote to a topic. Its offsets already proved that the earlier transactions were
-/// intact.
+/// Identifies the last transaction that wrote to a topic. Earlier transactions need no receipt, because the offsets that Kafka
+/// assigned to this one showed that they were intact.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Receipt {

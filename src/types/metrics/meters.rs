@@ -29,7 +29,6 @@ impl Meters {
         self.change(metric, labels, |value| *value += 1.0);
     }
 
-    /// Sets a gauge.
     pub fn set(&self, metric: &Metric, labels: &[&str], to: f64) {
         self.change(metric, labels, |value| *value = to);
     }

@@ -154,7 +154,7 @@ mod tests {
         for (names, file, test) in CHECKS {
             let text = std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
             assert!(text.contains(&format!("#[test]\nfn {test}()")), "{file} has no test {test}");
-            // The golden file beside a test counts as part of it.
+            // The metric may be named in the test's golden file instead of its source.
             let beside = std::fs::read_to_string(root.join(file).with_file_name("golden.txt")).unwrap_or_default();
             for name in names.split_whitespace() {
                 assert!(ALL.iter().any(|metric| metric.name == name), "{name} is no metric");

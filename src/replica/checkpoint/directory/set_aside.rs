@@ -36,7 +36,7 @@ impl Directory {
     pub(super) fn prune_set_aside(&self) {
         let mut files: Vec<_> = self.list_or_log().into_iter().map(|listed| self.candidate(listed)).collect();
         files.sort_by_key(|file| Reverse((file.commit, file.listed.created_at_ms)));
-        // Among equals, `min_by_key` returns the first, which is kept anyway.
+        // On a tie, `min_by_key` returns the first file, which has the highest commit among them.
         let fullest = (0..files.len()).min_by_key(|index| Reverse(files[*index].records));
         let newest = (0..files.len()).min_by_key(|index| Reverse(files[*index].listed.created_at_ms));
         for (index, Candidate { listed, .. }) in files.iter().enumerate().skip(2) {
@@ -54,7 +54,7 @@ impl Directory {
     }
 }
 
-/// A set-aside file. The numbers are 0 if its header cannot be read.
+/// A set-aside file with its commit number and input record count. Both are 0 if its header cannot be read.
 struct Candidate {
     listed: ListedFile,
     commit: u64,
