@@ -85,7 +85,7 @@ impl Admin {
         Self { brokers: Brokers::new(Access::new(Arc::clone(clients), ClientKind::Admin), timeout), timeout }
     }
 
-    /// In a ZooKeeper cluster, only the controller accepts changes.
+    /// Sends a request to the controller, because no other broker of a ZooKeeper cluster accepts topic changes.
     fn call_controller<R: SupportedRequest>(&self, request: &R) -> Result<R::Response, RequestError> {
         let controller = self.brokers.metadata(&[])?.controller_id.0;
         match self.brokers.address_of(controller) {

@@ -33,7 +33,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// `retriable` or `fatal`: the label `class` of the metric.
+    /// The value of the `class` label under which metrics count this error: `retriable` or `fatal`.
     #[must_use]
     pub fn class(&self) -> &'static str {
         match self {
@@ -57,7 +57,7 @@ pub enum CommitError {
     #[error("message {index} of the transaction exceeds the broker's size limit ({bytes} bytes)")]
     TooLarge {
         index: usize,
-        /// Bytes of key, value and headers.
+        /// The size of the message's key, value and headers in bytes.
         bytes: usize,
     },
     /// A newer writer has taken over. The outcome of the last transaction is unknown.

@@ -32,7 +32,7 @@ pub trait Reader: Send {
         self.assign(partition, next)
     }
 
-    /// The leader epoch of the batch before `next`, as this reader fetched it or as [`Reader::resume`] named it.
+    /// The leader epoch of the batch before `next`, as fetched by this reader or passed to [`Reader::resume`].
     fn leader_epoch(&self, _partition: PartitionId, _next: Offset) -> Option<i32> {
         None
     }
@@ -65,8 +65,9 @@ pub struct CommitResult {
 pub trait Writer: Send {
     /// Writes all messages in one transaction. `Ok` means that the coordinator has acknowledged the commit.
     ///
-    /// If a batch is appended below [`Writer::end`], the log has lost a marker or its tail, and the transaction is aborted. After any
-    /// abort the caller reads back before it writes again, because an abort marker also aborts an earlier commit whose marker was lost.
+    /// If a batch is appended below [`Writer::end`], the log has lost a marker or its tail, and the transaction is aborted. After
+    /// any abort the caller must check its earlier commits with `Log::read_back` before it writes again, because an abort marker
+    /// also aborts an earlier commit whose marker was lost.
     fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError>;
 
     /// The lowest offset that the next record in a topic may get: the high watermark after the fence or the last abort, or the
@@ -81,7 +82,7 @@ pub struct FenceResult {
     pub writer: Box<dyn Writer>,
     /// The last stable offset of the changelog partition. Only this writer can advance it.
     pub changelog_end: Offset,
-    /// The fencing method, as shown in the log.
+    /// The name of the fencing method, for log messages.
     pub method: &'static str,
 }
 
@@ -94,7 +95,7 @@ pub struct LogIdentity {
     pub changelog_topic_id: String,
 }
 
-/// Read access to the topics of one cluster.
+/// Read access to the topics of one hotspare cluster.
 pub trait Topics: Send + Sync {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError>;
 
@@ -112,9 +113,9 @@ pub trait Topics: Send + Sync {
     }
 }
 
-/// The topics of one cluster as its replicas use them.
+/// Read and write access to the topics of one hotspare cluster, for its replicas.
 pub trait Log: Topics {
-    /// A reader of the input for one partition, already connected where [`Log::keep_warm`] asked for it.
+    /// Returns a reader for an input partition. It is already connected if [`Log::keep_warm`] has prepared that partition.
     fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
 
     /// The last stable offset and the high watermark of an input partition.
@@ -133,7 +134,7 @@ pub trait Log: Topics {
     /// Keeps connections open for the partitions that this node may have to take over, and closes the others.
     fn keep_warm(&self, partitions: &[PartitionId]);
 
-    /// Checks connectivity and all ACLs that replicas need. The error names the repair.
+    /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem.
     fn check_access(&self) -> Result<(), LogError> {
         Ok(())
     }
@@ -173,7 +174,7 @@ pub struct Chunk {
 /// A record or a transaction marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEntry {
-    /// A record, whether committed, aborted or undecided.
+    /// A data record, whether its transaction is committed, aborted or still open.
     Record {
         /// The producer id; `None` if the record is not transactional.
         producer_id: Option<i64>,
@@ -181,6 +182,7 @@ pub enum LogEntry {
         timestamp_ms: i64,
         record: OwnedRecord,
     },
-    /// A marker. It decides all undecided records of its producer id, of whichever transaction or producer epoch.
+    /// A transaction marker. It commits or aborts all pending records of its producer id, regardless of their transaction or
+    /// producer epoch.
     Marker { producer_id: i64, is_commit: bool },
 }

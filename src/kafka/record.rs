@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use hotspare_types::Offset;
 use hotspare_types::bytes::Reader;
 
-/// How many records ahead a reader learns a key, so that it can prefetch the state for that key.
+/// Each record also exposes the key of the record this many positions ahead, so that the caller can prefetch that key's state.
 pub(crate) const PREFETCH_DISTANCE: usize = 5;
 
 /// A producer id and epoch. Each fence gives the next writer of a partition a higher epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Producer {
-    /// Negative for a producer that is not idempotent.
+    /// The producer id; negative if the producer is not idempotent.
     pub id: i64,
     pub epoch: i16,
 }
@@ -23,11 +23,11 @@ pub struct Record<'a> {
     /// Unix time in milliseconds; negative if the record has no timestamp.
     pub timestamp_ms: i64,
     pub key: Option<&'a [u8]>,
-    /// `None` is a tombstone in a compacted topic.
+    /// The record's value; `None` is a tombstone in a compacted topic.
     pub value: Option<&'a [u8]>,
     /// The key of a record a few offsets ahead in the same batch, for prefetching.
     pub later_key: Option<&'a [u8]>,
-    /// The default value if the client does not expose producer ids.
+    /// The producer that wrote the record; `Producer::default()` if the consuming client does not expose it.
     pub producer: Producer,
     pub(crate) headers: Headers<'a>,
 }
@@ -73,7 +73,7 @@ pub(crate) enum Headers<'a> {
 pub struct Message<'a> {
     pub topic: Topic,
     pub key: Option<&'a [u8]>,
-    /// `None` is a tombstone.
+    /// The message's value; `None` is a tombstone.
     pub value: Option<&'a [u8]>,
     pub headers: &'a [(String, Option<Vec<u8>>)],
 }

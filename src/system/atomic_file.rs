@@ -75,7 +75,7 @@ impl Write for AtomicFile {
 impl Drop for AtomicFile {
     fn drop(&mut self) {
         if !self.persisted {
-            // Nothing can be done about a failure here; `remove_leftovers` tries again at the next start.
+            // If the temporary file cannot be deleted, `remove_leftovers` tries again at the next start.
             let _ = fs::remove_file(&self.temp);
         }
     }

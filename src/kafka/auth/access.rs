@@ -17,7 +17,7 @@ use super::tls::TlsSettings;
 use crate::error::RequestError;
 use crate::properties::{ClientKind, Properties, PropertySource, text};
 
-/// How long the status reports a throttled broker.
+/// How long the node's status keeps reporting that a broker has throttled this client.
 const THROTTLE_REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// The value of the first of these properties that is set.
@@ -101,13 +101,13 @@ impl Settings {
         self.protocol().starts_with("SASL")
     }
 
-    /// `None` for plaintext listeners.
+    /// The TLS configuration for a new connection; `None` if the listener does not use TLS.
     pub(crate) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, RequestError> {
         let config = self.has_tls().then(|| self.access.tls.client(&self.properties)).transpose();
         config.map_err(|error| RequestError::Access(error.to_string()))
     }
 
-    /// `None` for listeners without SASL.
+    /// Starts the SASL exchange for a new connection; `None` if the listener does not use SASL.
     pub(crate) fn login(&self) -> Result<Option<Login>, RequestError> {
         let login = self.has_login().then(|| Login::begin(&self.properties)).transpose();
         login.map_err(|error| RequestError::Access(error.to_string()))

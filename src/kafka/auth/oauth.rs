@@ -22,10 +22,10 @@ const DEFAULT_LIFETIME_MS: i64 = 5 * 60 * 1000;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     pub value: String,
-    /// Milliseconds since 1970.
+    /// When the token expires, as Unix time in milliseconds.
     pub expires_ms: i64,
     pub principal: String,
-    /// SASL extensions.
+    /// The names and values of the SASL extensions to send with the token.
     pub extensions: Vec<(String, String)>,
 }
 

@@ -89,7 +89,7 @@ impl Login {
                 (None, []) => Ok(None),
                 (None, error) => {
                     self.refusal = Some(String::from_utf8_lossy(error).into_owned());
-                    // RFC 7628 requires this acknowledgement before the broker fails the exchange.
+                    // RFC 7628 requires the client to acknowledge a rejected token with 0x01. The broker then fails the exchange.
                     Ok(Some(vec![1]))
                 }
             },
@@ -109,7 +109,7 @@ impl Login {
     }
 }
 
-/// The first message of RFC 7628.
+/// Builds the initial client response of OAUTHBEARER (RFC 7628).
 fn bearer(token: &Token) -> Vec<u8> {
     let extensions: String = token.extensions.iter().map(|(name, value)| format!("{name}={value}\x01")).collect();
     format!("n,,\x01auth=Bearer {}\x01{extensions}\x01", token.value).into_bytes()

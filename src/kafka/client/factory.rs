@@ -46,7 +46,7 @@ impl ClientFactory {
         Ok(reader)
     }
 
-    /// Looks up the leaders and ids of the topics that are read back.
+    /// Refreshes the readers' cached leaders and topic ids for the topics that an active writes.
     pub(super) fn refresh_metadata(&self) -> Result<(), LogError> {
         self.reading.metadata(&WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic)))?;
         Ok(())

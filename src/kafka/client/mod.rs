@@ -25,14 +25,14 @@ use crate::record::Topic;
 use crate::wire::brokers::{CoordinatorType, OffsetSpec, topic_metadata};
 use crate::wire::partition_index;
 
-/// How often a fence tries to abort a hanging transaction before the promotion fails.
+/// How many times a fence tries to abort a hanging transaction before the promotion fails.
 const ABORT_ATTEMPTS: usize = 5;
 
-/// The topics of one cluster on a real Kafka.
+/// The topics of one hotspare cluster on a real Kafka.
 pub struct KafkaLog {
     clients: Arc<ClientFactory>,
     warm: Arc<Pool>,
-    /// Connections reserved by [`Log::prepare`]. The warm pool never evicts them.
+    /// Producer connections that [`Log::prepare`] has reserved for a fence. Unlike pooled connections, they are never evicted.
     prepared: Mutex<BTreeMap<PartitionId, ProducerConnections>>,
     /// Allows only one warm-up thread at a time.
     warming: Arc<Mutex<()>>,
@@ -67,7 +67,7 @@ impl KafkaLog {
         Ok(Self { clients, warm: Arc::default(), prepared: Mutex::default(), warming: Arc::default() })
     }
 
-    /// Takes one of the warm handles of a partition, if it is there.
+    /// Takes a partition's pre-opened input reader or producer connections out of the pool, if present.
     fn take_warm<T>(&self, partition: PartitionId, take: impl FnOnce(&mut WarmConnections) -> Option<T>) -> Option<T> {
         let mut pool = self.warm.lock();
         pool.get_mut(&partition).and_then(take)
@@ -180,7 +180,7 @@ impl Log for KafkaLog {
         std::thread::spawn(move || {
             let _one_at_a_time = warming.lock();
             warm::maintain(&clients, &pool, &wanted);
-            // This only saves a promotion some requests; the promotion reports any error.
+            // Prefetch metadata to speed up a later promotion. Errors can be ignored, because the promotion would report them.
             let _ = clients.refresh_metadata();
         });
     }

@@ -32,7 +32,7 @@ pub struct KafkaOptions {
     pub transaction_timeout: Duration,
     /// The timeout of metadata requests.
     pub operation_timeout: Duration,
-    /// The maximum number of partitions with warm connections.
+    /// The maximum number of partitions for which connections are kept open for a fast promotion.
     pub warm_handles_max: usize,
     /// How often to measure round trips and commit offsets. Zero disables both.
     pub statistics_interval: Duration,
@@ -65,7 +65,7 @@ impl KafkaOptions {
             self.changelog_bytes_max
         };
         let buffer_bytes = number(&["queued.max.messages.kbytes"], (buffer_bytes / 1024).max(1)).saturating_mul(1024);
-        // Two responses are in memory at once: one is processed while the next arrives.
+        // Two fetch responses are in memory at once: one is processed while the next arrives.
         let bytes =
             (buffer_bytes / 2).min(number(&["fetch.max.bytes"], RESPONSE_BYTES_MAX)).clamp(1, RESPONSE_BYTES_MAX);
         let partition_bytes =

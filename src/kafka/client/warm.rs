@@ -40,7 +40,7 @@ pub(crate) type Pool = Mutex<BTreeMap<PartitionId, WarmConnections>>;
 
 #[derive(Default)]
 struct PoolChanges {
-    /// Removed from the pool. Dropping closes the connections, which is slow.
+    /// The entries removed from the pool. Dropping them closes their connections, which is slow.
     dropped: Vec<WarmConnections>,
     missing: Vec<PartitionId>,
     /// The partitions whose connections must be reopened.
@@ -129,7 +129,7 @@ mod tests {
 
     const P0: PartitionId = PartitionId(0);
 
-    /// Handles that have not connected yet.
+    /// A pool entry whose reader and producer have not connected yet.
     fn handles() -> WarmConnections {
         let properties = Properties::from([("bootstrap.servers".to_owned(), "127.0.0.1:1".to_owned())]);
         let options = KafkaOptions {
@@ -162,13 +162,14 @@ mod tests {
     fn connections_survive_until_the_promotion_takes_them() {
         let begin = Instant::now();
         let mut pool = BTreeMap::from([(P0, handles())]);
-        // The node is promoted: the partition is no longer wanted, and the new active takes the handles one by one.
+        // A promotion: the node is no longer a standby, and the new active takes the reader and the producer connections one by
+        // one.
         assert!(plan_changes(&mut pool, &[], begin).dropped.is_empty());
         assert!(pool.get_mut(&P0).unwrap().input.take().is_some());
         let sorted = plan_changes(&mut pool, &[], begin);
         assert!(sorted.dropped.is_empty() && sorted.missing.is_empty());
         assert!(pool.get_mut(&P0).unwrap().connections.take().is_some());
-        // The entry is removed once all handles are taken.
+        // The pool entry is removed once all its connections are taken.
         assert_eq!(plan_changes(&mut pool, &[], begin).dropped.len(), 1);
         assert!(pool.is_empty());
     }

@@ -15,7 +15,7 @@ use crate::wire::batch_reader::Batches;
 use crate::wire::brokers::{READ_COMMITTED, topic_name};
 use crate::wire::connection::{Connection, ReadOutcome};
 
-/// If a response is this late, the partitions may have new leaders.
+/// Metadata is refreshed when a fetch response is this late, because the partitions may have new leaders.
 const REFRESH_METADATA_AFTER: Duration = Duration::from_millis(500);
 /// If a response is this late, the connection is closed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,9 +27,9 @@ const WITH_LAST_EPOCH: i16 = 12;
 
 pub(crate) struct FetchOptions<'a> {
     pub(crate) topic: &'a str,
-    /// Prevents reading from a recreated topic of the same name. Nil if the broker has no topic ids.
+    /// The expected topic id, which prevents reading from a recreated topic. Nil if the broker has no topic ids.
     pub(crate) topic_id: Uuid,
-    /// `fetch.wait.max.ms`.
+    /// How long the broker may wait for records (`fetch.wait.max.ms`).
     pub(crate) wait: Duration,
     /// The size limits of a response and of each partition in it.
     pub(crate) bytes: (i32, i32),
@@ -43,7 +43,7 @@ pub(crate) struct PartitionRequest {
     pub(crate) from: i64,
     /// The leader epoch of the batch before `from`, which the broker compares with its log.
     pub(crate) last_epoch: Option<i32>,
-    /// Identifies the assignment, so that responses to an earlier one are ignored.
+    /// Identifies the `Reader::assign` call that this fetch belongs to, so that responses to older fetches are ignored.
     pub(crate) assignment: u64,
 }
 
@@ -78,7 +78,7 @@ impl FetchConnection {
         self.connection.throttled_until().is_some()
     }
 
-    /// Whether the request in flight covers any of these assignments.
+    /// Whether the fetch in flight covers any of these partitions, and that partition has not been reassigned since.
     pub(crate) fn is_fetching_any(&self, any: &[PartitionRequest]) -> bool {
         self.requested.iter().any(|before| any.iter().any(|requested| requested.assignment == before.assignment))
     }
@@ -120,7 +120,7 @@ impl FetchConnection {
         Ok(())
     }
 
-    /// Returns `None` while the response is incomplete.
+    /// Reads the response to the fetch in flight. Returns `None` while the response is incomplete.
     pub(crate) fn receive(&mut self) -> Result<Option<FetchResults>, RequestError> {
         let ReadOutcome::Response(response) = self.connection.poll_response::<FetchRequest>()? else { return Ok(None) };
         check("Fetch", self.connection.address(), response.error_code)?;

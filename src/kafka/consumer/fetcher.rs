@@ -34,7 +34,7 @@ pub(crate) type ConsumedOffsets = Arc<Mutex<BTreeMap<i32, i64>>>;
 pub(crate) struct FetcherOptions {
     pub(crate) brokers: Arc<Brokers>,
     pub(crate) topic: String,
-    /// `fetch.wait.max.ms`.
+    /// How long the broker may wait for records (`fetch.wait.max.ms`).
     pub(crate) wait: Duration,
     /// The size limits of a response and of each partition in it. Up to two responses are in memory at once.
     pub(crate) bytes: (i32, i32),
@@ -49,7 +49,7 @@ struct Position {
     assignment: u64,
     next: i64,
     epochs: LeaderEpochs,
-    /// Whether a response has arrived since the assignment.
+    /// Whether a fetch response has arrived since the partition was assigned.
     has_fetched: bool,
     /// The offset of the last [`Event::End`], which is reported only once.
     reported_end: Option<i64>,
@@ -84,7 +84,7 @@ pub(crate) struct Fetcher {
     assignments: u64,
     /// Rotates the order of partitions in a request. A broker returns an oversized batch only for the first partition.
     turn: usize,
-    /// Nil until the topic id is known, or if the broker has no topic ids.
+    /// The id of the topic being read. Nil until it is known, or if the broker has no topic ids.
     topic_id: Uuid,
     /// The id of the recreated topic, and whether the recreation has been reported.
     next_topic_id: Option<(Uuid, bool)>,
@@ -345,7 +345,7 @@ impl Fetcher {
         self.addresses.iter().filter(move |(_, found)| *found == address).map(|(partition, _)| *partition)
     }
 
-    /// Reports a recreated topic, because the current offsets are meaningless there.
+    /// Reports that the topic was recreated, which invalidates the reader's offsets.
     fn check_topic_id(&mut self, topic_id: Uuid) {
         if self.topic_id.is_nil() {
             self.topic_id = topic_id;
@@ -425,7 +425,7 @@ impl Fetcher {
         let Some((&partition, position)) = self.positions.iter_mut().find(is_match) else { return };
         position.has_fetched = true;
         match result {
-            // A follower may only lag, so the leader decides.
+            // A follower that reports divergence may just be lagging, so repeat the fetch at the leader.
             Ok(PartitionResponse::Diverged(..)) if self.on_follower.contains(&requested.partition) => {
                 self.on_partition_error(partition, ResponseError::OffsetOutOfRange);
             }
@@ -496,7 +496,7 @@ impl Reader for Fetcher {
             return Ok(());
         }
         self.assignments += 1;
-        // Until the recreation has been reported, the caller's offsets belong to the old topic.
+        // If the topic was recreated but the caller has not been told yet, its offsets belong to the old topic.
         if let Some((topic_id, _)) = self.next_topic_id.take_if(|(_, is_reported)| *is_reported) {
             self.topic_id = topic_id;
         }

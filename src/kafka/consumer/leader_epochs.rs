@@ -1,6 +1,6 @@
 //! The leader epochs of the batches that a reader has fetched. They show where a truncated log diverges from what was read (KIP-320).
 
-/// Older epochs are forgotten.
+/// How many of a partition's most recent leader epochs are kept.
 const EPOCHS_MAX: usize = 64;
 
 /// The leader epochs of one partition.
@@ -18,7 +18,8 @@ impl LeaderEpochs {
         self.resumed = epoch.map(|epoch| (next, epoch));
     }
 
-    /// Records a fetched batch. Returns false if the batch has replaced one that the earlier reader consumed.
+    /// Records a fetched batch. Returns false if it starts before the resume offset but has a newer leader epoch than was
+    /// consumed there, which means that the log was truncated.
     pub(crate) fn push(&mut self, first: i64, epoch: i32) -> bool {
         if self.resumed.is_some_and(|(next, consumed)| first < next && epoch > consumed) {
             return false;

@@ -1,4 +1,4 @@
-//! Reads a partition as the broker stores it: with aborted and undecided records, and with the transaction markers.
+//! Reads a partition as the broker stores it, including transaction markers and the records of aborted and open transactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) fn read_back(
                 .with_topic_id(brokers.topic_id(topic))
                 .with_partitions(vec![fetch])
         });
-        // The defaults are `read_uncommitted`, no session and no wait.
+        // A default `FetchRequest` is `read_uncommitted`, uses no fetch session and does not wait for records.
         let request = FetchRequest::default().with_topics(topics.collect());
         let mut response = brokers.call(&leader, &request)?;
         check("Fetch", &leader, response.error_code)?;

@@ -1,4 +1,4 @@
-//! The requests of the modelled broker.
+//! The request handlers of the in-memory broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -191,7 +191,7 @@ impl Kafka {
         self.markers_to_lose.insert(((topic.to_owned(), partition), commit));
     }
 
-    /// Cancels each [`Kafka::lose_next_marker`] that has not met its marker.
+    /// Cancels every [`Kafka::lose_next_marker`] call that has not taken effect yet.
     pub fn stop_losing_markers(&mut self) {
         self.markers_to_lose.clear();
     }

@@ -14,7 +14,7 @@ enum State {
     Ongoing {
         since_ms: i64,
     },
-    /// Decided; markers are still to be written.
+    /// The transaction is committed or aborted, but its markers are still to be written.
     Prepared {
         commit: bool,
     },
@@ -28,11 +28,11 @@ struct Transaction {
     producer: Producer,
     timeout_ms: i64,
     state: State,
-    /// The partitions of the transaction. After the decision, only those that still lack the marker.
+    /// The partitions of the transaction. After a commit or abort, only those that still lack the marker.
     partitions: BTreeSet<TopicPartition>,
 }
 
-/// A marker that is decided and not yet written.
+/// A commit or abort marker that the coordinator has yet to write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Marker {
     pub(super) transactional_id: String,
@@ -45,7 +45,8 @@ pub(super) struct Marker {
 pub(super) struct Coordinator {
     transactions: BTreeMap<String, Transaction>,
     next_producer_id: i64,
-    /// By transactional id, the producer before and after its last own epoch bump, so that a retry gets the same response.
+    /// For each transactional id, the producer id and epoch before and after the last `bump_epoch`, so that a retry gets the same
+    /// response.
     bumps: BTreeMap<String, (Producer, Producer)>,
 }
 
@@ -68,7 +69,8 @@ impl Coordinator {
             }
             State::Prepared { .. } => Err(Code::ConcurrentTransactions),
             State::Empty | State::Complete { .. } => {
-                // The last epoch is kept free for the abort that a fence makes.
+                // Switch to a new producer id before the epoch overflows. The highest epoch is reserved for aborting a fenced
+                // transaction.
                 if transaction.producer.epoch >= i16::MAX - 1 {
                     transaction.producer = fresh;
                     self.next_producer_id += 1;
@@ -82,7 +84,8 @@ impl Coordinator {
         }
     }
 
-    /// `InitProducerId` with the client's own producer, which fences no successor.
+    /// `InitProducerId` with the client's current producer id and epoch (KIP-360). Fails if a newer producer exists, instead of
+    /// fencing it.
     pub(super) fn bump_epoch(&mut self, transactional_id: &str, producer: Producer) -> Result<Producer, Code> {
         if let Some((_, after)) = self.bumps.get(transactional_id).copied().filter(|(before, _)| *before == producer) {
             return self.owned(transactional_id, after).map(|_| after);

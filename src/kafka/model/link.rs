@@ -10,7 +10,7 @@ use crate::error::LogError;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 
-/// Max events of one poll, as with the real reader.
+/// The maximum number of events in one poll, as in the real consumer.
 const BATCH_EVENTS: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

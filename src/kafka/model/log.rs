@@ -1,4 +1,4 @@
-//! [`Log`] on the model.
+//! Implements [`Log`] for the in-memory Kafka.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl ModelOptions {
     }
 }
 
-/// The topics of one cluster on a modelled Kafka, as one node uses them.
+/// One node's client for the topics of its hotspare cluster on the in-memory Kafka.
 pub struct ModelLog {
     link: Link,
     options: Arc<ModelOptions>,

@@ -4,28 +4,30 @@
 //! all random choices. `tests/log/` runs the same scenarios on the model and on a real Kafka and requires the same
 //! trace.
 //!
-//! # What is modelled, as of Kafka 4.3 and as librdkafka asks (no transactions of version 2, KIP-890 part 2)
+//! # What is modelled
 //!
-//! - topics with ids, partitions, offsets, headers, both kinds of timestamps and their check (`LogValidator`);
-//! - transactions (KIP-98; `TransactionCoordinator`): producer ids and epochs, fencing by `InitProducerId`,
-//!   `CONCURRENT_TRANSACTIONS` until the markers are written, one marker a partition, which occupies an offset even where nothing was
-//!   produced; answers to a commit that is asked again; timeouts with a new epoch; verification of partitions (KIP-890 part 1);
-//! - sequence numbers: the last batch is acknowledged again, a gap is refused (`ProducerStateManager`);
-//! - the last stable offset, readers of either isolation, positions that pass over control records and aborted ones;
-//! - segments, rolled by `segment.ms` as `LogSegment.shouldRoll` does; compaction of whole ones, which spares the active one and
-//!   what follows the first that is not stable, and tombstones that expire at the first pass after their horizon (KIP-534; `Cleaner`);
-//! - topics that are recreated under a transaction or a reader, which then reads nothing of the new one, and records deleted from
-//!   the front;
-//! - transactional ids that are forgotten after long silence;
+//! Kafka 4.3 as librdkafka uses it, that is, without transaction version 2 (KIP-890 part 2):
+//!
+//! - topics with ids, partitions, offsets, headers, both timestamp types and their validation (`LogValidator`);
+//! - transactions (KIP-98; `TransactionCoordinator`): producer ids and epochs; fencing by `InitProducerId`;
+//!   `CONCURRENT_TRANSACTIONS` until the markers are written; one marker per partition, which takes an offset even if
+//!   nothing was produced; retried commits; timeouts, which bump the epoch; partition verification (KIP-890 part 1);
+//! - sequence numbers: a duplicate of the last batch is acknowledged, and a gap is rejected (`ProducerStateManager`);
+//! - the last stable offset, both isolation levels, and fetch positions that skip control and aborted records;
+//! - segments, rolled by `segment.ms` (`LogSegment.shouldRoll`); compaction of whole segments before the active segment
+//!   and the last stable offset; tombstone removal at the first cleaning after the delete horizon (KIP-534; `Cleaner`);
+//! - topics that are recreated during a transaction or a read (the reader gets nothing from the new topic), and
+//!   deletion of records from the start of the log;
+//! - expiry of idle transactional ids;
 //! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;
-//! - leader epochs, and tails that are lost together with their producer state (KIP-101, KIP-320);
+//! - leader epochs, and log truncation, which also rolls back the producer state (KIP-101, KIP-320);
 //! - lost requests, lost responses and outages.
 //!
 //! # What is not modelled
 //!
 //! More than one broker (replication, the high watermark), consumer groups, quotas, authorization, idempotent producers
-//! without transactions, compression and sizes of envelopes, removal of markers and of empty batches by the cleaner (no reader can
-//! tell), deletion by retention time.
+//! without transactions, compression, the size overhead of the batch format, removal of markers and empty batches by
+//! the cleaner (invisible to readers), and time-based retention.
 
 mod broker;
 mod compaction;

@@ -19,10 +19,10 @@ impl Producer {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NewRecord {
-    /// Milliseconds since 1970 by the producer's clock.
+    /// The record's timestamp by the producer's clock, as Unix time in milliseconds.
     pub timestamp_ms: i64,
     pub key: Option<Bytes>,
-    /// `None` is a tombstone.
+    /// The record's value; `None` is a tombstone.
     pub value: Option<Bytes>,
     pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
@@ -47,7 +47,7 @@ pub enum Content {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub offset: i64,
-    /// The id is -1 for a non-transactional record.
+    /// The producer that wrote the entry. Its id is -1 for a non-transactional record.
     pub producer: Producer,
     /// The epoch of the leader that appended the entry.
     pub leader_epoch: i32,
@@ -70,7 +70,7 @@ impl Entry {
 pub enum Isolation {
     /// Committed records up to the last stable offset.
     Committed,
-    /// All records up to the end.
+    /// All records up to the log end offset, whether committed or not.
     Uncommitted,
 }
 
@@ -83,11 +83,11 @@ pub struct TopicConfig {
     pub log_append_time: bool,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `max.message.bytes`, without the envelope.
+    /// `max.message.bytes`. The model does not count the overhead of the batch format.
     pub message_bytes_max: usize,
     /// `segment.ms`.
     pub segment_ms: i64,
-    /// Records after which a segment is full (Kafka counts bytes).
+    /// The number of records that fills a segment. Real Kafka counts bytes instead.
     pub segment_records_max: usize,
     /// `delete.retention.ms`: how long a tombstone stays after it was first cleaned.
     pub delete_retention_ms: i64,
@@ -127,7 +127,7 @@ struct ProducerState {
 pub(super) struct AbortedTransaction {
     producer_id: i64,
     first: i64,
-    /// Offset of the marker.
+    /// The offset of the transaction's abort marker.
     last: i64,
 }
 

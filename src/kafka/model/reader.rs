@@ -1,4 +1,4 @@
-//! [`Reader`] on the model.
+//! Implements [`Reader`] for the in-memory Kafka.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +16,11 @@ use crate::record::{Headers, Producer, Record};
 #[derive(Debug, Default)]
 struct Position {
     next: i64,
-    /// The topic to which `next` belongs; `None` until it is known.
+    /// The id of the topic to which the offset `next` refers; `None` until it is known.
     topic_id: Option<Uuid>,
     epochs: LeaderEpochs,
-    /// The epoch of the first fetch, which the real reader sends as soon as it is assigned.
+    /// The last fetched leader epoch to send with the first fetch. The real consumer sends that fetch as soon as the partition is
+    /// assigned.
     first_epoch: Option<i32>,
     has_fetched: bool,
     /// The offset of the last [`Event::End`], which is reported only once.
@@ -38,12 +39,13 @@ enum Response {
         /// Offset and leader epoch of everything up to `next`, including markers and aborted records.
         epochs: Vec<(i64, i32)>,
     },
-    /// The last leader epoch in common, and its end offset.
+    /// The broker's log has diverged from what was read. Holds the last common leader epoch and its end offset.
     Diverged(i32, i64),
 }
 
 impl Position {
-    /// Records the leader epochs of a response. Returns the offset from which the log has lost what was read, if it has.
+    /// Records the leader epochs of a fetch response. If the log has diverged from what was read, returns the first offset that
+    /// differs.
     fn check_epochs(&mut self, response: &Response) -> Option<i64> {
         self.has_fetched = true;
         match response {
@@ -231,7 +233,7 @@ impl Reader for ModelReader {
     }
 }
 
-/// First offset and last stable offset.
+/// The log start offset and the last stable offset.
 pub(super) fn bounds(
     link: &Link,
     topic: &str,

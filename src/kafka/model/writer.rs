@@ -1,4 +1,4 @@
-//! [`Writer`] on the model. It takes the same steps as the real one.
+//! Implements [`Writer`] for the in-memory Kafka, with the same steps as the real producer.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::log::{CommitResult, Writer};
 use crate::producer::transaction::WRITTEN_TOPICS;
 use crate::record::{Message, Topic};
 
-/// How often a fence aborts what earlier writers left open.
+/// How many times a fence tries to abort a hanging transaction of an earlier writer.
 const ABORTS_MAX: usize = 5;
 
 /// One value for each of the [`WRITTEN_TOPICS`].
@@ -24,9 +24,9 @@ pub(super) struct ModelWriter {
     partition: PartitionId,
     transactional_id: String,
     producer: Producer,
-    /// The next sequence number.
+    /// The next sequence number of each topic.
     sequences: ByTopic<i32>,
-    /// See [`Writer::end`].
+    /// The lowest offset that the next record in each topic may get; see [`Writer::end`].
     ends: ByTopic<i64>,
     broken: Option<CommitError>,
 }
@@ -98,8 +98,9 @@ impl ModelWriter {
         self.add_partitions(topics)
     }
 
-    /// Writes the messages of one topic, given with their indexes in the transaction, at or after `expected`. A batch that is too
-    /// large is split, so that a message is blamed only for its own size. Returns the offset after the last message.
+    /// Writes the messages of one topic, given with their indexes in the transaction, at or after offset `expected`. An oversized
+    /// batch is split, so that only a message that alone exceeds the limit is rejected. Returns the offset after the last
+    /// message.
     fn produce(&mut self, topic: Topic, batch: &[(usize, &Message<'_>)], expected: i64) -> Result<i64, CommitError> {
         let name = self.options.topics.of(topic);
         let timestamp_ms = self.link.world.now_ms();
@@ -162,7 +163,7 @@ impl ModelWriter {
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
     fn abort(&mut self) -> Result<(), Failure> {
         match self.end_transaction(false) {
-            // None of the partitions was added.
+            // `InvalidTxnState` means that no partition was added to the transaction, so there is nothing to abort.
             Ok(()) | Err(Failure::Refused(Code::InvalidTxnState)) => {}
             Err(failure) => return Err(failure),
         }

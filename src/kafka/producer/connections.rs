@@ -23,7 +23,7 @@ use crate::wire::versions::SupportedRequest;
 /// The initial and the maximum backoff while the coordinator is busy.
 const RETRY_BACKOFF: Duration = Duration::from_millis(2);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(20);
-/// Brokers close connections that are idle for minutes.
+/// Connections that are idle for longer than this are reopened, because brokers close idle connections after some minutes.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +71,7 @@ impl ProducerConnections {
         &self.topics[index]
     }
 
-    /// The time of the last warm-up.
+    /// When `warm_up` last opened the connections.
     pub(crate) fn opened(&self) -> Instant {
         self.opened
     }

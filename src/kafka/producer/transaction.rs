@@ -18,7 +18,7 @@ use crate::wire::batch_builder::{BatchBuilder, BatchCompressor};
 /// The topics that a writer produces to. A topic index refers to this array.
 pub(crate) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
 
-/// Stays below Kafka's default `max.message.bytes` of 1 MB.
+/// The size limit of a record batch, below Kafka's default `max.message.bytes` of 1 MB.
 const BATCH_BYTES_MAX: usize = 900_000;
 const IN_FLIGHT_MAX: usize = 4;
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
@@ -36,9 +36,9 @@ pub(crate) struct TransactionWriter {
     sequences: [i32; WRITTEN_TOPICS.len()],
     /// The requests that await a response, oldest first.
     in_flight: VecDeque<Request>,
-    /// Whether a response was lost. The broker may still append that batch later.
+    /// Whether a produce response was lost. The broker may still append the unacknowledged batch later.
     lost_response: bool,
-    /// By topic, see [`Writer::end`].
+    /// The lowest offset that the next record in each topic may get; see [`Writer::end`].
     ends: [i64; WRITTEN_TOPICS.len()],
     /// The index of a topic that rejected a batch as too large, and its reduced message limit for each batch.
     batch_limit: Option<(usize, usize)>,
@@ -46,7 +46,7 @@ pub(crate) struct TransactionWriter {
 
 struct InFlightBatch {
     topic: usize,
-    /// Kept for a retry after a leader change.
+    /// The encoded batch, kept for a retry after a leader change.
     batch: Bytes,
     /// The index of the batch's first message in the transaction.
     first: usize,
@@ -406,7 +406,8 @@ impl Writer for TransactionWriter {
                 }
                 Err(SendError::BatchTooLarge(topic, max)) => {
                     self.batch_limit = Some((topic, max));
-                    // A retry without reading back is safe only if no marker is missing, before and after the abort.
+                    // Retry with smaller batches only if the last stable offsets show, before and after the abort, that no
+                    // earlier commit has lost its marker. Otherwise the caller must first check the log.
                     self.await_responses();
                     let is_stable =
                         |ends: Vec<EndOffsets>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);

@@ -318,7 +318,7 @@ mod tests {
     use crate::wire::legacy_messages::tests::message;
 
     type Text = Option<Vec<u8>>;
-    /// Offset, time, key, value, headers.
+    /// A decoded record: offset, timestamp, key, value and headers.
     type Read = (i64, i64, Text, Text, Vec<(String, Text)>);
 
     /// Encodes a batch with an independent implementation.

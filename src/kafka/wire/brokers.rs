@@ -24,7 +24,7 @@ use crate::error::{RequestError, check};
 
 /// How long to wait for a connection before trying the next broker in parallel.
 const CONNECT_STAGGER: Duration = Duration::from_millis(250);
-/// The response timeout while other brokers are available.
+/// The shorter response timeout that applies when the request can be retried at another broker.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A broker may have closed a connection that has been idle for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -118,14 +118,14 @@ impl Brokers {
         let (sender, receiver) = channel();
         let mut first_error = None;
         let mut keep = |error: RequestError| {
-            // A configuration error helps the operator more than an unreachable broker.
+            // Prefer to report a configuration error, which tells the operator more than an unreachable broker does.
             if first_error.is_none() || matches!(error, RequestError::Access(_)) {
                 first_error = Some(error);
             }
         };
         for address in self.candidates()? {
             let (this, sender) = (Arc::clone(self), sender.clone());
-            // The send fails if a faster connection has already been returned.
+            // Sending on the channel fails if another connection attempt has already won.
             std::thread::spawn(move || drop(sender.send(this.open(&address, this.timeout))));
             match receiver.recv_timeout(CONNECT_STAGGER) {
                 Ok(Ok(connection)) => return Ok(connection),

@@ -19,12 +19,13 @@ use crate::auth::access::Settings;
 use crate::error::{RequestError, check};
 use crate::properties::text;
 
-/// Larger than any valid response, and smaller than ASCII text or a TLS alert misread as a length prefix.
+/// The size limit of a response: larger than any valid one, and smaller than ASCII text or a TLS alert misread as a length
+/// prefix.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// The space to reserve for the length prefix and the request header.
 const HEADER_BYTES: usize = 64;
-/// Larger request and response buffers are not reused.
+/// Request and response buffers above this size are freed instead of reused.
 const REUSED_BUFFER_BYTES_MAX: usize = 4 << 20;
 /// How often a caller that waits for a response checks whether to give up.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(500);
@@ -44,7 +45,7 @@ pub(crate) struct Connection {
     /// When to re-authenticate (KIP-368).
     login_until: Option<Instant>,
     send_buffer: BytesMut,
-    /// Bytes written during a drill's network cut. They are sent when the cut ends, like a TCP retransmission.
+    /// Bytes held back while a drill simulates a network partition. They are sent when it ends, like a TCP retransmission.
     held: Vec<u8>,
     receive_buffer: BytesMut,
     received_bytes: usize,
@@ -60,7 +61,7 @@ pub(crate) enum ReadOutcome<T> {
 }
 
 impl Connection {
-    /// Connects and authenticates in the time `within`. `timeout` applies to later responses.
+    /// Connects and authenticates, taking at most `within`. `timeout` applies to later responses.
     pub(crate) fn open(
         address: &str,
         settings: &Settings,

@@ -11,13 +11,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 static IS_CUT: AtomicBool = AtomicBool::new(false);
 static UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Blocks all Kafka traffic for this long. A zero duration ends the current cut.
+/// Blocks all Kafka traffic for this long. A zero duration unblocks it.
 pub fn cut(duration: Duration) {
     *UNTIL.lock() = Some(Instant::now() + duration);
     IS_CUT.store(true, Ordering::Release);
 }
 
-/// Costs one atomic load while no drill is running.
+/// Whether a drill is blocking Kafka traffic. Costs one atomic load while no drill is running.
 pub(crate) fn is_cut() -> bool {
     if !IS_CUT.load(Ordering::Acquire) {
         return false;
@@ -28,7 +28,7 @@ pub(crate) fn is_cut() -> bool {
     is_cut
 }
 
-/// Waits up to `max` for the cut to end, and fails if it does not.
+/// Waits up to `max` for the simulated network partition to end, and fails if it does not.
 pub(crate) fn wait(max: Duration) -> io::Result<()> {
     let begin = Instant::now();
     loop {

@@ -12,7 +12,8 @@ use crate::error::RequestError;
 
 pub(crate) trait SupportedRequest: Request {
     const NAME: &'static str;
-    /// From the oldest version with the required fields to the newest version with the same semantics.
+    /// The supported versions of the request: from the oldest with the fields that this client needs to the newest with the same
+    /// semantics.
     const RANGE: VersionRange;
 
     fn throttle_ms(response: &Self::Response) -> i32;
@@ -45,27 +46,27 @@ macro_rules! supported {
 }
 
 supported! {
-    // v4 adds `read_committed`, v11 the preferred read replica, and v13 topic ids.
+    // `Fetch` v4 adds `read_committed`, v11 the preferred read replica, and v13 topic ids.
     FetchRequest "Fetch" 4..13;
-    // v3 adds transactions. From v12, the broker adds partitions to a transaction implicitly.
+    // `Produce` v3 adds transactions. From v12, the broker adds partitions to a transaction implicitly.
     ProduceRequest "Produce" 3..8;
-    // v8 adds authorized operations, and v10 topic ids.
+    // `Metadata` v8 adds authorized operations, and v10 topic ids.
     MetadataRequest "Metadata" 8..10;
     ListOffsetsRequest "ListOffsets" 2..5;
     OffsetCommitRequest "OffsetCommit" 2..7;
-    // v2 can fetch all topics of a group. v8 changes to a list of groups.
+    // `OffsetFetch` v2 can fetch all topics of a group. v8 takes a list of groups instead of one.
     OffsetFetchRequest "OffsetFetch" 2..7;
-    // v4 changes to a list of keys.
+    // `FindCoordinator` v4 takes a list of keys instead of one.
     FindCoordinatorRequest "FindCoordinator" 1..3;
-    // v3 lets a producer bump its own epoch.
+    // `InitProducerId` v3 lets a producer bump its own epoch.
     InitProducerIdRequest "InitProducerId" 3..4;
     AddPartitionsToTxnRequest "AddPartitionsToTxn" 0..3;
-    // From v5, every transaction bumps the producer epoch.
+    // From `EndTxn` v5, every transaction bumps the producer epoch.
     EndTxnRequest "EndTxn" 0..3;
     DescribeConfigsRequest "DescribeConfigs" 1..4;
     CreateTopicsRequest "CreateTopics" 2..7;
     IncrementalAlterConfigsRequest "IncrementalAlterConfigs" 0..1;
     CreatePartitionsRequest "CreatePartitions" 0..3;
-    // v6 changes to topic ids.
+    // `DeleteTopics` v6 changes the request layout to support topic ids.
     DeleteTopicsRequest "DeleteTopics" 1..5;
 }

@@ -29,7 +29,7 @@ pub enum Fault {
     KafkaStall(HostId, bool),
     /// Kafka responds to no host.
     KafkaSilent(bool),
-    /// Sets the fault rate of the Kafka model, per thousand choices.
+    /// Sets how many of 1,000 random choices of the in-memory Kafka inject a fault.
     KafkaTrouble(u32),
     /// A producer keeps a transaction open in the input topic.
     InputHeld(bool),
@@ -44,7 +44,7 @@ pub enum Fault {
 pub struct Dice(ChaCha8Rng);
 
 impl Dice {
-    /// Each purpose gets an independent random stream from the same seed.
+    /// Creates a random number generator. Each value of `purpose` selects an independent stream from the same seed.
     #[must_use]
     pub fn new(seed: u64, purpose: u64) -> Self {
         let mut dice = ChaCha8Rng::seed_from_u64(seed);
@@ -52,23 +52,23 @@ impl Dice {
         Self(dice)
     }
 
-    /// A number below `bound`, or 0 if `bound` is 0.
+    /// A random number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0.next_u64().checked_rem(bound).unwrap_or(0)
     }
 
-    /// True `permille` times of 1000.
+    /// Returns true with a probability of `permille` / 1000.
     pub fn chance(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
 
-    /// A duration in `min..max`.
+    /// A random duration in `min..max`.
     pub fn time(&mut self, min: Duration, max: Duration) -> Duration {
         let range_ms = u64::try_from(max.saturating_sub(min).as_millis()).unwrap_or(u64::MAX);
         min + Duration::from_millis(self.below(range_ms))
     }
 
-    /// Panics if `items` is empty.
+    /// Picks a random element. Panics if `items` is empty.
     pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
         let index = usize::try_from(self.below(items.len() as u64)).unwrap_or(0);
         *items.get(index).expect("something to pick from")

@@ -26,7 +26,7 @@ pub use scheduler::{Crash, HostId, Simulation, kill_here};
 /// The sequential id of a simulated thread, process or connection.
 type Number = u64;
 
-/// Runs the closure immediately. It must block only on the disk.
+/// Replaces tokio's `spawn_blocking` and runs the closure inline. The closure must block only on disk IO.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> std::future::Ready<Result<T, Never>> {

@@ -59,7 +59,7 @@ impl TcpStream {
         Self { reading: OwnedReadHalf(Arc::new(reading)), writing: OwnedWriteHalf(Arc::new(writing)) }
     }
 
-    /// Never completes if the host is unreachable.
+    /// Connects to a simulated host. Never completes if the host is unreachable.
     pub async fn connect(address: &str) -> io::Result<Self> {
         let number = with(|shared| shared.dial(address)).ok_or(io::ErrorKind::NotFound)?;
         let dial = Dial(number);

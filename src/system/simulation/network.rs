@@ -13,7 +13,7 @@ const RESEND_MAX: Duration = Duration::from_millis(200);
 /// The maximum bytes in flight in one direction. Further writes block.
 pub(super) const WINDOW_BYTES: usize = 256 * 1024;
 
-/// One direction between two hosts.
+/// The network link from one host to another, in one direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cut {
     pub from: HostId,

@@ -21,10 +21,10 @@ use super::{Number, interpose};
 
 const STEP: Duration = Duration::from_millis(1);
 const STACK_BYTES: usize = 1 << 20;
-/// A joined thread that has not finished after this many turns is considered stuck.
+/// A thread that is being joined is considered stuck after it has been resumed this many times.
 const JOIN_TURNS_MAX: usize = 100_000;
 
-/// A host, numbered from 0 as they were added.
+/// Identifies a simulated host. Hosts are numbered from 0 in the order of creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(pub usize);
 
@@ -63,13 +63,13 @@ struct Thread {
     host: HostId,
     name: String,
     wake_at: Duration,
-    /// `None` while the thread is running.
+    /// The thread's suspended coroutine; `None` while the thread is running.
     coroutine: Option<Coroutine<(), Duration, ()>>,
 }
 
 thread_local! {
     static SHARED: RefCell<Option<Shared>> = const { RefCell::new(None) };
-    /// The yielder of the running coroutine.
+    /// The handle through which the running coroutine yields to the scheduler.
     static YIELDER: Cell<Option<*const Yielder<(), Duration>>> = const { Cell::new(None) };
 }
 
@@ -91,7 +91,7 @@ impl Shared {
         self.now
     }
 
-    /// A number below `bound`.
+    /// A random number below `bound`.
     pub(super) fn draw(&mut self, bound: u64) -> u64 {
         if bound < 2 { 0 } else { self.random.next_u64() % bound }
     }
@@ -180,7 +180,7 @@ fn resume(number: Number) -> bool {
             shared.threads.remove(&number);
             shared.stacks.push(coroutine.into_stack());
         }
-        // The panic hook has already recorded the failure.
+        // The thread panicked. The panic hook has already recorded the failure.
         Err(_) => drop(shared.threads.remove(&number)),
     });
     true
@@ -259,7 +259,7 @@ impl Simulation {
         with(|shared| shared.now)
     }
 
-    /// A hash of all steps so far.
+    /// A hash of all simulation events so far. Runs with the same seed must give the same hash.
     #[must_use]
     pub fn trace(&self) -> u64 {
         with(|shared| shared.trace.digest())
@@ -325,7 +325,7 @@ impl Simulation {
         with(|shared| shared.hosts.get(host.0).is_some_and(|host| host.is_killed)) && self.is_running(host)
     }
 
-    /// A frozen process counts as running.
+    /// Whether the host has a process, even one that is stopped by a simulated SIGSTOP.
     #[must_use]
     pub fn is_running(&self, host: HostId) -> bool {
         self.processes.contains_key(&host)

@@ -8,7 +8,7 @@ use clap::Parser;
 
 use crate::sync::Mutex;
 
-/// A seed needs seconds of CPU time. Beyond this limit it is considered to loop forever.
+/// The CPU time after which the run of one seed is assumed to be in an endless loop. A normal run takes seconds.
 const SEED_CPU_TIME_MAX: Duration = Duration::from_secs(120);
 /// The wall-clock limit that detects a deadlock. It is generous, so that a busy or suspended machine does not trigger
 /// it.
@@ -18,7 +18,7 @@ const MARK: &str = "seed-ended ";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeedResult {
-    /// Hash of all steps.
+    /// A hash of all simulation events, for checking that a seed is deterministic.
     pub trace: u64,
     pub failure: Option<String>,
 }
@@ -72,7 +72,7 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> E
     });
     let mut result = match result {
         Ok(Ok(result)) => result,
-        // The panic hook has already recorded the failure.
+        // The scenario panicked. The panic hook has already recorded the failure.
         Ok(Err(_)) => SeedResult { trace: 0, failure: None },
         Err(error) => SeedResult { trace: 0, failure: Some(format!("no thread: {error}")) },
     };
@@ -142,7 +142,7 @@ fn cpu_time(process: u32) -> Duration {
 fn read(from: Option<impl std::io::Read>) -> String {
     let mut bytes = Vec::new();
     if let Some(mut from) = from {
-        // Partial output is enough for the report.
+        // Ignore read errors: partial output of the child process is enough for the report.
         let _cut_off = from.read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()

@@ -15,10 +15,10 @@ use super::{Claims, DEFAULT_LIFETIME_MS, Token, URL, extensions, is_token, wall_
 use crate::properties::{Properties, SettingError, required, text};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a failure is cached, so that not every connection waits for a dead endpoint.
+/// How long a failed token request is cached, so that not every connection waits for a dead endpoint.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
-/// One entry for each distinct set of OAuth properties.
+/// The process-wide token cache, with one entry for each distinct set of OAuth properties.
 pub(super) static CACHE: Mutex<Vec<CachedToken>> = Mutex::new(Vec::new());
 
 pub(super) struct CachedToken {
@@ -69,7 +69,7 @@ fn request_token(properties: &Properties) -> Result<Token, SettingError> {
     let id = credential(properties, "sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id")?;
     let secret =
         credential(properties, "sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret")?;
-    // The user info and the query of the URL may hold secrets.
+    // Keep the URL's user info and query out of error messages, because they may hold secrets.
     let shown = url.split('?').next().filter(|url| !url.contains('@')).unwrap_or("<url>");
     let invalid = |why: String, repair: &str| SettingError::new(URL, why, repair).with_value(shown);
 

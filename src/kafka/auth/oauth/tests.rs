@@ -60,7 +60,7 @@ fn a_server_is_asked_once_for_the_life_of_a_token() {
     let request = requests.recv().unwrap();
     assert!(request.contains("Basic bWU6aHVudGVyMg=="), "{request}");
     assert!(request.contains("grant_type=client_credentials&scope=read"), "{request}");
-    // The server is gone by now.
+    // The mock token endpoint has stopped by now.
     assert_eq!(super::token(&oidc(&url)).unwrap(), token);
 }
 

@@ -12,9 +12,9 @@ use super::LoginError;
 
 /// Caches derived keys. Derivation takes milliseconds, and a failover opens many connections at once.
 static KEYS: Mutex<BTreeMap<KeyInput, Keys>> = Mutex::new(BTreeMap::new());
-/// The cache is cleared at this size. Passwords and salts rarely change.
+/// The cache of derived keys is cleared at this size. Passwords and salts rarely change.
 const CACHED_KEYS_MAX: usize = 100;
-/// Bounds the CPU time that a server can demand. Kafka's own limit is 16,384.
+/// The highest accepted iteration count, which bounds the CPU time of key derivation. Kafka's own limit is 16,384.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

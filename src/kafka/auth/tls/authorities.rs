@@ -20,7 +20,7 @@ pub(crate) struct CaProperties {
 }
 
 pub(super) const BROKERS: CaProperties = CaProperties { location: "ssl.ca.location", pem: "ssl.ca.pem" };
-/// For OAuth token endpoints.
+/// The properties that configure the trusted CAs for OAuth token endpoints.
 pub(crate) const HTTPS: CaProperties = CaProperties { location: "https.ca.location", pem: "https.ca.pem" };
 
 /// The configured CA certificates, or else those of the system.
@@ -74,7 +74,7 @@ fn load_path(property: &'static str, path: &Path) -> Result<Vec<CertificateDer<'
     Ok(found)
 }
 
-/// All certificates of a text in PEM form, in their order.
+/// Parses all certificates in PEM data, in order.
 pub(super) fn certificates(property: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, SettingError> {
     CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| {
         SettingError::new(property, format!("it is not in PEM form: {error}"), "export the certificates in PEM format")

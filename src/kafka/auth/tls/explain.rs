@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// Returns the cause and the repair, or `None` if there is nothing to add to the rustls message.
+/// Describes the cause of a TLS error and how to fix it. Returns `None` if the rustls message is enough.
 pub(crate) fn explain(error: &Error, host: &str) -> Option<String> {
     let (why, repair) = match error {
         Error::InvalidCertificate(error) => {

@@ -78,7 +78,7 @@ impl<'a> Pem<'a> {
 
     fn private_key(&self, password: Option<&str>) -> Result<PKey<Private>, SettingError> {
         let mut requested = false;
-        // Without a callback, OpenSSL would prompt on the terminal.
+        // Without a passphrase callback, OpenSSL would prompt on the terminal.
         let key = PKey::private_key_from_pem_callback(&self.bytes, |buffer| {
             requested = true;
             let password = password.unwrap_or_default().as_bytes();

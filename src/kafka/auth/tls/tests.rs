@@ -200,7 +200,7 @@ fn a_self_signed_certificate_is_taken_where_it_is_trusted_itself() {
     let (properties, broker) = made(2090);
     assert_accepted(&properties, &broker, "a.example");
     assert_rejected(&properties, &broker, "b.example", "but for a.example");
-    // The same names, but another key.
+    // A certificate with the same names as the trusted one but a different key must be rejected.
     let (_, stranger) = made(2090);
     assert!(handshake(&properties, server(&stranger, None, BOTH[1]), "a.example").is_err());
     let (properties, broker) = made(2021);
@@ -233,7 +233,7 @@ fn a_certificate_of_version_1_is_taken_if_a_trusted_authority_signed_it() {
     let ours =
         [("ssl.certificate.pem", &*pem("CERTIFICATE", &broker.0)), ("ssl.key.pem", &*pem("PRIVATE KEY", &broker.1))];
     TlsSettings::default().client(&with(ca.properties(), &ours)).unwrap();
-    // The issuer has the same name, but another key.
+    // The issuer has the same name as the trusted CA, but a different key.
     assert!(handshake(&Authority::new().properties(), server(&broker, None, BOTH[1]), "a.example").is_err());
 }
 

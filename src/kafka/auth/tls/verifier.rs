@@ -20,7 +20,7 @@ use x509_parser::prelude::{FromDer, X509Version};
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// `None` disables verification.
+    /// The standard verifier of rustls; `None` if certificate verification is disabled.
     webpki: Option<Arc<WebPkiServerVerifier>>,
     /// The trusted certificates. Empty if CRLs are configured, because only webpki checks those.
     trusted: Vec<CertificateDer<'static>>,
@@ -47,7 +47,7 @@ impl Verifier {
             || certificate.version() == X509Version::V1
                 && self.trusted.iter().filter_map(|authority| parse(authority).ok()).any(|authority| {
                     authority.subject().as_raw() == certificate.issuer().as_raw()
-                        // Only webpki evaluates name constraints.
+                        // Skip CAs with name constraints, which only webpki can evaluate.
                         && lacks_extension(&authority, &OID_X509_EXT_NAME_CONSTRAINTS)
                         && certificate.verify_signature(Some(authority.public_key())).is_ok()
                 })
