@@ -108,7 +108,7 @@ impl Config {
     /// Hash of the settings that must be equal on all nodes, without `input`, `window` and `output`, which have a hash of their own.
     #[must_use]
     pub fn cluster_wide_hash(&self) -> u64 {
-        /// Omits newer drill settings, so that older versions compute the same hash.
+        /// The hashed part of `[drill]`. It omits newer settings, so that older versions compute the same hash.
         #[derive(Serialize)]
         struct Drill {
             enabled: bool,
@@ -221,7 +221,7 @@ fn load_text(
         let origin = sources.origin_of(&rejected.key);
         found.push(ConfigError { origin, key: rejected.key.clone(), message: rejected.message.clone() });
     }
-    // A value of the wrong type was replaced by its default, so rule violations for that key would mislead.
+    // Drop rule violations for keys that already have an error: the rules saw the default instead of the invalid value.
     found.retain(|violations| !errors.iter().any(|invalid| invalid.key == violations.key));
     errors.extend(found);
     match semantics {
@@ -246,7 +246,7 @@ fn set_from_env<'a>(sources: &mut Sources<'a>, env: &'a [(String, String)]) {
             && section == "kafka"
             && ["properties", "consumer", "producer"].contains(&table.as_str())
         {
-            // Variable names cannot contain dots, so Kafka property names use underscores.
+            // Environment variable names cannot contain dots, so `_` stands for `.` in a Kafka property name.
             property.iter_mut().for_each(|part| *part = part.replace('_', "."));
         }
         sources.set(&path_of(parts), value, Origin::Variable(name.clone()));

@@ -102,7 +102,7 @@ mod tests {
             found.contains("auth.tokens_file: ") && found.contains("kafka.properties.ssl.key.location: "),
             "{found}"
         );
-        // Kubernetes mounts secrets with this mode for a group.
+        // A group-readable file gives no warning, because Kubernetes mounts secrets that way.
         set(&file, 0o440);
         assert_eq!(risks(&[&tokens]), "");
     }

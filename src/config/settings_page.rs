@@ -99,7 +99,7 @@ fn tables() -> Vec<Table> {
     tables
 }
 
-/// The definition that a property refers to, if the property is a nested table.
+/// The JSON Schema definition that a schema property refers to, if the property is a nested TOML table.
 fn definition<'a>(definitions: &'a Value, property: &Value) -> Option<&'a Value> {
     let inner = ["allOf", "anyOf"].iter().find_map(|of| property[of].get(0)).unwrap_or(property);
     let name = inner["$ref"].as_str().or_else(|| property["items"]["$ref"].as_str())?.rsplit('/').next()?;

@@ -14,7 +14,7 @@ use toml::de::{DeTable, DeValue};
 use crate::error::{ConfigError, Origin};
 use crate::read;
 
-/// Tables whose keys are properties with dots in their names.
+/// The tables under `[kafka]` whose keys are Kafka property names, which contain dots.
 const PROPERTY_TABLES: [&str; 3] = ["properties", "consumer", "producer"];
 
 /// The merged configuration and where its parts come from.
@@ -27,7 +27,7 @@ pub(super) struct Sources<'a> {
     /// The offset at which the synthetic spans start.
     file_end: usize,
     overrides: Vec<(Range<usize>, Origin)>,
-    /// Overrides that are ambiguous because their key is inside an array of tables.
+    /// Environment variables and flags that were not applied, because their key is inside an array of tables and so is ambiguous.
     pub(super) within_lists: Vec<(String, Origin)>,
 }
 
@@ -103,7 +103,7 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Whether the path passes through an array.
+/// Whether the key `path` points inside a TOML array.
 fn leads_into_list(table: &DeTable<'_>, path: &[String]) -> bool {
     let Some((first, rest)) = path.split_first() else { return false };
     match table.get(first.as_str()).map(Spanned::get_ref) {
@@ -177,8 +177,8 @@ fn insert<'a>(table: &mut DeTable<'a>, path: &[String], start: usize, value: DeV
     }
 }
 
-/// The interpretations of an override, in order of preference: string, TOML value, list of strings, list of TOML
-/// values.
+/// The ways to parse the text of an environment variable or flag, in order of preference: string, TOML value, list of strings,
+/// list of TOML values.
 fn candidates(raw: &str) -> Vec<DeValue<'_>> {
     let parts = || raw.split(',').map(str::trim).filter(|part| !part.is_empty());
     let mut candidates = vec![text_value(raw)];

@@ -18,12 +18,12 @@ pub(super) const STANDBYS_MAX: u32 = 10;
 #[derive(Debug)]
 pub(super) struct Violation {
     pub(super) key: String,
-    /// The related key. The error points to it if `key` itself was not set.
+    /// The second key of a rule that relates two settings. If `key` was not set, the error reports where this one was.
     pub(super) other_key: Option<String>,
     pub(super) message: String,
 }
 
-/// Checks the name and value of a Kafka property. The caller supplies it so that this crate need not link librdkafka.
+/// Checks the name and value of a Kafka client property.
 pub type PropertyValidator = fn(name: &str, value: &str) -> Result<(), String>;
 
 pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Violation> {

@@ -83,7 +83,7 @@ impl KafkaSection {
         self.properties.get(SERVERS).map(|servers| servers.redacted(SERVERS)).unwrap_or_default()
     }
 
-    /// The three tables with their names in the configuration.
+    /// The common, consumer and producer properties, each with the name of its TOML table.
     pub(crate) fn tables(&self) -> [(&'static str, &Properties); 3] {
         [("kafka.properties", &self.properties), ("kafka.consumer", &self.consumer), ("kafka.producer", &self.producer)]
     }

@@ -1,4 +1,6 @@
-//! Turns a body into candidates. All formats share this code.
+//! Turns a body into candidate readings, one per value. All formats share this code.
+//!
+//! A body is the part of a record with one device and one time: a JSON object, a SenML record or a line of line protocol.
 
 use std::borrow::Cow;
 
@@ -60,7 +62,7 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 }
 
-/// The fields that all candidates of a body share.
+/// The device, time and other fields that all values of one body (a JSON object, SenML record or line) share.
 pub(super) struct BodyFields<'a, 'd> {
     /// The index of the body in its record.
     pub(super) index: u32,
@@ -69,7 +71,7 @@ pub(super) struct BodyFields<'a, 'd> {
     pub(super) identity: BodyIdentity,
     /// Encoded as in [`Reading::labels`].
     pub(super) labels: Vec<u8>,
-    /// The index of the filter that excludes the body.
+    /// The index of the `keep` or `drop` filter that excludes the body's readings.
     pub(super) excluded_by: Option<usize>,
     pub(super) sources: &'a dyn Sources,
 }
@@ -98,7 +100,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         }
     }
 
-    /// Emits one candidate. The first failed check decides its outcome.
+    /// Checks one value and passes `visit` the reading, or the outcome of the first failed check.
     pub(super) fn emit(&self, written: &RawValue<'_>, visit: &mut impl FnMut(Candidate<'_>)) {
         let RawValue { metric, location, content, .. } = *written;
         let mut error = None;
@@ -139,7 +141,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, excluded_by }
     }
 
-    /// Emits the single candidate of a body that has no values.
+    /// Reports a body without values to `visit`: as rejected, or as `missing` if a filter excludes it.
     pub(super) fn emit_without_value(&self, visit: &mut impl FnMut(Candidate<'_>)) {
         let reason = self.device.as_ref().err().or(self.time_ms.as_ref().err()).unwrap_or(&Reason::NoValue);
         let outcome = if self.excluded_by.is_some() { Outcome::Missing } else { Outcome::Rejected(*reason) };
@@ -147,7 +149,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         visit(Candidate { body: Some(self.index), metric: None, reading, evidence });
     }
 
-    /// Emits a candidate for each configured value in the body, or one rejection if the body has none.
+    /// Emits a candidate reading for each `[[input.value]]` match in the body, or one rejection if nothing matches.
     pub(super) fn emit_values(
         &self,
         values: &[ValueRules],

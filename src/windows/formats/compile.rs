@@ -92,7 +92,7 @@ fn compile_labels(input: &InputSection, errors: &mut Errors) -> Option<Vec<Sourc
     labels.into_iter().collect()
 }
 
-/// Compiles the source of a filter or label. These need an explicit pointer, in every format.
+/// Compiles the `from` and `pointer` keys of a filter or label. No format has a default pointer for these.
 fn filter_or_label_source(
     table: &str,
     from: &str,
@@ -147,7 +147,7 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
     })
 }
 
-/// The `from` and `pointer` keys of one table.
+/// The `from` and `pointer` keys of a table such as `[input.device]`.
 struct SourceKeys<'a> {
     table: &'a str,
     from: &'a str,
@@ -250,7 +250,7 @@ fn value_key(index: usize, name: &str) -> String {
     format!("input.value[{index}].{name}")
 }
 
-/// The number settings of a value. Unset ones are inherited from `[input]`.
+/// The number conversion settings of one `[[input.value]]`. Unset ones are inherited from `[input]`.
 fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
     NumberRules {
         missing: section.missing.as_ref().unwrap_or(&input.missing).clone(),
@@ -262,7 +262,7 @@ fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
     }
 }
 
-/// `None` after an error, `Some(None)` if deduplication is off.
+/// Compiles `[input.dedup]`. Returns `None` if it is invalid, and `Some(None)` if deduplication is off.
 fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<DedupRules>> {
     let keep_ms = errors.duration_ms("input.dedup.keep", &section.keep);
     if keep_ms == Some(0) {

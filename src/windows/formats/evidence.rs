@@ -1,4 +1,4 @@
-//! Candidates for readings, and the borrowed evidence that explains their outcome.
+//! Candidate readings, and the input data that `hotspare try --explain` shows for each.
 
 use super::InputRecord;
 use super::identity::Identity;
@@ -6,7 +6,7 @@ use super::outcome::{Outcome, Reason};
 use super::rules::{InputRules, Source};
 use super::value::{Content, ValueError};
 
-/// A candidate that passed all stateless checks.
+/// A decoded sensor value that passed all stateless checks.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Reading<'a> {
     pub(crate) device: &'a str,
@@ -23,10 +23,11 @@ pub(crate) struct Reading<'a> {
     pub(crate) since_ms: i64,
 }
 
-/// One value of a record: either a reading or the reason why it is none.
+/// A candidate reading: one value of a record, decoded to a reading or to the reason why it is not one.
 #[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
-    /// The index of the body in the record. `None` if the outcome applies to the whole record.
+    /// The index of the value's body (JSON object, SenML record or line) in the Kafka record. `None` if the outcome applies to
+    /// the whole record.
     pub(crate) body: Option<u32>,
     pub(crate) metric: Option<&'a str>,
     /// The reading, or the outcome of a failed check.
@@ -41,7 +42,7 @@ impl Candidate<'_> {
         Some(offset)
     }
 
-    /// The only candidate of a record that cannot be read.
+    /// The single result for a record that cannot be decoded at all.
     pub(crate) fn whole_record(fault: Fault) -> Self {
         Candidate { body: None, metric: None, reading: Err(fault.outcome()), evidence: Evidence::Fault(fault) }
     }
@@ -71,7 +72,7 @@ pub(crate) enum Fault {
         message: &'static str,
         at: Position,
     },
-    /// The record contains no candidate.
+    /// The record contains nothing that could be a reading.
     Empty,
     TooMany {
         candidates: usize,
@@ -91,14 +92,14 @@ impl Fault {
     }
 }
 
-/// The data that decided the outcome of a candidate.
+/// The input data that explains why a candidate reading was accepted or not.
 #[derive(Clone, Copy)]
 pub(crate) enum Evidence<'a> {
     Fault(Fault),
     Body(BodyEvidence<'a>),
 }
 
-/// The evidence for a candidate whose body could be parsed.
+/// The device, time and value found for a candidate reading in syntactically valid input.
 #[derive(Clone, Copy)]
 pub(crate) struct BodyEvidence<'a> {
     pub(super) sources: &'a dyn Sources,
@@ -106,7 +107,7 @@ pub(crate) struct BodyEvidence<'a> {
     pub(super) time_ms: Result<i64, Reason>,
     /// `None` if the body has no value.
     pub(super) value: Option<ValueEvidence<'a>>,
-    /// The index of the filter that excludes the body.
+    /// The index of the `keep` or `drop` filter that excludes the reading.
     pub(super) excluded_by: Option<usize>,
 }
 
@@ -146,13 +147,13 @@ pub(super) enum ValueLocation<'a> {
     Field(&'a str),
 }
 
-/// The content and the location of a source, formatted for an explanation.
+/// The content and location of a field, key or header, formatted for `hotspare try --explain`.
 pub(super) struct SourceDescription {
     pub(super) what: String,
     pub(super) location: String,
 }
 
-/// Describes the sources of a body on demand, so that decoding never formats text.
+/// Describes where a reading's device, time and other fields came from. Called on demand, so that decoding never formats text.
 pub(super) trait Sources {
     fn rules(&self) -> &InputRules;
 
@@ -160,11 +161,11 @@ pub(super) trait Sources {
 
     fn at(&self, source: &Source) -> SourceDescription;
 
-    /// Describes the device source, before a segment is selected.
+    /// Describes the device name and its location, before `input.device.segment` is applied.
     fn device(&self) -> SourceDescription;
 
     fn time(&self) -> SourceDescription;
 
-    /// The event time before the limits are applied.
+    /// The event time before `[input.limits]` is applied.
     fn raw_time(&self) -> Result<i64, Reason>;
 }

@@ -1,4 +1,4 @@
-//! Explains the outcome of a candidate for `hotspare try --explain`.
+//! Explains why an input value did or did not become a reading, for `hotspare try --explain`.
 
 use super::InputRecord;
 use super::evidence::{
@@ -80,7 +80,7 @@ impl Candidate<'_> {
         parts.join("; ")
     }
 
-    /// Why the candidate is not a reading. `None` if it is one.
+    /// Why this input value did not become a reading. `None` if it did.
     pub(crate) fn why_no_reading(&self) -> Option<String> {
         let outcome = self.reading.as_ref().err()?;
         Some(match &self.evidence {

@@ -1,4 +1,5 @@
-//! The canonical form of the `[input]` settings that all formats share. Settings at their defaults are omitted.
+//! Adds the format-independent `[input]` settings to the settings hash, in canonical form. Settings at their defaults are
+//! omitted.
 
 use super::format::Profile;
 use super::rules::{DedupBy, DedupRules, InputRules, NumberRules, Selector, Source, TimeSource};

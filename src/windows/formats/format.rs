@@ -16,7 +16,7 @@ pub(super) struct Profile {
     pub(super) time_unit: TimeUnit,
     /// The pointer of the metric `value` if no `[[input.value]]` is configured. `None` reads all numeric values.
     pub(super) value_pointer: Option<&'static str>,
-    /// Whether a body without a time at `time_pointer` always gets the Kafka timestamp.
+    /// Whether a reading without a time at `time_pointer` always gets the Kafka timestamp.
     pub(super) has_optional_time: bool,
     pub(super) layout: Layout,
 }
@@ -37,7 +37,7 @@ pub(super) trait InputFormat {
     /// Buffers that are reused between records.
     type Scratch: Default;
 
-    /// Emits at least one candidate, or emits none and rejects the whole record.
+    /// Decodes a record. Either emits at least one candidate reading, or emits none and rejects the whole record.
     fn read(
         &self,
         scratch: &mut Self::Scratch,
@@ -50,7 +50,7 @@ pub(super) trait InputFormat {
     /// Adds the format and its own settings to the settings hash. Must omit settings that are at their defaults.
     fn fingerprint(&self, canonical: &mut Canonical);
 
-    /// Guesses why a record value gave a rejected candidate and suggests a fix, for `hotspare try --explain`.
+    /// Guesses from the raw record value why a reading was rejected, and suggests a fix, for `hotspare try --explain`.
     fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String>;
 
     /// Whether a record value may be a JSON array. If not, `hotspare try` splits an array file into records.

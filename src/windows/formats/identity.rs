@@ -7,11 +7,11 @@ use super::rules::{DedupBy, DedupRules};
 use super::source::Body;
 use super::value::Content;
 
-/// Two readings of a series with the same identity are duplicates.
+/// A deduplication key: two readings of a series with the same key are duplicates.
 ///
-/// With `by = "reading"`, the bytes are the time in milliseconds and the bits of the value, both big-endian. Otherwise
-/// they are the first 16 bytes of a SHA-256: of the string at the pointer, or of the body index (u32, big-endian)
-/// followed by the header value.
+/// With `by = "reading"`, the bytes are the time in milliseconds and the bits of the value, both big-endian. Otherwise they are
+/// the first 16 bytes of a SHA-256: of the string at the pointer, or of the body index (u32, big-endian) followed by the header
+/// value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity(pub [u8; 16]);
 
@@ -34,12 +34,12 @@ impl Identity {
     }
 }
 
-/// How the readings of one body get their identity.
+/// How the readings of one body (a JSON object, SenML record or line) get their deduplication key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BodyIdentity {
     None,
     Same(Identity),
-    /// The identity is the time and value of each reading.
+    /// Each reading's time and value form its deduplication key.
     OfReading,
 }
 
@@ -69,7 +69,7 @@ impl BodyIdentity {
         identity.map_or(Self::None, Self::Same)
     }
 
-    /// `None` if the reading has no id and so is never a duplicate.
+    /// The deduplication key of a reading. `None` if the reading has no id and so is never a duplicate.
     pub(super) fn of_reading(self, time_ms: i64, value: f64) -> Option<Identity> {
         match self {
             Self::None => None,
@@ -90,7 +90,7 @@ mod tests {
 
     const TIME: &str = "\"device_id\":\"a\",\"ts\":1704067200000";
 
-    /// The identities of the readings of a record whose header `id` has the given value.
+    /// The deduplication keys of the readings of a record whose header `id` has the given value.
     fn identities(by: DedupBy, config: &str, value: &str, id: Option<&[u8]>) -> Vec<Option<Identity>> {
         let semantics = Semantics::from_toml(&format!("[input]\ntopic = \"t\"\n{config}")).expect("a configuration");
         let mut input = semantics.input().clone();
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn numeric_and_string_ids_with_equal_text_match() {
-        // printf 7 | sha256sum
+        // The first 16 bytes of `printf 7 | sha256sum`.
         let seven = [0x79, 0x02, 0x69, 0x9b, 0xe4, 0x2c, 0x8a, 0x8e, 0x46, 0xfb, 0xbb, 0x45, 0x01, 0x72, 0x65, 0x17];
         for id in [",\"id\":7", ",\"id\":\"7\"", ",\"id\":\"\\u0037\"", ",\"id\":8,\"id\":7"] {
             assert_eq!(of_body(id), Some(Identity(seven)), "{id}");

@@ -59,7 +59,7 @@ pub(super) struct Json {
     records: Option<RecordsRules>,
 }
 
-/// The location of the array whose elements are the bodies.
+/// The compiled `input.records`: the location of the array of readings.
 #[derive(Clone, Debug)]
 struct RecordsRules {
     pointer: Pointer,
@@ -166,7 +166,7 @@ pub(super) fn syntax_hint(candidate: &Candidate<'_>, value: &[u8]) -> Option<&'s
     is_second.then_some("a second JSON document begins there: set documents = \"many\" in [input]")
 }
 
-/// Ignores short strings, which can be valid base64 by chance.
+/// Whether the text is base64 and long enough that this is unlikely to be chance.
 fn looks_like_base64(text: &str) -> bool {
     text.len() >= 8 && from_base64(text).is_some()
 }
@@ -201,7 +201,8 @@ impl<'d> Body<'d> for JsonBody<'_, 'd> {
     }
 }
 
-/// Emits the candidates of one document and numbers its bodies from `first`. Returns the next body index.
+/// Emits the candidate readings of one JSON document. Numbers its bodies (the `input.records` elements, or the document itself)
+/// from `first`, and returns the next number.
 fn read_document(
     rules: &InputRules,
     record: &InputRecord<'_>,
@@ -270,7 +271,7 @@ fn read_many(
     Ok(())
 }
 
-/// The bodies of a document.
+/// The JSON nodes that hold readings: a single node, or each element of the `input.records` array.
 #[derive(Clone, Copy)]
 enum Bodies {
     One(NodeId),
@@ -315,7 +316,7 @@ fn check_candidates(
     if count == 0 {
         return Err(Fault::Empty);
     }
-    // Count exactly only if the cheap upper bound exceeds the limit.
+    // Count the readings exactly only if a cheap upper bound exceeds `max_readings_per_record`.
     let is_unbounded = |rule: &ValueRules| matches!(rule.selector, Selector::Members(_));
     if count.saturating_mul(values.len()) <= readings_max && !values.iter().any(is_unbounded) {
         return Ok(());

@@ -50,7 +50,7 @@ pub use tables::{
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
 
-/// An enum instead of a trait object, so that the callback for each reading can be inlined.
+/// The decoder of the configured format. An enum instead of a trait object, so that the callback for each reading can be inlined.
 #[derive(Clone, Debug)]
 enum Decoder {
     Json(json::Json),
@@ -100,7 +100,7 @@ impl Input {
         with_decoder!(self, |decoder| decoder.takes_arrays())
     }
 
-    /// The name of each configured value, and the time after which a window must start to count that value.
+    /// The name and start time of each `[[input.value]]`. Only windows that start after that time include the metric.
     pub(crate) fn value_start_times(&mut self) -> Vec<(&str, &mut i64)> {
         self.rules.values.iter_mut().map(|value| (value.name.as_str(), &mut value.numbers.since_ms)).collect()
     }
@@ -125,7 +125,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Emits the candidates of a record in order. Every record has at least one.
+    /// Decodes a record and emits its candidate readings, valid or not, in order. Every record has at least one.
     pub(crate) fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
         let rules = &input.rules;
         let result = match (record.value, &input.decoder) {

@@ -2,9 +2,9 @@
 
 use num_bigint::BigInt;
 
-/// The standard library handles exponents exactly for numbers up to this length.
+/// Numbers up to this length can go directly to `str::parse`, whose clamping of large exponents cannot affect them.
 const PLAIN_BYTES_MAX: usize = 300;
-/// Further significant digits affect rounding only by whether they are all zero.
+/// The number of significant digits to keep. Further digits affect rounding only by whether they are all zero.
 const DIGITS_MAX: usize = 800;
 /// Exponents are clamped to this value. No record has enough digits to cancel it.
 const EXPONENT_MAX: i64 = 1_000_000_000_000_000;

@@ -1,8 +1,8 @@
-//! The outcomes of candidates. Each candidate has exactly one.
+//! What happens to each input value: it is counted, late, rejected and so on. Each value has exactly one outcome.
 
 use strum::VariantArray;
 
-/// Why a candidate, or a whole record, is rejected.
+/// Why an input value, or a whole record, is rejected.
 ///
 /// Progress records store the discriminants. Never change or reuse one.
 #[derive(
@@ -21,7 +21,7 @@ pub enum Reason {
     BadInflux = 3,
     /// `input.records` does not point to an array.
     NoRecords = 4,
-    /// The record holds more candidates than `max_readings_per_record`.
+    /// The record holds more values than `max_readings_per_record`.
     TooManyReadings = 5,
     /// The device name is absent or empty.
     NoDevice = 6,
@@ -71,7 +71,7 @@ impl Reason {
     }
 }
 
-/// The result of processing a candidate.
+/// The result of processing one input value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// The reading was added to at least one window.
@@ -80,7 +80,7 @@ pub enum Outcome {
     Late,
     /// Nothing was measured.
     Missing,
-    /// A copy of a counted reading.
+    /// A duplicate of a reading that was already counted.
     Duplicate,
     /// The record's value is null.
     NullRecord,

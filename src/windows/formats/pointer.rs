@@ -55,7 +55,7 @@ impl Errors {
         pointer
     }
 
-    /// `None` after an error, `Some(None)` if the setting is absent.
+    /// Parses an optional JSON Pointer setting. Returns `None` if it is invalid, and `Some(None)` if it is absent.
     pub(crate) fn optional_pointer(&mut self, key: &str, text: Option<&str>) -> Option<Option<Pointer>> {
         match text {
             None => Some(None),

@@ -7,16 +7,16 @@ use super::tables::{Encoding, Literal, TimeUnit};
 
 #[derive(Clone, Debug)]
 pub struct InputRules {
-    /// If empty, the format reads all numeric values.
+    /// The `[[input.value]]` tables. If empty, the format reads all numeric values.
     pub(crate) values: Vec<ValueRules>,
     pub(crate) device: DeviceRules,
     pub(crate) time: TimeRules,
-    /// Applies to values that no `[[input.value]]` selects.
+    /// The number conversion for values that no `[[input.value]]` selects.
     pub(crate) other_values: NumberRules,
     /// `None` if deduplication is off.
     pub(crate) dedup: Option<DedupRules>,
     pub(crate) filters: Vec<FilterRules>,
-    /// In the order of the output fields.
+    /// Where each `[[input.label]]` is read from, in the order of the output fields.
     pub(crate) labels: Vec<Source>,
     /// `None` if `max_future` is off.
     pub(crate) future_max_ms: Option<i64>,
@@ -51,7 +51,7 @@ pub(crate) enum Source {
 #[derive(Clone, Debug)]
 pub(crate) struct DeviceRules {
     pub(crate) source: Source,
-    /// Further sources. All parts are joined with `/`.
+    /// Where the remaining parts of a composite device name are read from. The parts are joined with `/`.
     pub(crate) more: Vec<Source>,
     pub(crate) encoding: Encoding,
     pub(crate) segment: Option<usize>,
@@ -70,7 +70,7 @@ pub(crate) struct TimeRules {
     pub(crate) record_time_if_absent: bool,
     pub(crate) unit: TimeUnit,
     pub(crate) zone: Option<TimeZone>,
-    /// The IANA name, for the settings hash.
+    /// The IANA name of the time zone, for the settings hash.
     pub(crate) zone_name: Option<String>,
     pub(crate) record_time_if_implausible: bool,
 }
@@ -83,16 +83,16 @@ pub(crate) struct ValueRules {
     pub(crate) numbers: NumberRules,
 }
 
-/// Selects values in a body and decides their metric names.
+/// Which input fields an `[[input.value]]` reads, and how their metrics are named.
 #[derive(Clone, Debug)]
 pub(crate) enum Selector {
     /// One field, with the configured name.
     Field(Pointer),
-    /// One field, named by another field. The configured name is the fallback.
+    /// One field, whose metric name is read from another field. The configured name is the fallback.
     NamedField { value: Pointer, name: Pointer },
     /// Each numeric member of an object, named after its key.
     Members(Pointer),
-    /// The values that have this metric name in a format with built-in fields.
+    /// The values that have this metric name in a format that names its own metrics, such as SenML.
     Metric(String),
 }
 
@@ -114,14 +114,14 @@ pub(crate) struct NumberRules {
     pub(crate) numeric_strings: bool,
     /// Scale and offset. `None` leaves the values unchanged.
     pub(crate) linear: Option<(f64, f64)>,
-    /// Only windows that start after this time count these values.
+    /// Only windows that start after this time include the metric.
     pub(crate) since_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DedupRules {
     pub(crate) by: DedupBy,
-    /// How long an identity is kept, in log time; above 0.
+    /// How long a deduplication key is kept, in log time; above 0.
     pub(crate) keep_ms: i64,
 }
 

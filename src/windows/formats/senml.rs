@@ -27,7 +27,7 @@ const VERSION_MAX: f64 = 10.0;
 const SEPARATORS: [char; 5] = ['-', ':', '.', '/', '_'];
 /// The metric of a record that has no name.
 const UNNAMED: &str = "value";
-/// The entry buffer shrinks to this size between packs.
+/// The buffer of parsed SenML records shrinks to this size between packs.
 const KEPT_ENTRIES_MAX: usize = 16_384;
 
 pub(super) const PROFILE: Profile = Profile {
@@ -134,7 +134,7 @@ pub(super) struct Scratch {
     entries: Vec<Entry>,
 }
 
-/// Which field holds the value.
+/// Which SenML field holds the value: `v`, `vb` or `vs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
     Number,
@@ -152,7 +152,7 @@ impl Field {
     }
 }
 
-/// One record of a pack: the nodes of its own fields and of the base fields that apply to it.
+/// One record of a SenML pack: the JSON nodes of its own fields and of the base fields that apply to it.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     node_id: NodeId,
@@ -244,7 +244,7 @@ impl Entry {
     }
 }
 
-/// The device, metric and value of a SenML record that yields a candidate.
+/// The device, metric and value of a SenML record that the settings select.
 struct Selection<'a, 'd> {
     /// The device according to `bn` and `n`.
     device: Cow<'d, str>,
@@ -340,7 +340,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
     }
 }
 
-/// A selected record together with its pack.
+/// A SenML record with its pack and its resolved device, metric and value.
 struct EntryContext<'p, 'a, 'd> {
     pack: &'p Pack<'a, 'd>,
     entry: &'p Entry,
@@ -416,7 +416,7 @@ fn to_double(document: &Document<'_>, node_id: Option<NodeId>) -> Option<f64> {
     }
 }
 
-/// Empty unless both offsets are character boundaries.
+/// Returns `text[start..end]`, or an empty string unless both offsets are character boundaries.
 fn substring<'d>(text: &Cow<'d, str>, start: usize, end: usize) -> Cow<'d, str> {
     match text {
         Cow::Borrowed(text) => Cow::Borrowed(text.get(start..end).unwrap_or("")),

@@ -1,4 +1,4 @@
-//! Extracts the device, time and labels of a body, and applies filters and time limits. SEMANTICS 3.3.
+//! Extracts the device, time and labels of a reading, and applies filters and time limits. SEMANTICS 3.3.
 
 use std::borrow::Cow;
 
@@ -70,7 +70,7 @@ impl SourceValue<'_> {
     }
 }
 
-/// The index of the first filter that excludes the body. SEMANTICS 3.7.
+/// The index of the first `keep` or `drop` filter that excludes the body's readings. SEMANTICS 3.7.
 pub(super) fn excluded_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Option<usize> {
     rules.filters.iter().position(|filter| {
         let found = find(&filter.source, record, body);
@@ -161,12 +161,12 @@ pub(super) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result
     }
 }
 
-/// The event time of a body, after the limits are applied.
+/// The event time of a reading, after `[input.limits]` is applied.
 pub(super) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
     apply_time_limits(rules, record, raw_time(rules, record, body)?)
 }
 
-/// The event time of a body, before the limits are applied.
+/// The event time of a reading, before `[input.limits]` is applied.
 pub(super) fn raw_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
     let TimeSource::From(source) = &rules.time.source else { return record_time(record) };
     match time_at(rules, find(source, record, body)) {
@@ -231,7 +231,8 @@ fn check_time_limits(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64)
     if time_ms < rules.time_min_ms {
         return Err(Reason::BeforeMinTime);
     }
-    // Do not compare with an implausible Kafka timestamp. A producer that writes seconds yields one in 1970.
+    // Skip `max_past` and `max_future` if the Kafka timestamp is itself implausible. A producer that sets it in seconds yields a
+    // date in 1970.
     if record.timestamp_ms < rules.time_min_ms.max(0) {
         return Ok(());
     }

@@ -6,9 +6,9 @@ use jiff::tz::{AmbiguousOffset, TimeZone};
 use super::number;
 use super::tables::TimeUnit;
 
-/// 0001-01-01T00:00:00Z.
+/// The earliest supported time, 0001-01-01T00:00:00Z.
 pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
-/// 9998-12-31T23:59:59.999Z.
+/// The latest supported time, 9998-12-31T23:59:59.999Z.
 pub(crate) const TIME_MAX_MS: i64 = 253_370_764_799_999;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::rules::NumberRules;
 pub(crate) enum Content<'d> {
     Null,
     Bool(bool),
-    /// The original digits.
+    /// A number as it is written in the record.
     Number(&'d str),
     Text(Cow<'d, str>),
     /// An array or object.
@@ -32,7 +32,7 @@ pub(crate) enum ValueError {
     MissingText,
     /// One of the numbers in `missing`.
     MissingNumber(f64),
-    /// The magnitude rounds to `f32::MAX`.
+    /// The magnitude rounds to `f32::MAX`, which devices send to mean "no value".
     LargestFloat,
     /// A boolean, but `booleans` is off.
     Boolean,

@@ -19,14 +19,14 @@ const DEVICES: &str = "\
 const GATEWAYS: &str = "src clientid nodeid node host hostname gatewayid gateway publisherid tag";
 /// Field names that identify either a device or a message.
 const MESSAGES: &str = "topic name source subject uid id";
-/// The first rank of each weaker class of names.
+/// The rank of the first name in `GATEWAYS`. The higher its rank, the less likely a field identifies the device.
 const GATEWAYS_FROM: usize = 100;
 const OTHER_ID: usize = 199;
 const UNSURE_FROM: usize = 200;
 /// Objects whose `id` or `name` member identifies a device.
 const DEVICE_OBJECTS: &str =
     "device deviceinfo sensor station thing machine asset meter enddeviceids enddevice vehicle equipment";
-/// Path segments that are the same for all devices.
+/// Segments of topic-like paths that are the same for all devices.
 const PATH_WORDS: &str = "\
     tele stat cmnd sensor sensors state status zigbee2mqtt homeassistant device devices thing things aws application \
     applications event events up uplink telemetry messages message shadow update documents data json v1 v2 v3 dt";
@@ -78,14 +78,14 @@ impl Device {
         Self { pointers: self.pointers.into_iter().chain([pointer.to_owned()]).collect(), comment, ..self }
     }
 
-    /// Uses the whole path instead of one segment if other segments name the metric.
+    /// Uses the whole path, such as an MQTT topic, as the device name if several paths share the selected segment.
     pub(super) fn without_shared_segment(self) -> Self {
         let Some(segment) = self.segment.filter(|segment| segment.is_shared) else { return self };
         let comment = format!("{}; several paths share segment {}", self.comment, segment.index);
         Self { segment: None, comment, ..self }
     }
 
-    /// Whether the device name uses this pointer into the body.
+    /// Whether the device name is read from this field of the reading.
     pub(super) fn is_at(&self, pointer: &str) -> bool {
         self.from == "body" && self.pointers.iter().any(|it| it == pointer)
     }
@@ -110,7 +110,7 @@ pub(super) fn of_json(view: &View<'_>) -> Device {
     let gateway = first(GATEWAYS_FROM..UNSURE_FROM).map(of_candidate);
     let topic = first(UNSURE_FROM..UNSURE_FROM + 1);
     let others = || of_header(view.sample).or_else(|| of_key(view.sample));
-    // One gateway may pass on the readings of many devices.
+    // A constant gateway id may cover many devices, so prefer a header, key or topic that varies.
     let varies = |device: &Device| device.distinct > 1;
     match (gateway, others()) {
         (Some(gateway), Some(other)) if !varies(&gateway) && varies(&other) => other,
@@ -198,7 +198,7 @@ fn is_of_part(fields: &Fields, object: &str) -> bool {
     inside.len() > 1
 }
 
-/// A lower rank means higher confidence.
+/// Ranks a field name as a device id. A lower rank means higher confidence.
 fn rank_of(name: &str) -> Option<usize> {
     let gateway = || position(GATEWAYS, name).map(|rank| rank + GATEWAYS_FROM);
     let message = || position(MESSAGES, name).map(|rank| rank + UNSURE_FROM);

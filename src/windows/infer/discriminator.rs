@@ -1,4 +1,4 @@
-//! Finds a second device field when readings with the same device and time have different values.
+//! Finds a second field for the device name when readings clash: they have the same device, time and metric but different values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,31 +8,31 @@ use super::device::Device;
 use super::field::{Field, Fields, text_of};
 use super::names::{self, Exclusion};
 
-/// One clash in this many bodies is treated as chance.
+/// Up to one conflicting value (same device, time and metric) in this many readings is ignored as chance.
 const BODIES_PER_CHANCE_CLASH: usize = 20;
 
-/// A field that separates clashing readings into different series.
+/// A field that tells apart readings with the same device, time and metric.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Discriminator {
     pub(super) pointer: String,
     /// The number of readings that share device, time and metric with another reading but differ in value.
     pub(super) clashes: usize,
-    /// The number of clashes left after the field is added to the device.
+    /// What `clashes` drops to once the field is part of the device name.
     pub(super) remaining: usize,
-    /// A composite device name requires that every body has the field.
+    /// Whether every reading has the field, which a composite device name requires.
     pub(super) is_in_all_bodies: bool,
 }
 
 pub(super) struct ComparedBody<'v> {
-    /// The body or its document, whichever contains the device.
+    /// The JSON object that contains the device field: `body` or its enclosing document.
     pub(super) holder: &'v Value,
     pub(super) body: &'v Value,
-    /// Only bodies of the same group can clash. The group includes the time.
+    /// A grouping key that includes the event time. Values are compared only within a group.
     pub(super) group: String,
 }
 
-/// Finds the field that resolves most clashes. `fields` describes the objects that contain the device, and `values` are
-/// pointers into the bodies.
+/// Finds the field that best tells apart readings with the same device and time but different values. `fields` describes the
+/// objects that contain the device, and `values` are the pointers to the measurements.
 pub(super) fn find(
     bodies: &[ComparedBody<'_>],
     fields: &Fields,
@@ -41,7 +41,7 @@ pub(super) fn find(
 ) -> Option<Discriminator> {
     let [device] = device.pointers.as_slice() else { return None };
     let text = |body: &Value, pointer: &str| body.pointer(pointer).and_then(text_of);
-    // Counts the clashes if the field `more` were part of the device.
+    // Counts the conflicting values per device, time and metric, with the field `more` added to the device name.
     let clashes = |more: Option<&str>| {
         let mut groups: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
         for ComparedBody { holder, body, group: same } in bodies {
@@ -85,7 +85,7 @@ pub(super) fn find(
 }
 
 impl Discriminator {
-    /// Adds the field to the device if every reading has it. Otherwise only adds a comment.
+    /// Adds the field to the device name if every reading has it. Otherwise only mentions it in the generated TOML comment.
     pub(super) fn add_to(&self, device: Device) -> Device {
         let Discriminator { pointer, clashes, remaining: left, is_in_all_bodies: is_in_all } = self;
         let why = format!("{}; {clashes} readings differ from others of the same device and time", device.comment);

@@ -16,8 +16,8 @@ const SENTINELS: [f64; 25] = [
     -99.0, -127.0, -200.0, -273.15, -327.68, -999.0, -999.9, -3276.8, -9999.0, -9999.9, -32768.0, 327.67, 655.35,
     999.9, 3276.7, 6553.5, 9999.0, 9999.9, 99999.0, 32767.0, 65535.0, 1e20, -1.0, 85.0, 999.0,
 ];
-/// The last entries of `SENTINELS` are also plausible measurements. They count only with `COMMON_NUMBERS_MIN` values or
-/// more.
+/// This many entries at the end of `SENTINELS` are also plausible measurements. They are treated as sentinels only in fields with
+/// at least `COMMON_NUMBERS_MIN` numbers.
 const COMMON_SENTINELS: usize = 3;
 const COMMON_NUMBERS_MIN: usize = 20;
 
@@ -26,17 +26,17 @@ const COMMON_NUMBERS_MIN: usize = 20;
 pub(super) struct Field {
     /// The rank of the field by first appearance.
     pub(super) order: usize,
-    /// The number of bodies that have the field, even as null.
+    /// The number of sampled objects that have the field, even as null.
     pub(super) present: usize,
     pub(super) nulls: usize,
     pub(super) booleans: usize,
-    /// Includes numeric strings.
+    /// The field's numeric values, including numeric strings.
     pub(super) numbers: Vec<f64>,
     /// How many of `numbers` were strings.
     pub(super) numbers_in_texts: usize,
     /// The frequency of each string or number, for up to `TEXTS_MAX` distinct values.
     pub(super) texts: BTreeMap<String, usize>,
-    /// A field of an object inside an array cannot be a value or a device.
+    /// Whether the field belongs to an object inside an array. It then cannot be proposed as a measurement or device.
     pub(super) is_in_array: bool,
 }
 
@@ -62,7 +62,7 @@ impl Field {
         Some((min, max))
     }
 
-    /// Numbers known to mean "nothing was measured" that are far from all others.
+    /// The field's outliers that are well-known "no measurement" markers, such as -999.
     pub(super) fn sentinels(&self) -> Vec<f64> {
         let is_few = self.numbers.len() < COMMON_NUMBERS_MIN;
         let known = SENTINELS.into_iter().take(SENTINELS.len() - if is_few { COMMON_SENTINELS } else { 0 });
@@ -73,7 +73,7 @@ impl Field {
     }
 }
 
-/// The statistics of all fields in a set of bodies.
+/// The statistics of all fields in a set of JSON objects.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) bodies: usize,

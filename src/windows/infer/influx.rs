@@ -1,4 +1,4 @@
-//! Writes the proposal for line protocol.
+//! Proposes `[input]` settings for line protocol.
 
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ pub(super) fn propose(topic: &str, bad: usize, sample: &Sample, lines: &[Value])
     let numeric = |pointer: &&str| fields.by_pointer.get(*pointer).is_some_and(super::field::Field::is_numeric);
     let values: Vec<_> = fields.by_pointer.keys().map(String::as_str).filter(|it| it.starts_with("/fields/")).collect();
     let values: Vec<_> = values.into_iter().filter(numeric).collect();
-    // The measurement is part of the metric name, so different measurements never clash.
+    // Group lines by timestamp and measurement, because different measurements are different metrics.
     let same = |line: &Value| format!("{:?} {:?}", line.get("timestamp"), line.get("name"));
     let bodies: Vec<_> =
         lines.iter().map(|line| ComparedBody { holder: line, body: line, group: same(line) }).collect();

@@ -1,4 +1,4 @@
-//! Writes the proposal for JSON records.
+//! Proposes `[input]` settings for JSON records.
 
 use super::device::{self, Device};
 use super::discriminator::{self, ComparedBody};
@@ -9,7 +9,7 @@ use super::values::{self, Value, Values};
 use super::writer::{TomlWriter, quoted};
 use crate::settings::Format;
 
-/// The maximum number of excluded fields listed per reason.
+/// The generated TOML lists at most this many skipped fields for each reason to skip them.
 const EXCLUSIONS_LISTED_MAX: usize = 12;
 
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +90,7 @@ fn disambiguate_device(view: &View<'_>, device: Device, time: &Time, values: &Va
         let comment = format!("{}; {name:?} names the metric, and is outside the array", device.comment);
         return device.with_pointer(name, comment);
     }
-    // The metric name already separates the series.
+    // Keep the device name: a field with the metric name already separates the series.
     if values.name_pointer.is_some() {
         return device;
     }

@@ -26,7 +26,7 @@ use crate::formats::influx_to_json;
 
 /// If the file is one JSON array with more elements than this, each element is a record.
 const ARRAY_OF_ONE_RECORD_MAX: usize = 100;
-/// The number of records on which each alternative proposal is tested.
+/// The number of records on which each alternative `[input]` section is tested.
 const TRIED_MAX: usize = 500;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -92,7 +92,8 @@ fn best(
             let view = View::of(sample, &decoded.documents, found);
             let proposal = json::propose(topic, records, &decoded, &view);
             let outcomes = Outcomes::of(&proposal.text, sample, proposal.is_record_time, TRIED_MAX)?;
-            // Array elements with their own device or time are readings. Other elements may be details of one reading.
+            // Favor splitting an array only if its elements have their own device, time or metric. Otherwise they may be details
+            // of one reading.
             let weight = match (proposal.has_values, is_array, proposal.has_own_identity) {
                 (false, ..) => 0,
                 (true, false, _) => 10,

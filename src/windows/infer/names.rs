@@ -32,7 +32,7 @@ const MESSAGE_OBJECTS: &str = "\
     schema metadata meta settings config configuration context headers tags labels deviceinfo enddeviceids \
     networkids versionids correlationids systemproperties messageproperties enrichments update source transaction \
     desired delta previous before oldstate locations forecast metadataversion statuscode identifiers peercert";
-/// Objects that never identify the device of the current reading.
+/// Names of JSON objects whose fields never identify the device of the current reading.
 const FOREIGN_OBJECTS: &str = "previous before oldstate desired schema";
 /// Entities other than devices that have ids.
 const FOREIGN_IDS: &str = "\
@@ -50,9 +50,9 @@ const MESSAGE_NAMES: &str = "\
     firmware fw hw protocol revision offset partition broker crc checksum ttl channel index idx errorcode errcode \
     err code type flags priority class status statuscode mqttcount linkcount heap loadavg sleep uptimesec interval \
     timezone tz tzoffset utcoffset offsetinnanos supportedfeatures bytes quality q qc lsn txid";
-/// Objects that hold only measurements.
+/// Names of JSON objects that hold only measurements.
 const DECODED_OBJECTS: &str = "object objectjson decodedpayload payloadfields decoded telemetry reported after";
-/// Objects that often hold measurements.
+/// Names of JSON objects that often hold measurements.
 const PAYLOAD_OBJECTS: &str = "\
     payload data params body fields values value measurements measures measurement readings reading sensordata \
     sensors metrics attributes state properties message msg content d variables";

@@ -15,7 +15,7 @@ pub(super) struct Quality {
     pub(super) pointer: String,
     /// The values that mark a good reading.
     pub(super) good: Vec<toml::Value>,
-    /// The number of bodies with any other value.
+    /// The number of sampled readings whose quality value is not a good one.
     pub(super) bad: usize,
 }
 

@@ -51,7 +51,7 @@ impl SampleRecord {
 impl Sample {
     /// If the file is one JSON array, `is_one_record` decides from its length whether it is a single record.
     pub(crate) fn read(bytes: &[u8], is_one_record: impl Fn(usize) -> bool) -> Self {
-        // kcat prints raw header bytes, and Azure headers are not UTF-8.
+        // Tolerate invalid UTF-8: kcat prints raw header bytes, and Azure headers are binary.
         let text = String::from_utf8_lossy(bytes);
         let text_lines = text.as_bytes().split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
         let parsed: Result<Vec<_>, _> = text_lines.map(Line::parse).collect();

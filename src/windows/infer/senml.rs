@@ -18,7 +18,7 @@ pub(super) struct Packs {
     pub(super) packs: usize,
     pub(super) with_base_name: usize,
     pub(super) with_time: usize,
-    /// The frequency of each value of `n`.
+    /// How often each SenML name (`n`) occurs.
     pub(super) names: BTreeMap<String, usize>,
     pub(super) booleans: usize,
     pub(super) numbers: usize,
@@ -72,7 +72,7 @@ impl Packs {
     }
 }
 
-/// Writes the proposal for SenML.
+/// Proposes `[input]` settings for SenML.
 pub(super) fn propose(topic: &str, records: usize, packs: &Packs) -> String {
     let comment = format!("SenML packs: {} of {records} values are JSON", packs.packs);
     let mut writer = TomlWriter::new(topic, Format::Senml, &comment);

@@ -1,4 +1,4 @@
-//! Infers the structure of JSON records: concatenated documents, embedded JSON and arrays of bodies.
+//! Infers the structure of JSON records: concatenated documents, embedded JSON and arrays of readings.
 
 use serde_json::{StreamDeserializer, Value};
 
@@ -18,7 +18,7 @@ pub(super) struct Document {
     pub(super) value: Value,
 }
 
-/// A pointer and the number of documents in which it matched.
+/// A possible pointer for `input.records` or `input.decode`, and the number of sample documents that it fits.
 #[derive(Clone, Debug)]
 pub(super) struct PointerCount {
     pub(super) pointer: String,
@@ -79,7 +79,7 @@ fn decoded(value: &Value) -> Option<(Value, bool)> {
     json(&from_base64(text)?).map(|value| (value, true))
 }
 
-/// The pointers whose value matches in at least a third of the documents. The threshold allows for damaged records.
+/// The pointers whose value satisfies `matches` in at least a third of the documents. The threshold allows for damaged records.
 fn find(documents: &[Document], matches: impl Fn(&Value) -> bool) -> Vec<PointerCount> {
     let mut candidates = Vec::new();
     for document in documents {
@@ -108,7 +108,7 @@ fn count_matches(
     }
 }
 
-/// A body with its document and record.
+/// A JSON object that holds readings, with its enclosing document and record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Body<'v> {
     pub(super) value: &'v Value,
@@ -116,7 +116,7 @@ pub(super) struct Body<'v> {
     pub(super) record: &'v SampleRecord,
 }
 
-/// The sample bodies under one choice of `input.records`.
+/// The sample as it is split into readings by one choice of `input.records`.
 #[derive(Debug)]
 pub(super) struct View<'v> {
     pub(super) sample: &'v Sample,
@@ -126,7 +126,7 @@ pub(super) struct View<'v> {
     pub(super) single_objects: Vec<&'v Value>,
     pub(super) bodies: Vec<Body<'v>>,
     pub(super) body: Fields,
-    /// The field statistics of the whole documents. `None` if each document is one body.
+    /// The field statistics of the enclosing documents. `None` without `input.records`.
     pub(super) document: Option<Fields>,
 }
 
@@ -153,7 +153,8 @@ impl<'v> View<'v> {
         Self { sample, records, single_objects, bodies, body, document }
     }
 
-    /// Prefixes a body pointer with the pointer of its array, whose names add context.
+    /// Prefixes a pointer into an array element with the `input.records` pointer, so that name heuristics also see the enclosing
+    /// keys.
     pub(super) fn document_pointer(&self, pointer: &str) -> String {
         self.records.as_ref().map_or("", |found| found.pointer.as_str()).to_owned() + pointer
     }

@@ -19,11 +19,11 @@ const TIME_NAMES: &str = "\
 /// Unknown names rank after all `TIME_NAMES`, and metadata fields rank last.
 const UNKNOWN_RANK: usize = 100;
 const METADATA_RANK: usize = 200;
-/// 2000-01-01 and 2100-01-01.
+/// The range of plausible event times: 2000-01-01 to 2100-01-01.
 const PLAUSIBLE_MS: std::ops::Range<i64> = 946_684_800_000..4_102_444_800_000;
 /// A time further than this from the Kafka timestamp is probably not the event time. Zone offsets add up to 14 hours.
 const NEAR_MS: u64 = 36 * 3_600_000;
-/// The maximum number of bodies whose time is compared with the Kafka timestamp.
+/// The maximum number of sampled times that are compared with their Kafka timestamps.
 const COMPARED_MAX: usize = 500;
 
 /// The inferred `[input.time]` settings.
@@ -39,7 +39,7 @@ pub(super) struct Time {
 }
 
 impl Time {
-    /// Whether the time uses this pointer into the body.
+    /// Whether the event time is read from this field of the reading.
     pub(super) fn is_at(&self, pointer: &str) -> bool {
         self.from == "body" && self.pointer.as_deref() == Some(pointer)
     }
@@ -99,7 +99,7 @@ struct Candidate<'f> {
     field: &'f Field,
     fields: &'f Fields,
     stats: TimeStats,
-    /// A lower rank means higher confidence.
+    /// The sort key among possible time fields. A lower rank means higher confidence.
     rank: (bool, usize, bool, usize),
 }
 

@@ -1,4 +1,4 @@
-//! Tests a proposal on its sample.
+//! Tests the proposed `[input]` settings on the sample records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +15,16 @@ const BATCH_RECORDS: u64 = 1000;
 /// Stands in for the Kafka timestamp, which bare payloads lack.
 const PLACEHOLDER_TIME_MS: i64 = 1_704_067_200_000;
 
-/// The outcomes of the sample's readings under a proposal.
+/// The outcomes of the sample's readings under the proposed settings.
 pub(super) struct Outcomes {
     records: u64,
-    /// Keyed by outcome or rejection reason.
+    /// The number of readings per outcome or rejection reason.
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Outcomes {
-    /// Runs a proposal on the first `records_max` records. `is_record_time` says that it uses the Kafka timestamp.
+    /// Runs the proposed settings on the first `records_max` records. `is_record_time` says that they use the Kafka timestamp as
+    /// the event time.
     pub(super) fn of(
         toml: &str,
         sample: &Sample,
@@ -67,7 +68,7 @@ impl Outcomes {
     }
 }
 
-/// The comment above the proposal, which summarizes the sample and the test result.
+/// The header comment of the generated TOML, which summarizes the sample and the test result.
 pub(super) fn header(sample: &Sample, outcomes: &Outcomes) -> String {
     let counts: Vec<_> = outcomes.counts.iter().map(|(name, count)| format!("{name} {count}")).collect();
     let total: u64 = outcomes.counts.values().sum();

@@ -8,7 +8,7 @@ use super::names::{self, Container, Exclusion};
 use super::structure::View;
 use super::time::{self, Time};
 
-/// An object with more measurements than this gets `members = true` instead of a list.
+/// An object with more measurements than this gets `members = true` instead of one `[[input.value]]` per field.
 const LISTED_MAX: usize = 30;
 
 /// A field that holds a measurement.
@@ -34,7 +34,7 @@ pub(super) struct Values<'f> {
 }
 
 impl Values<'_> {
-    /// Whether the body has one of the values.
+    /// Whether the JSON object has any of the inferred measurement fields.
     pub(super) fn are_in(&self, body: &serde_json::Value) -> bool {
         self.values.iter().any(|value| body.pointer(value.pointer).is_some())
     }
@@ -90,7 +90,8 @@ pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values
     found
 }
 
-/// Also accepts fields such as `value` or `state`, which often mix numbers with `on` and `off`.
+/// Whether the field is mostly numeric. One number is enough for names such as `value` or `state`, which often mix numbers with
+/// `on` and `off`.
 fn is_numeric((pointer, field): &FieldRef<'_>) -> bool {
     let name = last_token(pointer);
     field.is_numeric() || (!field.numbers.is_empty() && (name == "state" || names::is_value_name(&name)))
@@ -148,7 +149,7 @@ fn name_pointer<'f>(values: &[FieldRef<'f>], free: &[FieldRef<'f>]) -> Option<Fi
         let is_id = normalized(&last_token(pointer)) == "id";
         let is_text = texts * 10 >= present * 9 && (is_id || field.numbers.len() * 2 <= texts);
         let repeats = field.texts.len() * 2 <= texts || (texts < 10 && !is_id);
-        // A constant name in a different object may be a table name instead.
+        // Accept a constant string as the metric name only if it is a sibling of the values. Elsewhere it may be a table name.
         let is_near = field.texts.len() > 1 || values.iter().all(|(value, _)| parent(value) == parent(pointer));
         let is_name = is_text && repeats && is_near;
         let rank = names::metric_rank(&last_token(pointer), field.texts.len()).filter(|_| is_name)?;
@@ -201,7 +202,7 @@ fn metrics(pointers: &[&str]) -> Vec<String> {
         parts
     };
     let parts: Vec<Vec<String>> = pointers.iter().map(parts_of).collect();
-    // An array index alone is not a useful name.
+    // Extend a metric name past trailing array indices, because an index alone is not a useful name.
     let min_parts = |parts: &Vec<String>| {
         1 + parts.iter().rev().take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit())).count()
     };

@@ -1,4 +1,4 @@
-//! Writes a proposal as TOML, with the evidence for each setting in a comment.
+//! Writes the inferred settings as TOML, with the evidence for each setting in a comment.
 
 use super::device::Device;
 use super::field::Field;

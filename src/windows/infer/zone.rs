@@ -20,7 +20,7 @@ const WELL_KNOWN: &str = "\
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Zone {
     pub(super) name: String,
-    /// Such as `+01:00`. There are several if the sample spans a daylight saving change.
+    /// The UTC offsets in the sample, such as `+01:00`. There are several if it spans a daylight saving change.
     pub(super) offsets: Vec<String>,
     /// Up to three other matching zones.
     pub(super) others: Vec<String>,

@@ -80,9 +80,9 @@ pub(crate) struct Document<'d> {
     text: &'d str,
     nodes: &'d [Node],
     decoded: &'d str,
-    /// Nodes from this index on point into `decoded`.
+    /// The index of the first node of the embedded JSON. From there on, byte ranges refer to `decoded`.
     decoded_at: usize,
-    /// The pattern that the outer document matches. It does not cover `decoded`.
+    /// The cached structure of the outer JSON text. It does not cover the embedded JSON in `decoded`.
     pattern: &'d Pattern,
 }
 
@@ -218,7 +218,7 @@ impl<'d> Document<'d> {
         }
     }
 
-    /// Redirects a decoded string to the root of its embedded JSON.
+    /// If node `at` is a string that was parsed as embedded JSON, returns the root of that JSON. Otherwise returns `at`.
     fn follow(&self, at: usize) -> Option<usize> {
         let node = self.nodes.get(at)?;
         Some(if node.kind == Kind::Decoded { node.start as usize } else { at })

@@ -9,12 +9,12 @@ use super::{Kind, Node, NodeId};
 use crate::formats::pointer::{Pointer, Token};
 use crate::scan::plain_end;
 
-/// The last fully parsed record.
+/// The last fully parsed record, used as a template for the following ones.
 #[derive(Debug, Default)]
 pub(super) struct Pattern {
     text: String,
     nodes: Vec<Node>,
-    /// The nodes that may differ: numbers, and texts without escapes.
+    /// The indices of the nodes that may differ in a matching record: numbers, and strings without escapes.
     varying: Vec<usize>,
     /// Cached pointer lookups, valid for every record that matches the pattern.
     resolved: RefCell<Vec<ResolvedPointer>>,
@@ -39,7 +39,7 @@ impl Pattern {
         self.resolved.get_mut().clear();
     }
 
-    /// The text that the nodes of keys and escaped strings point into. These are equal in all matching records.
+    /// The JSON text of the template record. Matching records read their keys and escaped strings from it.
     pub(super) fn text(&self) -> &str {
         &self.text
     }
@@ -55,8 +55,8 @@ impl Pattern {
         node_id
     }
 
-    /// Fills `nodes` if the text matches the pattern. Varying nodes then point into the text, and all others into the
-    /// pattern. After `false`, the content of `nodes` is unspecified.
+    /// Fills `nodes` if `text` matches the pattern. The byte ranges of the `varying` nodes then refer to `text`, and all others
+    /// to the pattern's text. After `false`, the content of `nodes` is unspecified.
     pub(super) fn try_match(&self, text: &str, nodes: &mut Vec<Node>) -> bool {
         nodes.clone_from(&self.nodes);
         let (pattern, text) = (self.text.as_bytes(), text.as_bytes());

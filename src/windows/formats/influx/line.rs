@@ -5,10 +5,10 @@ use std::ops::Range;
 use super::{Kind, LineNode, NAMES, Pair, STRINGS, Span, unescaped, written};
 use crate::formats::number;
 
-/// Above this many pairs, duplicate keys are found by sorting instead of by pairwise comparison.
+/// Above this many tags or fields, duplicate keys are found by sorting instead of by pairwise comparison.
 const COMPARED_MAX: usize = 16;
 
-/// Each method returns `None` on a syntax error and sets `expected`.
+/// A parser for one line. On a syntax error, its methods return `None` and set `expected`.
 pub(super) struct Parser<'a> {
     text: &'a str,
     bytes: &'a [u8],
@@ -20,7 +20,7 @@ pub(super) struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    /// The range must end within the first 4 GiB, on a character boundary.
+    /// A parser for the line `text[range]`. The range must end within the first 4 GiB, on a character boundary.
     pub(super) fn new(text: &'a str, range: Range<usize>, pairs: &'a mut Vec<Pair>) -> Self {
         let bytes = text.as_bytes().get(..range.end).unwrap_or(&[]);
         Self { text, bytes, at: range.start, pairs, expected: "" }

@@ -107,7 +107,7 @@ pub(super) struct Lines<'d> {
     pairs: &'d [Pair],
 }
 
-/// A line as the body `{"name","tags":{},"fields":{},"timestamp"}`.
+/// A parsed line, which JSON Pointers address as the object `{"name","tags":{},"fields":{},"timestamp"}`.
 #[derive(Clone, Copy)]
 pub(super) struct Line<'d> {
     text: &'d str,
@@ -125,7 +125,7 @@ impl Scratch {
         pairs.shrink_to(RETAINED_CAPACITY_MAX);
         let text = std::str::from_utf8(value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value))
             .map_err(|error| syntax_error("invalid UTF-8", error.valid_up_to()))?;
-        // Positions are 32 bits wide; Kafka's records are smaller.
+        // Byte offsets are stored as `u32`, which is enough for any Kafka record.
         u32::try_from(text.len()).map_err(|_| syntax_error("the value exceeds 4 GiB", text.len()))?;
         for range in lines(text) {
             let pairs_before = pairs.len();
@@ -200,7 +200,7 @@ fn syntax_error(message: &'static str, at: usize) -> Fault {
 
 /// Enforces `max_readings_per_record`.
 fn check_candidates(rules: &InputRules, values: &[ValueRules], lines: &Lines<'_>) -> Result<(), Fault> {
-    // Count exactly only if the cheap upper bound exceeds the limit.
+    // Count the readings exactly only if a cheap upper bound exceeds `max_readings_per_record`.
     let upper_bound =
         if values.is_empty() { lines.pairs.len() } else { lines.nodes.len().saturating_mul(values.len()) };
     if upper_bound.saturating_add(lines.nodes.len()) <= rules.readings_max {
@@ -310,7 +310,7 @@ impl<'d> Body<'d> for Line<'d> {
     }
 }
 
-/// Converts the valid lines to JSON bodies and counts the malformed ones. `None` if the value is not UTF-8.
+/// Converts the valid lines to JSON objects and counts the malformed ones. `None` if the value is not UTF-8.
 pub(crate) fn to_json(value: &[u8]) -> Option<(Vec<serde_json::Value>, usize)> {
     let mut scratch = Scratch::default();
     let (lines, _) = scratch.parse(value).ok()?;
