@@ -15,7 +15,7 @@ use crate::responses::{ErrorDoc, WindowsDoc};
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(200);
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Error messages quote at most this much of a response that is not a problem document.
+/// The maximum length quoted from an error response whose body is not `application/problem+json`.
 const SHOWN_CHARS_MAX: usize = 200;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -27,7 +27,7 @@ pub enum Format {
     Json,
 }
 
-// Not a doc comment, because clap would use it as the description of the commands that include these flags.
+// `ClientArgs` has no doc comment, because clap would use it as the description of the commands that include these flags.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClientArgs {
     /// Address of a node. Can be repeated; the first node that responds is used.
@@ -274,7 +274,7 @@ pub fn get_windows(args: &ClientArgs, path: &str) -> Result<WindowsDoc, ClientEr
             continue;
         }
         let client = ClientArgs { servers: vec![server], ..args.clone() };
-        // Ignore the error, because another node may hold the same partitions.
+        // Ignore a failed query, because another node may hold the same partitions.
         let Ok(more) = Client::new(&client).get(path).and_then(|reply| reply.document::<WindowsDoc>()) else {
             continue;
         };
@@ -291,7 +291,7 @@ pub fn get_windows(args: &ClientArgs, path: &str) -> Result<WindowsDoc, ClientEr
     Ok(found)
 }
 
-/// Parses an error response. If the body is not a problem document, its start becomes the detail.
+/// Parses an error response. If the body is not `application/problem+json`, the start of the body becomes the `detail` field.
 #[must_use]
 pub fn error_doc(body: &str) -> ErrorDoc {
     let mut error: ErrorDoc = serde_json::from_str(body).unwrap_or_default();

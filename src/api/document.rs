@@ -93,9 +93,9 @@ pub struct StatusDoc {
     pub nodes: Vec<NodeDoc>,
     /// All partitions.
     pub partitions: Vec<PartitionDoc>,
-    /// Failovers that are currently withheld; set only on the leader.
+    /// Automatic failovers that the planner is holding back, for example during a pause; set only on the Raft leader.
     pub withheld: Vec<WithheldView>,
-    /// Number of withheld failovers since the cluster formed, by reason.
+    /// Number of automatic failovers that the planner has held back since the cluster formed, by reason.
     pub withheld_total: BTreeMap<String, u64>,
     /// The cluster-wide pause of automatic failovers, if any.
     #[serde(default)]
@@ -154,9 +154,9 @@ pub struct SettingsDoc {
 /// null if some partition has no standby that could take over.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PredictedDoc {
-    /// The active's process dies: from its last sign of life to the report of the successor's first commit.
+    /// Failover time if the active's process dies: from its last sign of life to the report of the successor's first commit.
     pub killed: Option<f64>,
-    /// The active is silent: frozen, cut off, or its host lost.
+    /// Failover time if the active stops responding: it is frozen or cut off, or its host is lost.
     pub silent: Option<f64>,
     /// A planned switchover: from when the old active stops reading to the successor's first commit.
     pub switchover: Option<f64>,
@@ -202,7 +202,7 @@ pub struct NodeDoc {
     /// The versions of the aggregation rules that the node supports; null before format level 5.
     #[serde(default)]
     pub rules: Option<String>,
-    /// Hash of the node's other settings that must be equal on all nodes.
+    /// Hash of the node's settings outside `[input]`, `[window]` and `[output]` that must be equal on all nodes.
     #[serde(default)]
     pub config_hash: Option<String>,
     /// Reasons why stopping the node now is unsafe; empty if it is safe, null if not reported.
@@ -277,10 +277,10 @@ pub struct PartitionDoc {
     /// The pause of this partition's automatic failovers, if any.
     #[serde(default)]
     pub pause: Option<Pause>,
-    /// Automatic failovers in the anti-flap window.
+    /// Number of recent automatic failovers that count towards the anti-flap limit on repeated failovers.
     #[serde(default)]
     pub failovers_recent: u32,
-    /// For how many more milliseconds anti-flap would delay an automatic failover.
+    /// For how many more milliseconds the anti-flap limit on repeated failovers would delay an automatic failover.
     #[serde(default)]
     pub next_failover_held_ms: u64,
     /// Why the partition produces no output although input is waiting.
@@ -309,7 +309,7 @@ pub struct StandbyDoc {
     pub digest_equal: Option<bool>,
     /// Whether the standby has caught up and could take over now.
     pub promotable: bool,
-    /// Why the standby is not promotable, such as `cold` or `draining`.
+    /// Why the standby is not promotable, such as `cold` (it lags too much) or `draining`.
     pub reason: Option<String>,
 }
 
@@ -361,7 +361,7 @@ pub struct ProgressDoc {
     pub epoch: Epoch,
     /// Number of the commit.
     pub commit: u64,
-    /// First input record that is not part of the state.
+    /// Offset of the first input record that the state does not include.
     pub next_input_offset: Offset,
     /// Log time in milliseconds since 1970.
     pub log_time_ms: i64,
@@ -371,32 +371,32 @@ pub struct ProgressDoc {
     pub digest: String,
     /// Hash of the `[input]`, `[window]` and `[output]` settings, 16 hex digits.
     pub semantics_hash: String,
-    /// Exact counters since the first record.
+    /// The partition's record and reading counts since its first input record.
     pub counters: CountersDoc,
 }
 
 /// Exact counters. `consumed` = counted + late + missing + duplicate + rejected + null_record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CountersDoc {
-    /// Records of the input topic.
+    /// Number of input records consumed.
     pub records: u64,
-    /// Potential readings extracted from the input, plus null records.
+    /// Number of readings extracted from the input, valid or not, plus records whose value is null.
     pub consumed: u64,
-    /// Readings in at least one window.
+    /// Number of readings that were added to at least one window.
     pub counted: u64,
     /// Readings that arrived too late for any window.
     pub late: u64,
-    /// Potential readings without a value.
+    /// Number of readings that had no value.
     pub missing: u64,
-    /// Duplicates of counted readings.
+    /// Number of readings dropped as duplicates.
     pub duplicate: u64,
     /// Records whose value is null.
     pub null_record: u64,
     /// Rejected readings by reason; zero counts are omitted.
     pub rejected: BTreeMap<String, u64>,
-    /// Final windows.
+    /// Number of final windows published.
     pub windows_final: u64,
-    /// Dead letters.
+    /// Number of dead letters published.
     pub dead_letters: u64,
     /// Input records that were deleted before they were read.
     #[serde(default)]

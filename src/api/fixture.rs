@@ -106,7 +106,7 @@ fn partition(number: u32, epoch: u64, active: u64, standby: u64, age_ms: i64) ->
     }
 }
 
-/// The totals after one false-positive failover that took 45.9 ms.
+/// The history's counters and histograms after one false-positive failover that took 45.9 ms.
 fn totals() -> Totals {
     let mut totals = Totals::default();
     let mut observe =

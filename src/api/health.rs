@@ -6,17 +6,17 @@ use hotspare_types::{NodeId, Problem};
 
 use crate::document::Check;
 
-/// The async runtime counts as stuck after this long without a tick.
+/// The async runtime counts as stuck if its periodic liveness task has not run for this long.
 const TICK_AGE_MAX: Duration = Duration::from_secs(10);
 /// Kafka counts as unreachable after this long without a response.
 pub(crate) const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The input of the probes' checks.
+/// The node state that the health probes evaluate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeFacts {
-    /// Time since the async runtime last ticked.
+    /// Time since the periodic liveness task last ran on the async runtime.
     pub tick_age: Duration,
-    /// Identity checked, Raft log open, servers up.
+    /// Whether start-up is complete: the node's identity is verified, the Raft log is open and the servers are listening.
     pub started: bool,
     pub stopping: bool,
     /// This node's id; 0 until it has joined.
@@ -31,7 +31,7 @@ pub struct ProbeFacts {
     pub kafka_age: Option<Duration>,
     /// Whether no live node can reach Kafka. Taking this node out of service would then not help.
     pub kafka_lost_by_all: bool,
-    /// The current topic problem.
+    /// What is wrong with the Kafka topics, if anything.
     pub topics: Option<String>,
     /// `Ok` if the replicas' lag is within the limits; otherwise a description of the lag.
     pub replicas: Result<(), String>,
@@ -43,7 +43,7 @@ pub struct ProbeFacts {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// Whether to restart the process.
+    /// The liveness probe: a failure means that the process should be restarted.
     Live,
     /// Whether the process has started.
     Startup,

@@ -399,7 +399,7 @@ pub struct AcceptedResponse {
     pub operation: OperationId,
 }
 
-// The remaining requests address one node. They do not pass through Raft and have no dry run.
+// The requests below address one node. They do not pass through Raft and have no dry run.
 
 /// Make a node inject a fault into itself during a drill.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

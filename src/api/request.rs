@@ -124,7 +124,7 @@ impl Route {
         for (name, text) in parameters {
             let types = known.get(name).map_or(&Value::Null, |schema| &schema["type"]);
             let parsed = || serde_json::from_str(text).unwrap_or_else(|_| json!(text));
-            // An optional field has two types, of which "null" is the second.
+            // The JSON schema of an optional field has the type `[T, "null"]`, so use the first element.
             let (field, value) = match types.get(0).unwrap_or(types).as_str() {
                 None if name == "partition" && known.contains_key("partitions") => ("partitions", json!([parsed()])),
                 Some("boolean") => (name.as_str(), json!(!matches!(text.as_str(), "false" | "0"))),

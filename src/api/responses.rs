@@ -22,7 +22,7 @@ pub struct ErrorDoc {
     /// The failed checks of a health probe.
     #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     pub checks: Vec<Check>,
-    /// For a refused operation, the candidates of each partition.
+    /// For a refused operation, the nodes that were considered as the successor for each partition.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<PartitionPreflight>,
 }
@@ -52,7 +52,7 @@ pub struct CanStopDoc {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryDoc<E = HistoryEvent> {
     pub events: Vec<E>,
-    /// Only the first page has incidents.
+    /// The incidents of the history; empty on all pages but the first.
     #[serde(default)]
     pub incidents: Vec<Incident>,
 }
@@ -62,7 +62,7 @@ pub struct HistoryDoc<E = HistoryEvent> {
 pub struct HistoryEntry {
     #[serde(flatten)]
     event: HistoryEvent,
-    /// The `reason`, made more specific where the evidence allows.
+    /// The cause of the event: its `reason`, or a more specific cause if one is known.
     cause: &'static str,
 }
 

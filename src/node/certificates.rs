@@ -11,7 +11,7 @@ use tokio::signal::unix::Signal;
 
 use crate::http::HttpTls;
 
-/// Polling can be slow, because certificates are renewed long before they expire.
+/// How often to check the certificate files. A long interval is enough, because certificates are renewed well before they expire.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Loads the certificates for peer connections. `None` means plaintext.

@@ -1,5 +1,5 @@
-//! Finds devices that are on more than one partition: their windows are split (SEMANTICS 1), mostly because a producer
-//! does not use the device as the key.
+//! Detects split devices: devices that appear on more than one partition, each of which then computes partial windows
+//! (`docs/reference/semantics.md`, section 1). The usual cause is a producer that does not use the device as the record key.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -11,9 +11,9 @@ use hotspare_types::PartitionId;
 use hotspare_types::table::{Entry, Table};
 use hotspare_windows::store::{SeriesEvent, Store};
 
-/// The max number of split devices that are reported by name. The rest are only counted.
+/// At most this many devices that span partitions are reported by name. The rest are only counted.
 const NAMED_MAX: usize = 100;
-/// How many table slots are prefetched at a time.
+/// How many hash table buckets are prefetched into the CPU cache at a time.
 const PREFETCH_BATCH: usize = 32;
 
 /// A shared index of the devices in all replicas of a node. Uses about 16 bytes per device.
@@ -27,15 +27,16 @@ pub struct SplitDevice {
     pub partitions: Vec<PartitionId>,
 }
 
-/// All maps are keyed by the device hash multiplied by `factor`.
+/// Maps each device to its partitions. All maps are keyed by the device's hash multiplied by `factor`.
 #[derive(Debug)]
 struct DeviceIndex {
     /// The first partition on which each device was seen.
     first: Table<Placement>,
-    /// The further partitions of split devices.
+    /// For devices on several partitions, all partitions but the first.
     others: HashMap<u64, Vec<Placement>>,
     names: HashMap<u64, String>,
-    /// A random multiplier that defeats crafted hash prefix collisions. It is odd, so distinct hashes stay distinct.
+    /// A random multiplier for device hashes, so that crafted names cannot make the hashes' leading bits collide. It is odd, so
+    /// distinct hashes stay distinct.
     factor: u64,
 }
 
@@ -49,7 +50,7 @@ struct Placement {
     series: u16,
 }
 
-/// A compact partition number. Partitions from 65,535 up share one value, so splits among them go unnoticed.
+/// A compact partition number. Partitions from 65,535 up share one value, so a device that spans only those goes unnoticed.
 type PartitionNumber = u16;
 
 fn number_of(partition: PartitionId) -> PartitionNumber {
@@ -85,7 +86,7 @@ impl Devices {
         self.0.lock()
     }
 
-    /// Records the devices that the store has added or removed, and returns the newly split devices.
+    /// Records the devices that the store has added or removed. Returns those that have just appeared on more than one partition.
     fn record(&self, store: &mut Store) -> Vec<SplitDevice> {
         let events = store.take_series_events();
         if events.is_empty() {
@@ -127,7 +128,7 @@ impl Devices {
         }
     }
 
-    /// Returns the number of split devices, and up to `NAMED_MAX` of them sorted by name.
+    /// Returns the number of devices on more than one partition, and up to `NAMED_MAX` of them sorted by name.
     #[must_use]
     pub fn split(&self) -> (usize, Vec<SplitDevice>) {
         let index = self.lock();

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 /// The delay before a fault starts, so that the caller receives the response first and knows the fault's time.
 const START_DELAY: Duration = Duration::from_millis(100);
-/// The limit for a freeze, a Kafka disconnection or the wait for a promotion.
+/// The longest time that a fault may freeze the process, disconnect it from Kafka or wait for a promotion.
 const DURATION_MAX: Duration = Duration::from_secs(300);
 /// The exit code that a shell gives for SIGKILL.
 const KILLED: i32 = 137;

@@ -39,7 +39,8 @@ fn restrict_folder(folder: &Path) -> u32 {
             is_own = false;
         }
     }
-    // Leave the folder's own mode alone if it holds foreign files or is a shared volume, whose mode the mounter checks.
+    // Keep the data folder's own mode if it holds unrelated files or is a shared volume (setgid or sticky), whose mode is checked
+    // when it is mounted.
     if let Some(root) = root.filter(|root| is_own && root.mode() & (SETGID | STICKY) == 0) {
         changed += usize::from(clear_permissions(folder, &root, others).unwrap_or(false));
     }

@@ -21,7 +21,7 @@ use crate::{NodeError, topics};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const OK_WITHIN: Duration = Duration::from_secs(3);
-/// A longer time between two responses counts as an interruption of contact.
+/// Contact with Kafka counts as interrupted if two responses are further apart than this.
 const GAP: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a node checks that the changelog exists.
@@ -41,7 +41,7 @@ pub(super) struct KafkaWatch {
 #[derive(Clone, Copy)]
 struct Contact {
     last: Instant,
-    /// The first response since contact was last interrupted.
+    /// When Kafka first responded after the last interruption.
     first: Instant,
     has_responded: bool,
     /// The longest recent time between two responses.
@@ -272,8 +272,8 @@ pub(super) async fn check_topics(
     }
 }
 
-/// Sets `topic_setting_wrong` for each checked setting. An input with more partitions than the cluster also counts as
-/// wrong.
+/// Sets the gauge `topic_setting_wrong` for each checked topic setting. An input topic with more partitions than the cluster
+/// consumes also counts as wrong.
 fn update_topic_gauges(config: &Config, report: &TopicsReport, partitions: u32, meters: &Meters) {
     for wanted in topics::wanted(config, None) {
         let settings = wanted.settings.iter().map(|setting| setting.name);

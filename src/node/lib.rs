@@ -277,7 +277,7 @@ async fn run_replicas(
     Ok(())
 }
 
-/// Hands the active roles over and stops the replicas.
+/// Hands this node's active partitions over to other nodes and stops the replicas.
 async fn shut_down(
     config: &Config,
     cluster: &Cluster,
@@ -313,7 +313,7 @@ fn partition_count(cluster: &Cluster) -> impl Fn() -> u32 + Send + 'static {
 }
 
 async fn until(mut flag: watch::Receiver<bool>) {
-    // A dropped sender also means stop.
+    // Also return if the sender of the flag was dropped.
     let _ = flag.wait_for(|set| *set).await;
 }
 

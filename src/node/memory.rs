@@ -8,9 +8,9 @@ use std::{io, ptr};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
-/// The helper process only makes system calls, so a small stack is enough.
+/// The stack size of the process that `spawn_memory_holder` starts. It only makes system calls, so a small stack is enough.
 const STACK_BYTES: usize = 64 * 1024;
-/// The helper's name in process listings.
+/// The name that `ps` shows for the process that `spawn_memory_holder` starts.
 const NAME: &std::ffi::CStr = c"hotspare-memory";
 
 #[cfg(target_env = "gnu")]
@@ -61,7 +61,7 @@ extern "C" fn wait_for_parent_exit(parent: *mut c_void) -> libc::c_int {
         libc::syscall(libc::SYS_close_range, 0, libc::c_uint::MAX, 0);
     }
     let parent = i32::try_from(parent.addr()).ok().and_then(Pid::from_raw);
-    // rustix makes raw system calls. That matters because libc's thread-local storage belongs to the parent.
+    // Use rustix's raw system calls, because libc would touch thread-local storage that belongs to the parent process.
     if let Some(Ok(parent)) = parent.map(|parent| pidfd_open(parent, PidfdFlags::empty())) {
         while poll(&mut [PollFd::new(&parent, PollFlags::IN)], None).is_err() {}
     }
@@ -94,7 +94,7 @@ mod tests {
         let process = spawn_memory_holder().expect("a process");
         let is_named = || fs::read(format!("/proc/{process}/comm")).is_ok_and(|name| name.starts_with(NAME.to_bytes()));
         let files = || fs::read_dir(format!("/proc/{process}/fd")).map_or(usize::MAX, Iterator::count);
-        // The only open file is the pidfd of this process.
+        // The helper process's only open file is the pidfd of the test process.
         let is_ready = (0..3000).any(|_| {
             (is_named() && files() == 1) || {
                 thread::sleep(Duration::from_millis(10));

@@ -7,7 +7,7 @@ use hotspare_replica::fetch::Peers;
 use hotspare_types::{CheckpointChunk, ChunkRequest, PartitionId, Slot};
 use tokio::runtime::Handle;
 
-/// The timeout is generous because a peer may delay a chunk to keep its rate limit.
+/// The timeout for fetching a checkpoint chunk. It is generous because a peer may delay a chunk to stay within its rate limit.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct ClusterPeers {

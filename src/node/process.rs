@@ -24,7 +24,7 @@ pub fn run_process(config: Config) -> Result<(), NodeError> {
         tracing::warn!("{risk}");
     }
     folder::keep_private(&config.node.data_dir);
-    // The demo and the benchmarks set this variable so that their nodes never outlive them.
+    // The demo and the benchmarks set `HOTSPARE_DIE_WITH_PARENT` so that their nodes never outlive them.
     if std::env::var_os("HOTSPARE_DIE_WITH_PARENT").is_some() {
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
@@ -53,7 +53,7 @@ fn log_to_stderr(config: &Config) {
     }
 }
 
-/// Translates log targets such as `hotspare::kafka`, as `log.level` has always accepted them, to today's crates.
+/// Rewrites legacy log targets in `log.level`, such as `hotspare::kafka`, to the current crate paths, such as `hotspare_kafka`.
 fn translate_targets(level: &str) -> String {
     let moved = [
         ("hotspare::partition", "hotspare_replica"),

@@ -1,4 +1,4 @@
-//! The types of replication, applied to the window store.
+//! Type aliases that instantiate the generic types of `hotspare_replica` with the window store.
 
 use hotspare_replica::{last_commit, queries, restore, standby, status};
 use hotspare_windows::changelog::Counters;

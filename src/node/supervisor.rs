@@ -26,9 +26,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::devices::Devices;
 use crate::replication::{Restorer, Standbys, Statuses};
 
-/// Minimum delay before a fenced active tries again, because a legitimate successor may have fenced it.
+/// Minimum delay before a fenced active retries its promotion, because a legitimate successor may have fenced it.
 const RENEW_AFTER: Duration = Duration::from_secs(1);
-/// How often to retry opening the standbys' warm connections.
+/// How often to retry opening the Kafka connections that standbys keep ready for a fast promotion.
 const WARM_EVERY: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(200);
 /// Initial and maximum backoff between failed rebuilds of a replica.
@@ -49,13 +49,14 @@ struct SupervisedReplica {
     wanted: Arc<AtomicBool>,
     /// The last epoch for which this process attempted a promotion. That epoch is retried only if `renew_at` is set.
     attempted_epoch: Epoch,
-    /// When a fenced or failed tenure may be retried. A barred replica also waits until the bar is lifted.
+    /// When to retry the promotion after a fenced or failed tenure. The retry also waits while the replica's status has a
+    /// `PromotionBar`, unless the operator restarts the input.
     renew_at: Option<Instant>,
-    /// The backoff before the last rebuild.
+    /// The delay that preceded the last rebuild of this replica.
     rebuild_backoff: Duration,
     /// The switchover in which this node gives up the active role, if any.
     leaving: Option<OutgoingHandover>,
-    /// The last operation whose task was passed to the active.
+    /// The last operation (a settings change or an input restart) passed to the active, so that it is not passed twice.
     dispatched_operation: Option<OperationId>,
 }
 
@@ -121,8 +122,8 @@ impl Supervisor {
         tokio::pin!(stop);
         let mut assignments = self.options.cluster.assignments();
         let mut tick = tokio::time::interval(TICK);
-        // The handover receiver can be taken only once. There is only one supervisor, so the spare channel is never
-        // used.
+        // `take_handovers` returns `None` on a second call, hence the fallback channel. A node has only one supervisor, so the
+        // fallback is never used.
         let (_spare, spare) = tokio::sync::mpsc::channel(1);
         let mut messages = self.options.cluster.take_handovers().unwrap_or(spare);
         let mut stopping: Option<Instant> = None;
@@ -350,7 +351,8 @@ impl Supervisor {
         let Some(held) = self.replicas.get_mut(&partition) else { return };
         // A tenure that ends right after it starts must not be retried immediately.
         let had_lasted = matches!(held.state, State::Tenure { since, .. } if since.elapsed() >= RENEW_AFTER);
-        // In any other state, the standby thread has already dropped the replica and reported a more precise reason.
+        // If the state is no longer `Tenure`, the standby thread has already dropped the replica and reported a more precise
+        // error.
         let has_replica = matches!(held.state, State::Tenure { .. });
         if has_replica {
             held.state = State::Following;
@@ -430,7 +432,8 @@ impl Supervisor {
     }
 }
 
-/// Whether the format level permits this program's rules, and every node is live and reports the same rules.
+/// Whether actives may switch to this binary's version of the aggregation rules: the cluster's format level permits it, and every
+/// node is live and reports the same version.
 fn all_nodes_know_rules(view: &View) -> bool {
     let rules = program_rules();
     view.format_level >= RULES_FORMAT_LEVEL
@@ -445,7 +448,7 @@ fn submit_task(control: &TenureControl, Task { operation, by, kind }: Task) {
             TaskKind::Configure(SettingsRequest { settings, expected_hash: before })
         }
         OperationKind::RestartInput { from, .. } => TaskKind::RestartInput(from),
-        // No other operation creates tasks.
+        // Only settings changes and input restarts are executed by the active.
         _ => return,
     };
     control.submit(hotspare_replica::control::Task { operation, by, kind });

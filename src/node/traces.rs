@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SEND_EVERY: Duration = Duration::from_millis(500);
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Builds this node's share of an event's spans.
+/// Builds the spans of a failover that this node exports, as the Raft leader or as the successor.
 #[derive(Clone, Debug)]
 struct SpanBuilder {
     cluster_id: String,
@@ -188,7 +188,7 @@ impl SpanBuilder {
     }
 }
 
-/// Truncates a digest to the length of an id.
+/// Truncates a hash to the length of a trace id or span id.
 fn truncate<const N: usize>(digest: &[u8]) -> [u8; N] {
     digest.first_chunk().copied().unwrap_or([1; N])
 }

@@ -25,13 +25,13 @@ pub struct Snapshot {
     pub checkpoint_problems: Vec<(PartitionId, String)>,
     pub settings: SettingsDoc,
     pub runbooks_url: String,
-    /// The current topic problem.
+    /// What is wrong with the Kafka topics, if anything.
     pub topics: Option<String>,
     /// Time since Kafka last responded to this node; `None` if it never has.
     pub kafka_age: Option<Duration>,
     /// The number of devices seen on more than one local partition.
     pub devices_split: usize,
-    /// One such device, with its partitions.
+    /// An example of a device seen on more than one partition, with those partitions.
     pub split_example: Option<(String, Vec<PartitionId>)>,
     pub at: WallTime,
 }

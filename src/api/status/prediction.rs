@@ -6,7 +6,7 @@ use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S};
 
 use crate::document::{PartitionDoc, PredictedDoc, SettingsDoc};
 
-/// A phase uses its built-in time until the cluster has this many measurements of it.
+/// The prediction uses a default duration for a failover phase until the cluster has measured that phase this many times.
 const MEASURED_MIN: u64 = 10;
 /// The time to detect a killed process from its reset connections. This is a constant because it barely depends on the
 /// machine, and the history's detection times mix killed and silent nodes.
@@ -16,17 +16,18 @@ pub const DETECT_KILLED_MS: f64 = 0.2;
 pub const ELECT_MS: f64 = 5.1;
 /// A lower bound on how fast a standby applies changelog records.
 const RECORDS_PER_MS: f64 = 100.0;
-/// Medians of the phases of a promotion in milliseconds, from the kills of [`BUILT_IN_FROM`].
+/// The default duration of each promotion phase in milliseconds: the medians of the benchmark run [`BUILT_IN_FROM`].
 pub const PROMOTION_MS: [(&str, f64); 4] = [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
 
-/// Where the built-in times were measured.
+/// The benchmark run in which the default durations of the failover phases were measured.
 pub struct ReferenceRun {
     pub text: &'static str,
     /// The longest outage of the run.
     pub max_ms: f64,
 }
 
-/// `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`; the figures are in `docs/reference/measurements.md`.
+/// The source of the default phase durations: a run of `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`. The
+/// figures are in `docs/reference/measurements.md`.
 pub const BUILT_IN_FROM: ReferenceRun =
     ReferenceRun { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", max_ms: 92.0 };
 
@@ -58,8 +59,8 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     })
 }
 
-/// The catch-up time of the least lagging candidate, or `None` if there is no candidate. Only failovers accept cold
-/// standbys.
+/// The catch-up time of the least lagging standby that could take over, if any. `takes_cold` includes standbys that lag too much
+/// for a switchover, which a failover still accepts.
 fn catch_up_ms(partition: &PartitionDoc, takes_cold: bool) -> Option<f64> {
     let fits = |reason: Option<&str>| reason.is_none() || (takes_cold && reason == Some("cold"));
     let candidates = partition.standbys.iter().filter(|standby| fits(standby.reason.as_deref()));
@@ -67,7 +68,8 @@ fn catch_up_ms(partition: &PartitionDoc, takes_cold: bool) -> Option<f64> {
     Some(f64::from(u32::try_from(records).unwrap_or(u32::MAX)) / RECORDS_PER_MS)
 }
 
-/// The median duration of a phase. Falls back to the same phase of failovers, then to the built-in time.
+/// The median measured duration of `phase` in events of this `kind`. With too few samples, falls back to the measurements of
+/// failovers, then to the default duration.
 fn typical_ms(view: &View, kind: &str, phase: &str) -> f64 {
     let measured = |kind: &str| {
         let times = view.totals.phases.get(&format!("{kind}/{phase}"));

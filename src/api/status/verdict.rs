@@ -18,7 +18,7 @@ const QUORUM_AGE_MS_MAX: u64 = 1000;
 /// A wall clock with a larger skew is reported as a problem.
 const CLOCK_SKEW_MS_MAX: i64 = 5_000;
 
-/// Status and metrics name at most this many losses of outputs. The history has the others.
+/// The status and the metrics list at most this many incidents in which output records were lost. The history has the rest.
 pub const LOSSES_SHOWN_MAX: usize = 10;
 
 /// Whether a quorum is known to exist. The leader needs a recent response from a quorum. A follower needs a live
@@ -120,7 +120,7 @@ fn predicted(document: &StatusDoc) -> String {
         Some(PredictedDoc { killed: Some(killed), silent: Some(silent), .. }) => {
             format!("; predicted failover {:.2} s killed, {:.2} s silent", killed / 1000.0, silent / 1000.0)
         }
-        // A missing standby is already reported as a problem.
+        // Omit the prediction if a partition has no standby, which is already reported as a problem.
         _ => String::new(),
     }
 }
@@ -151,7 +151,7 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
                 format!("stands still: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
             (Problem::PartitionStalled, text)
         }
-        // This is not our outage: the input's producer controls how long its transactions last.
+        // An open transaction on the input topic is not a hotspare outage: the producer controls how long its transactions last.
         InputStall::OpenTransaction { offset, for_ms } => {
             let text = format!(
                 "waits for a producer to end the transaction that begins at input offset {offset}, for {} s: nothing after \
@@ -348,7 +348,7 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Findin
     if let Some(problem) = &snapshot.topics {
         findings.push(finding(Problem::TopicSettingWrong, problem.clone()));
     }
-    // Once this node is a member, its heartbeat reports an unreachable Kafka.
+    // Report an unreachable Kafka here only until this node has joined the cluster. Afterwards its heartbeat reports that.
     let is_known = document.nodes.iter().any(|node| node.node_id == document.this.node_id);
     if !is_known && snapshot.kafka_age.is_none_or(|age| age >= KAFKA_AGE_MAX) {
         let age = snapshot.kafka_age.map_or_else(|| "not yet".to_owned(), |age| format!("not for {} s", age.as_secs()));
@@ -365,7 +365,7 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Findin
         );
         findings.push(finding(Problem::DevicesSplit, text));
     }
-    // All other replica problems arrive through the heartbeats.
+    // Add local checkpoint failures, the only replica problems that heartbeats do not carry.
     for (partition, problem) in &snapshot.checkpoint_problems {
         findings.push(finding(Problem::CheckpointFailed, format!("partition {partition}: {problem}")));
     }

@@ -12,8 +12,8 @@ use hotspare_windows::store::{RestoreOutcome, Store};
 use super::{BackupError, settings_of};
 use crate::replication::LastCommit;
 
-/// Compaction can remove an entry in favour of a record that was written while we read. So after a digest mismatch, reading continues to
-/// the new end, at most this many times.
+/// The maximum number of reads up to the changelog's current end. Compaction can remove an entry in favour of a record written
+/// during the read, so after a digest mismatch, reading continues to the new end.
 const ROUNDS_MAX: usize = 5;
 
 /// A state whose digest matches its progress record.
@@ -21,7 +21,7 @@ pub(super) struct ProvenState {
     pub(super) store: Store,
     pub(super) progress: Progress,
     pub(super) origin: Origin,
-    /// The changelog offset after the commit.
+    /// The changelog offset after the last commit that the state includes.
     pub(super) end: Offset,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn read_state(
             match store.apply_changelog(record.key.unwrap_or_default(), record.value) {
                 Ok(RestoreOutcome::Progress(_)) => origin = Origin::from_headers(&record.headers()),
                 Err(error @ ChangelogError::Newer { .. }) => too_new = Some(error),
-                // The digest shows whether a corrupt record matters.
+                // Skip a corrupt record. If the state needs it, the digest check below fails.
                 Ok(_) | Err(ChangelogError::Corrupt { .. }) => {}
             }
         })?;

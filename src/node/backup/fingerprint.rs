@@ -8,10 +8,11 @@ use hotspare_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-/// Max records in a fingerprint.
+/// The maximum number of input records in a fingerprint.
 const RECORDS: usize = 32;
 
-/// The last records before an input offset, the oldest first. It has fewer records, or none, if retention has deleted them.
+/// Identifies an input offset by the hashes of the records just before it, oldest first. Holds fewer hashes, or none, if
+/// retention has deleted the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fingerprint(VecDeque<RecordHash>);
 
@@ -23,13 +24,13 @@ struct RecordHash {
 }
 
 impl Fingerprint {
-    /// The fingerprint before `next`, or `None` if the input does not have that offset.
+    /// Fingerprints the input records just before offset `next`. Returns `None` if that offset is out of range.
     pub(super) fn take(log: &dyn Topics, partition: PartitionId, next: Offset) -> Result<Option<Self>, LogError> {
         let (first, end) = log.bounds(Topic::Input, partition)?;
         if !(first..=end).contains(&next) {
             return Ok(None);
         }
-        // Transaction markers and aborted records take offsets too.
+        // Look back more offsets than records are needed, because transaction markers and aborted records also occupy offsets.
         let mut look_back = 2 * RECORDS as i64;
         loop {
             let from = first.max(Offset(next.0.saturating_sub(look_back)));
@@ -46,7 +47,8 @@ impl Fingerprint {
         self.0.is_empty()
     }
 
-    /// The offsets after the first two occurrences in the input. Only a single occurrence identifies the position.
+    /// Searches the input for the fingerprinted records and returns the offset after each of the first two matches. Two matches
+    /// mean that the position is ambiguous.
     pub(super) fn find(&self, log: &dyn Topics, partition: PartitionId) -> Result<Vec<Offset>, LogError> {
         let Some(oldest_ms) = self.0.iter().map(|record| record.timestamp_ms).min() else { return Ok(Vec::new()) };
         let (first, end) = log.bounds(Topic::Input, partition)?;
@@ -62,7 +64,8 @@ impl Fingerprint {
         Ok(found)
     }
 
-    /// Compares as many records as both have, because a copy can begin in the middle of the fingerprint.
+    /// Whether one fingerprint is a suffix of the other. Lengths may differ, because a mirrored topic can begin in the middle of
+    /// the fingerprinted records.
     fn ends_like(&self, other: &Self) -> bool {
         self.0.iter().rev().zip(other.0.iter().rev()).all(|(one, other)| one == other)
     }

@@ -49,7 +49,8 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
             progress.entries
         ));
         let keeps_offsets = is_exact && source.is_same_topic;
-        // An active recognizes only the outputs of its own transactional id, which contains the cluster name.
+        // Drop the receipts if the cluster name changes: an active recognizes only the outputs of its own transactional id, which
+        // contains that name.
         let keeps_receipts = is_exact && manifest.cluster == config.cluster.name;
         let origin = Origin {
             node: writer.clone(),
@@ -63,11 +64,11 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
             },
             ..Origin::default()
         };
-        // The epochs of a new cluster start at 1.
+        // Write the imported commit with epoch 0, because the epochs of a new cluster start at 1.
         let progress = Progress { epoch: Epoch(0), next_input_offset: offset, ..progress };
         let checkpoint = Some(checkpoint);
         let mut step = Step { partition, found, checkpoint, settings, progress, origin, keeps_facts: keeps_offsets };
-        // An entry that this version cannot read must be found before anything is written.
+        // Load the checkpoint now, so that an entry that this version cannot decode fails the import before anything is written.
         step.load()?;
         plan.steps.push(step);
     }
@@ -81,7 +82,7 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     Ok(plan)
 }
 
-/// Returns the id of the input topic.
+/// Checks that the input topic's partitions match the backup and `--offsets`. Returns the topic's id.
 fn check_input<'a>(
     config: &Config,
     topics: &'a ClusterDescription,
@@ -107,7 +108,8 @@ fn check_input<'a>(
     }
 }
 
-/// The settings of the backup for the configured input topic. All other settings must equal the configured ones.
+/// Returns the backup's settings with the input topic replaced by the configured one. Fails if any other setting differs from the
+/// configuration.
 fn rebased_settings(config: &Config, checkpoint: &CheckpointFile) -> Result<Arc<Semantics>, BackupError> {
     let (header, path) = (&checkpoint.header, checkpoint.path.display());
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref())
@@ -123,7 +125,8 @@ fn rebased_settings(config: &Config, checkpoint: &CheckpointFile) -> Result<Arc<
     )))
 }
 
-/// Refuses a changelog partition with any commit but that of an earlier run of this import, which it returns.
+/// Checks that the changelog partition has no commit, or that an earlier run of this import wrote the newest one. Returns that
+/// commit's progress record, if any.
 fn check_unused(
     log: &dyn Log,
     config: &Config,
@@ -142,7 +145,7 @@ fn check_unused(
     )))
 }
 
-/// The receipts that belong to the topics of the new cluster.
+/// Keeps only the receipts whose topic id matches the new cluster's output or dead-letter topic.
 fn valid_receipts(config: &Config, topics: &ClusterDescription, receipts: Receipts) -> Receipts {
     let valid = |receipt: Option<Receipt>, name: &str| {
         let id = &topics.topics.get(name)?.id;

@@ -22,17 +22,17 @@ pub struct Manifest {
     pub input_topic: String,
     /// When the export began, in milliseconds since 1970.
     pub created_at_ms: i64,
-    /// One for each partition, in order.
+    /// The checkpoint file of each partition, in partition order.
     pub(super) partitions: Vec<PartitionFile>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PartitionFile {
-    /// The checkpoint, relative to the backup folder.
+    /// The path of the checkpoint file, relative to the backup folder.
     pub(super) file: PathBuf,
-    /// See [`commit_hash`].
+    /// The hash that ties the checkpoint file to this manifest; see [`commit_hash`].
     pub(super) commit_hash: String,
-    /// `None` if the input topic did not have the offset of the commit.
+    /// Hashes of the last consumed input records; `None` if the commit's input offset was out of range at the time of the export.
     pub(super) fingerprint: Option<Fingerprint>,
 }
 

@@ -34,7 +34,7 @@ use crate::topics::TopicsError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The operation would not be safe. The text names the reason and the repair.
+    /// The backup operation would not be safe. The message says why, and how to fix it.
     #[error("refused: {0}")]
     Refused(String),
     /// A checkpoint is missing or damaged.
@@ -54,7 +54,7 @@ pub enum BackupError {
     Unfinished(PartitionId, RewriteError),
 }
 
-/// The settings with this hash: from the origin of the commit, or from the configuration if the commit names none.
+/// Finds the settings whose hash is `hash`, first in the commit's origin header, then in the configuration.
 fn settings_of(config: &Config, hash: u64, origin: Option<&Origin>) -> Option<Arc<Semantics>> {
     let named =
         origin.and_then(|origin| Semantics::from_serialized(&origin.semantics)).filter(|named| named.hash() == hash);

@@ -1,4 +1,4 @@
-//! What an import, a reseed or a discard will write.
+//! Plans and executes the changelog writes of `hotspare state import`, `state reseed` and `state discard`.
 
 use std::sync::Arc;
 
@@ -18,29 +18,29 @@ use super::changelog::newest_commit;
 use crate::topics;
 use crate::topics::Severity;
 
-/// An operation that has been checked but not executed.
+/// An import, reseed or discard that has been validated but not executed.
 #[derive(Debug, Default)]
 pub struct Plan {
     /// What was found, what will happen and what is at risk, for the operator.
     pub lines: Vec<String>,
-    /// Partitions that need a state and do not get one from this plan.
+    /// Partitions whose state is lost and that this plan does not restore.
     pub unrepaired: Vec<PartitionId>,
     pub(super) steps: Vec<Step>,
 }
 
-/// The state for one partition. It is loaded only when it is written, so one partition at a time is in memory.
+/// The planned write of one partition's state. The state is loaded on demand, so only one partition is in memory at a time.
 #[derive(Debug)]
 pub(super) struct Step {
     pub(super) partition: PartitionId,
     /// The newest commit of the changelog when the plan was made.
     pub(super) found: Option<Progress>,
-    /// `None` for an empty state.
+    /// The checkpoint to load the state from; `None` writes an empty state.
     pub(super) checkpoint: Option<CheckpointFile>,
     pub(super) settings: Arc<Semantics>,
-    /// Digest, number of entries and settings hash are filled in later.
+    /// The progress record to write. `load` fills in the digest, the entry count and the settings hash.
     pub(super) progress: Progress,
     pub(super) origin: Origin,
-    /// Log-time facts name input offsets, so they are dropped when the offsets change.
+    /// Whether to keep the checkpoint's log-time facts. They refer to input offsets, so they are dropped when the offsets change.
     pub(super) keeps_facts: bool,
 }
 
@@ -117,7 +117,8 @@ impl Step {
         )))
     }
 
-    /// Writes the reseed marker, so that nodes do not start the partition empty if the command is interrupted.
+    /// Writes a changelog record that marks a reseed as in progress, so that nodes do not start with an empty state if the
+    /// command is interrupted.
     fn mark_unfinished(&self, log: &dyn Log) -> Result<(), BackupError> {
         let marker = Message { topic: Topic::Changelog, key: Some(RESEED_KEY), value: Some(&[VERSION]), headers: &[] };
         let written = log.fence(self.partition)?.writer.transact(&[marker]);

@@ -17,7 +17,8 @@ use super::changelog::{newest_commit, read_state};
 use super::plan::{Plan, Step};
 use super::{BackupError, settings_of};
 
-/// A checkpoint without receipts has only the time of its node's clock. Outputs from this long before also count as published.
+/// The allowance for clock skew. If a checkpoint has no receipts, the search for already published outputs starts this long
+/// before the checkpoint's creation time.
 const CLOCK_MARGIN_MS: i64 = hotspare_replica::checkpoint::FUTURE_TOLERANCE_MS;
 
 /// Plans a reseed from the best checkpoints in `source` (a file or a folder), or in the node's data folder. Partitions whose changelog is
@@ -94,7 +95,7 @@ pub fn plan_discard(
         }
         let mut progress = Store::new(Arc::clone(&settings), partition).batch(Epoch(0), offset).progress;
         if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
-            // A later reseed must prefer the checkpoints of the new state.
+            // Continue the old checkpoint's commit numbers, so that a later reseed prefers checkpoints written after the discard.
             progress.commit = best.progress.commit;
             plan.lines.push(format!(
                 "  warning: this node has a checkpoint with {} entries, after {} counted readings; hotspare state reseed would keep it",
@@ -133,8 +134,8 @@ fn selected(log: &dyn Log, config: &Config, only: &[PartitionId]) -> Result<Vec<
     Ok((0..count).map(PartitionId).filter(|partition| only.is_empty() || only.contains(partition)).collect())
 }
 
-/// The valid checkpoint with the highest commit, preferring checkpoints from which the input can be replayed. Appends
-/// refusals to `lines`.
+/// Selects the valid checkpoint with the highest commit number, preferring those from which the input can be replayed. Appends to
+/// `lines` why checkpoints were rejected.
 fn best_checkpoint(
     log: &dyn Log,
     config: &Config,
@@ -164,7 +165,7 @@ fn best_checkpoint(
         .find_map(|mut step| step.load().inspect_err(|error| lines.push(error.to_string())).is_ok().then_some(step)))
 }
 
-/// The step that would reseed from this file. Only the header is checked.
+/// Plans the reseed of one partition from the checkpoint at `path`. Validates only the checkpoint's header.
 fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: PartitionId) -> Result<Step, BackupError> {
     let checkpoint = CheckpointFile::open_header(path)?;
     let (header, progress) = (&checkpoint.header, checkpoint.progress::<Counters>()?);
@@ -182,7 +183,8 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
         return refused(RefusalReason::Semantics { found: header.semantics_hash, wanted: config.semantics().hash() });
     };
     let mut origin = header.origin.clone().unwrap_or_default();
-    // Without the id of the input topic, nodes could not tell that the offsets belong to another Kafka.
+    // Reject a checkpoint from another Kafka cluster if it lacks the input topic's id: nodes could not detect that its offsets do
+    // not apply.
     let wanted = log.identity()?.kafka_cluster_id;
     if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() && header.kafka_cluster_id != wanted {
         return refused(RefusalReason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
@@ -201,7 +203,7 @@ fn published_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Resul
     if has_topics { receipts_since(log, partition, time_ms.max(0)) } else { Ok(Receipts::default()) }
 }
 
-/// Why the input cannot be replayed from the step's offset, if it cannot.
+/// Why the input cannot be replayed from the checkpoint's input offset, if it cannot.
 fn input_gap(log: &dyn Log, step: &Step) -> Result<Option<String>, LogError> {
     let next = step.progress.next_input_offset;
     let (first, end) = log.bounds(Topic::Input, step.partition)?;

@@ -1,4 +1,4 @@
-//! Where an imported partition resumes its input, and whether the results stay exact.
+//! Chooses the input offset at which an imported partition resumes, and warns if records would be skipped or counted twice.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,16 +14,16 @@ use super::fingerprint::Fingerprint;
 pub struct ResumeAt {
     /// The next offset to read, by partition.
     pub offsets: BTreeMap<PartitionId, Offset>,
-    /// For the other partitions: the first record at or after this time, in milliseconds since 1970.
+    /// Partitions not in `offsets` resume at the first record at or after this time, in milliseconds since 1970.
     pub time_ms: Option<i64>,
-    /// For the other partitions: the committed offsets of this consumer group.
+    /// Partitions not in `offsets` resume at the committed offsets of this consumer group.
     pub group: Option<(String, BTreeMap<PartitionId, Offset>)>,
 }
 
-/// How far the exported cluster had read.
+/// How far the backed-up cluster had read an input partition.
 pub(super) struct SourcePosition<'a> {
     pub(super) next: Offset,
-    /// Whether the new cluster reads the very topic to which `next` belongs.
+    /// Whether the new cluster reads the same input topic (by topic id) as the backed-up cluster, and not a mirrored copy.
     pub(super) is_same_topic: bool,
     pub(super) fingerprint: Option<&'a Fingerprint>,
 }
@@ -31,7 +31,7 @@ pub(super) struct SourcePosition<'a> {
 /// The input position at which the new cluster starts.
 pub(super) struct ResumePoint {
     pub(super) offset: Offset,
-    /// `None` if every reading is counted once.
+    /// A warning that resuming at `offset` may skip readings or count them twice; `None` if the offset is exact.
     pub(super) warning: Option<String>,
 }
 
@@ -93,7 +93,8 @@ fn exact_offset(
         return Ok(Ok(source.next));
     }
     let Some(fingerprint) = source.fingerprint.filter(|fingerprint| !fingerprint.is_empty()) else {
-        // The start is right if no consumed record can be in the copy: none was consumed, or the copy never had a record.
+        // With no records to search for, offset 0 is exact only if nothing was consumed before the export or the mirrored topic
+        // never had a record.
         let (_, end) = log.bounds(Topic::Input, partition)?;
         let is_unread = source.fingerprint.is_some() && (source.next == Offset(0) || end == Offset(0));
         let why = "the last consumed records were already gone at the time of the export";

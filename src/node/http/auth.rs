@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use super::error::HttpError;
 
 const TOKEN_CHARS_MIN: usize = 32;
-/// Expired failure counts are evicted once this many addresses are tracked.
+/// Expired counts of failed authentications are evicted once this many client addresses are tracked.
 const ADDRESSES_MAX: usize = 4096;
 /// The log warns this long before a token expires.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -120,7 +120,7 @@ impl Auth {
         Ok(found.name.clone())
     }
 
-    /// Returns true at most once a day for each token.
+    /// Rate-limits expiry warnings: returns true at most once a day for each token.
     fn should_warn(&self, name: &str) -> bool {
         let mut warned = self.warned.lock();
         let is_due = warned.get(name).is_none_or(|at| at.elapsed() >= WARN_EVERY);
@@ -132,7 +132,8 @@ impl Auth {
 
     /// Reads the tokens file on every call, so that changes apply immediately.
     fn tokens(&self) -> Result<Vec<Token>, HttpError> {
-        // Only the log gets the details. Never quote the file, because any word in it may be a token.
+        // Log why the tokens file is unusable, but do not tell the client. Never quote the file, because any word in it may be a
+        // token.
         let invalid = |why: String| {
             let mut last = self.last_file_error.lock();
             if *last != why {

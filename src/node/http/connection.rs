@@ -22,7 +22,7 @@ use super::tls::{HttpTls, Stream};
 
 /// A connection is closed if the client neither sends a request nor reads the response for this long.
 const IDLE_TIME: Duration = Duration::from_secs(75);
-/// The most bytes that one socket read returns for a small request.
+/// The size of one socket read for a small request. Added to the header size limit, because a read may include part of the body.
 const READ_BYTES: u64 = 8192;
 /// The pause after a failed `accept`, for example when no file descriptor is free.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -73,7 +73,7 @@ impl axum::serve::Listener for BoundedListener {
     }
 }
 
-/// The client's address and the activity of its connection.
+/// The client's address and the busy or idle state of its connection.
 #[derive(Clone)]
 pub(super) struct Caller {
     pub(super) from: IpAddr,
@@ -89,7 +89,7 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
 #[derive(Clone, Copy, PartialEq)]
 enum WaitingFor {
     Request,
-    /// The rest of the request headers.
+    /// A request has begun, but its headers are incomplete.
     Head,
     /// The client must read the response before more can be written.
     ClientRead,
@@ -139,14 +139,15 @@ impl Connection {
             return Ok(());
         }
         let response = HttpError::head_too_large(self.bounds.head_bytes_max).into_bytes();
-        // Nothing was written since the last response, so the socket buffer has space for this one.
+        // One non-blocking write is enough for the error response: nothing was written since the last response, so the socket
+        // buffer has space.
         let _ = Pin::new(&mut self.stream).poll_write(cx, &response);
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
         Err(io::Error::new(io::ErrorKind::InvalidData, "the head of the request is too large"))
     }
 }
 
-/// Replaces hyper's empty response to malformed HTTP, which bypasses the middleware, with a problem document.
+/// Replaces hyper's empty response to malformed HTTP, which bypasses the middleware, with an `application/problem+json` response.
 fn replace_hyper_error(bytes: &[u8], bounds: &HeaderLimits) -> Option<HttpError> {
     let text = str::from_utf8(bytes.get(..256).unwrap_or(bytes)).ok().filter(|text| text.starts_with("HTTP/1."))?;
     if text.contains("cache-control") {

@@ -108,7 +108,7 @@ impl ReplicatedLog {
         Self { history: shared.source.history(), operations: shared.source.operations() }
     }
 
-    /// The sequence number before the first pending event. A subscriber that resumes there misses no update.
+    /// The sequence number up to which all history events have finished. A subscriber that resumes there misses no update.
     fn ended_up_to(&self) -> u64 {
         let pending = self.history.iter().find(|event| event.result == EventResult::Pending);
         pending.map_or_else(|| self.history.last().map_or(0, |event| event.seq), |event| event.seq.saturating_sub(1))
@@ -130,7 +130,7 @@ struct ChangeTracker {
     status: Option<(Instant, String)>,
     /// Problem texts, keyed by the text without digits so that a growing age is not a new problem.
     problems: BTreeMap<String, String>,
-    /// The Raft index at the last poll.
+    /// The applied Raft index at the last poll.
     applied_index: Option<u64>,
     /// The event id for subscribers to resume from; see [`ReplicatedLog::ended_up_to`].
     ended_up_to: u64,
@@ -157,7 +157,8 @@ struct ProblemChange<'a> {
 }
 
 impl ChangeTracker {
-    /// Returns the events to send. Calls `replicated` only if the Raft index has moved.
+    /// Returns the server-sent events for the changes since the last poll. Fetches the history through `replicated` only if the
+    /// applied Raft index has changed or is unknown.
     fn changes(&mut self, status: &StatusDoc, replicated: impl FnOnce() -> ReplicatedLog, now: Instant) -> Vec<Bytes> {
         let mut encoded = Vec::new();
         if self.applied_index != status.applied_index || status.applied_index.is_none() {

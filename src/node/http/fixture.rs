@@ -212,7 +212,7 @@ impl Source for Fake {
         self.operations.lock().clone()
     }
 
-    /// Refuses partition 1, reports no leader for partition 2, and accepts everything else.
+    /// Refuses a switchover of partition 1, fails one of partition 2 with `NoLeader`, and accepts all other operations.
     fn submit(&self, request: OperationRequest, _: Option<TokenHash>) -> SubmitFuture<'_> {
         let about = |p| matches!(&request.kind, OperationKind::Switchover { which: PartitionSelector::Partitions(all), .. } if all.contains(&PartitionId(p)));
         let preflight = Preflight { allowed: !about(1), detail: "why".to_owned(), partitions: Vec::new() };
@@ -226,7 +226,7 @@ impl Source for Fake {
         Box::pin(async { answer })
     }
 
-    /// Refuses to do anything to `hotspare-1`.
+    /// Refuses to inject a fault into `hotspare-1`, and accepts all other nodes.
     fn inject(&self, slot: Slot, _drill: OperationId, _fault: Fault, _: Option<TokenHash>) -> InjectFuture<'_> {
         let answer = if slot.0 == "hotspare-1" { Err("why".to_owned()) } else { Ok(100) };
         Box::pin(async { answer })

@@ -47,7 +47,7 @@ async fn run(shared: &Shared, class: RequestClass, request: Request, next: Next)
     let seconds = options.request_timeout.as_secs_f64();
     let caller = request.extensions().get::<ConnectInfo<Caller>>();
     let in_flight = caller.map(|ConnectInfo(caller)| InFlightRequest::new(Arc::clone(&caller.activity)));
-    // Read the body before taking a permit, so that a slow sender blocks no other request.
+    // Read the body before taking a concurrency permit, so that a slow sender blocks no other request.
     let request = timeout_at(deadline, buffer_body(request, options.body_bytes_max)).await.map_err(|_| {
         let detail = format!("the request body did not arrive within {seconds} s");
         HttpError::new("timeout", StatusCode::REQUEST_TIMEOUT, detail)
@@ -88,7 +88,7 @@ async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpEr
     Ok(Request::from_parts(parts, Body::from(bytes)))
 }
 
-/// Converts axum's own plain-text errors, such as for a path with invalid UTF-8, into problem documents.
+/// Converts axum's own plain-text errors, such as for a path with invalid UTF-8, to `application/problem+json`.
 async fn normalize_error(response: Response) -> Response {
     let status = response.status();
     let kind = response.headers().get(header::CONTENT_TYPE);

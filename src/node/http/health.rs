@@ -55,12 +55,12 @@ impl Health {
         self.0.lock()
     }
 
-    /// Records a tick of the async runtime. A task must call this at least about once a second.
+    /// Records that the async runtime is still running tasks. A task must call this at least about once a second.
     pub fn record_tick(&self) {
         self.lock().ticked_at = Instant::now();
     }
 
-    /// Records that the identity is verified, the Raft log is open and the servers are listening.
+    /// Records that the node's identity is verified, the Raft log is open and the servers are listening.
     pub fn set_started(&self) {
         self.lock().started = true;
     }
@@ -91,7 +91,7 @@ impl Health {
         state.kafka_at.unwrap_or(state.started_at).elapsed()
     }
 
-    /// Time since the async runtime last ticked.
+    /// Time since the periodic liveness task last ran on the async runtime.
     #[must_use]
     pub fn tick_age(&self) -> Duration {
         self.lock().ticked_at.elapsed()

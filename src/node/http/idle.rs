@@ -14,7 +14,7 @@ pub(super) struct Connections(Mutex<ConnectionTable>);
 
 #[derive(Default)]
 struct ConnectionTable {
-    /// The number of connections that are serving a request. The request permits limit this number.
+    /// The number of connections that are serving a request, bounded by the limits on concurrent requests.
     busy: usize,
     /// The eviction signals of the idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Notify>>,
@@ -88,7 +88,7 @@ impl InFlightRequest {
         Self(activity)
     }
 
-    /// Protects the connection from eviction. Call this once the request has a permit.
+    /// Protects the connection from eviction. Call this once the request has passed the concurrency limit.
     pub(super) fn mark_busy(&self) {
         let mut table = self.0.connections.table();
         table.idle.remove(&self.0.idle_key.swap(0, Relaxed));

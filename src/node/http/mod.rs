@@ -61,7 +61,7 @@ use crate::closed_windows::closed_windows;
 use crate::devices::{Devices, SplitDevice};
 use crate::replication::{DatedResponse, ReplicaStatus, Statuses};
 
-/// The commit of this build, for the metric `build_info`. The binary sets it at startup.
+/// The Git commit of this build, for the metric `build_info`. The binary sets it at startup.
 pub static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
 
 /// How often the health state is refreshed when no request arrives.
@@ -94,7 +94,7 @@ pub trait Source: Send + Sync + 'static {
     fn submit(&self, request: OperationRequest, token: Option<TokenHash>) -> SubmitFuture<'_>;
     /// Makes a node inject a drill fault into itself. Returns the delay until the fault in milliseconds.
     fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> InjectFuture<'_>;
-    /// Queries a local replica for open windows that are at most `max_age` old.
+    /// Queries a local replica for open windows. Fails if the replica's state is staler than `max_age`.
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_>;
     /// The last `count` closed windows of each series of a device. Empty if the output topic cannot be read.
     fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_>;
@@ -200,7 +200,7 @@ impl Shared {
 #[derive(Debug, thiserror::Error)]
 #[error("{key} \"{address}\": {error}. Repair: end the process that uses it, or set another address")]
 pub struct BindError {
-    /// The configuration key of the address.
+    /// The configuration key of the listen address that could not be bound.
     pub key: &'static str,
     pub address: String,
     pub error: io::Error,
@@ -265,7 +265,7 @@ pub async fn run_source(
     });
     let monitoring = monitoring.map(|bounded| {
         axum::serve(bounded, monitoring_router).with_graceful_shutdown(async move {
-            // The sender is only dropped when the server has ended.
+            // Ignore a closed shutdown channel: its sender is dropped only after the server has stopped.
             monitoring_ended.wait_for(|ending| *ending).await.ok();
         })
     });
@@ -282,7 +282,7 @@ pub async fn run_source(
         }
     };
     let drained = async {
-        // The sender is only dropped when the server has ended.
+        // Ignore a closed shutdown channel: its sender is dropped only after the server has stopped.
         ended.wait_for(|ending| *ending).await.ok();
         tokio::time::sleep(DRAIN_TIME).await;
     };

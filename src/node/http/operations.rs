@@ -60,7 +60,7 @@ pub(super) async fn preflight(
     submit(&shared, resolve(&shared, route, body)?, None).await
 }
 
-/// Extends [`Route::resolve`] with the checks that need this node's configuration or the settings compiler.
+/// Calls [`Route::resolve`], then checks that this node allows a requested drill and that submitted settings are valid.
 fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationRequest, HttpError> {
     let mut kind = route.resolve(&body, &shared.source.view()).map_err(HttpError::bad_request)?;
     if let (OperationKind::Drill { .. }, Some(why)) = (&kind, shared.options.drill_refusal) {

@@ -23,7 +23,7 @@ pub struct ServerOptions {
     pub request_timeout: Duration,
     pub header_timeout: Duration,
     pub connections_max: usize,
-    /// Concurrent requests per class, for the classes without a limit of their own.
+    /// The limit on concurrent requests for each `RequestClass` that has no limit of its own.
     pub requests_max: usize,
     pub queries_max: usize,
     /// The maximum number of windows in one query response.
@@ -31,7 +31,7 @@ pub struct ServerOptions {
     pub events_max: usize,
     /// The accepted `Host` names, without port. An empty list accepts all.
     pub allowed_hosts: Vec<String>,
-    /// An empty path means that no tokens are configured.
+    /// The file of API tokens. An empty path means that no tokens are configured.
     pub tokens_file: PathBuf,
     /// The limit of failed authentications per second and client address.
     pub failures_per_s_max: u32,

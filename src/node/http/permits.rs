@@ -1,4 +1,4 @@
-//! Limits concurrent requests per class, so that one class cannot starve another.
+//! Limits concurrent requests per class (health probes, scrapes, queries and so on), so that one class cannot starve another.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl RequestClass {
         }
     }
 
-    /// Returns the class's name for error messages, the stem of its `http.*_max` setting, and the limit.
+    /// Returns the request class's name for error messages, the `*` part of its `http.*_max` setting, and its concurrency limit.
     fn limit(self, options: &ServerOptions) -> (&'static str, &'static str, usize) {
         match self {
             Self::Health => ("health checks", "requests", options.requests_max),

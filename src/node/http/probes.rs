@@ -88,7 +88,7 @@ pub(super) async fn active(State(shared): State<Arc<Shared>>, uri: Uri) -> Resul
     Err(HttpError::unavailable("not_active", format!("{} is not active for {what}", view.slot)))
 }
 
-/// A replica that was deposed and has not noticed yet does not count.
+/// A replica that still acts as the active after it was replaced does not count as active.
 fn is_active(view: &View, partition: PartitionId, status: &ReplicaStatus) -> bool {
     let known = view.partitions.iter().find(|known| known.partition == partition);
     let deposed = known.is_some_and(|known| known.epoch > status.epoch && known.active != Some(view.node_id));

@@ -94,7 +94,7 @@ pub(super) fn lags(view: &View, replicas: &BTreeMap<PartitionId, ReplicaStatus>,
     lags.into_values().collect()
 }
 
-/// Readiness of the replicas over time.
+/// Tracks whether the node is ready, and since when each replica has lagged too much.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readiness {
     ready: bool,

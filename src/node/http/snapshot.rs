@@ -1,4 +1,4 @@
-//! Collects the input of the status from this node's state.
+//! Takes the snapshot of this node's state from which the status document is computed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

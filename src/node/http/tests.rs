@@ -48,7 +48,7 @@ impl Server {
                     metrics_listen: metrics_listen.to_owned(),
                     ..HttpSection::default()
                 };
-                // Two different address strings give two listeners. Equal strings give one.
+                // Metrics get their own listener only if their address string differs from that of the main listener.
                 let listeners = bind(&section("127.0.0.1:0", "[::ffff:127.0.0.1]:0")).await.unwrap();
                 let one = bind(&section("127.0.0.1:0", "127.0.0.1:0")).await.unwrap();
                 assert!(one.monitoring.is_none());

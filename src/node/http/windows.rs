@@ -29,7 +29,7 @@ const CONCURRENT_PARTITIONS: usize = 64;
 
 struct WindowsRequest {
     query: Query,
-    /// The partition at which the cursor resumes.
+    /// The partition at which a paginated query resumes.
     first: PartitionId,
     partition: Option<PartitionId>,
     range_ms: (Option<i64>, Option<i64>),
@@ -85,7 +85,7 @@ impl WindowsRequest {
     }
 }
 
-/// Encodes a cursor as `PARTITION-STATE-SERIES`, or as `PARTITION` for the start of a partition.
+/// Encodes a pagination cursor as `{partition}-{state:x}-{series}`, or as `{partition}` for the start of a partition.
 fn write_cursor(partition: PartitionId, from: Option<Cursor>) -> String {
     from.map_or_else(|| partition.to_string(), |Cursor { state, series }| format!("{partition}-{state:x}-{series}"))
 }
@@ -180,7 +180,7 @@ fn partition_windows(
     let windows = windows.filter(|window| request.is_in_range(window.start_ms, window.end_ms));
     PartitionWindows {
         partition,
-        // The store renders valid JSON, so no window is dropped here.
+        // Parsing drops no window, because the store always renders valid JSON.
         windows: windows.filter_map(|window| RawValue::from_string(window.text).ok()).collect(),
         closed: Vec::new(),
         as_of: AsOf {

@@ -17,14 +17,14 @@ pub enum Goal<'a> {
     TakeOver {
         cluster_id: &'a str,
     },
-    /// `None` resumes after the last readable commit.
+    /// Restart the input at this position or, with `None`, after the last changelog commit that can be decoded.
     RestartInput(Option<InputPosition>),
 }
 
 /// A planned change to one partition.
 pub struct Amendment {
     pub partition: PartitionId,
-    /// The text that the operator confirms.
+    /// The description of the change, shown to the operator for confirmation.
     pub description: String,
     change: Change,
 }
@@ -35,7 +35,7 @@ enum Change {
         restart: InputRestart,
         topic_id: String,
     },
-    /// Repeats the last readable commit after unreadable records.
+    /// The changelog ends in records that cannot be decoded: append the last decodable commit again.
     Recommit,
 }
 
@@ -108,7 +108,7 @@ fn restart_input(
     Ok(Some(Amendment { partition, description, change }))
 }
 
-/// Programs before format level 4 cannot decode a progress record that counts lost records.
+/// Versions of hotspare before format level 4 cannot decode a progress record that counts lost input records.
 fn can_count_lost(origin: &Origin) -> bool {
     origin.format_level >= 4
 }

@@ -19,17 +19,17 @@ use crate::topics::{Role, Severity, TopicProblem, ensure};
 pub enum Comparison {
     NoCommit,
     Same,
-    /// Holds the rows of [`differences`].
+    /// The committed settings differ from the configuration. Holds one row of [`differences`] per setting.
     Different(Vec<Vec<String>>),
-    /// The hashes differ, but the commit does not record its settings.
+    /// The commit's settings hash differs from the configuration's, but the commit does not record the settings themselves.
     Unrecorded,
 }
 
 pub struct ClusterSettings {
     pub partitions: BTreeMap<Comparison, Vec<PartitionId>>,
-    /// The settings of one partition that differs from the configuration.
+    /// The committed settings of one of the partitions that differ from the configuration, if any.
     other: Option<Arc<Semantics>>,
-    /// A line for each partition whose rules have changed, or are older than those of this program.
+    /// A message for each partition whose version of the aggregation rules has changed, or is older than this binary's.
     pub rules: Vec<String>,
 }
 
@@ -45,7 +45,7 @@ impl ClusterSettings {
     }
 }
 
-/// Builds the request that replaces the settings `cluster` with those of the configuration, if they are compatible.
+/// Builds the request that replaces the cluster's current settings with the configured ones, if they are compatible.
 pub fn plan_apply(config: &Config, cluster: &Semantics) -> Result<Configure, MaintenanceError> {
     if !cluster.incompatible_changes(config.semantics()).is_empty() {
         return refuse(
@@ -90,7 +90,7 @@ pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
     Ok(result)
 }
 
-/// Describes the computation rules in force, if they have changed or an upgrade will change them.
+/// Describes the versions of the aggregation rules in use, if they have changed or an upgrade will change them.
 fn rules(settings: &Arc<Semantics>) -> Option<String> {
     let rules = settings.describe_rules();
     if settings.has_rules_upgrade() {

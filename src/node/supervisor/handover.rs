@@ -78,7 +78,7 @@ impl Supervisor {
                 held.leaving = Some(OutgoingHandover { successor, epoch, left: None });
                 return control.finish();
             }
-            // The message belongs to a past epoch.
+            // Ignore a handover message from a past epoch.
             (State::Tenure { .. }, _) => return,
             (_, leaving) => {
                 let left = leaving.filter(|leaving| leaving.epoch == epoch).and_then(|leaving| leaving.left);

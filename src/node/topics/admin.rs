@@ -61,7 +61,7 @@ pub fn create(
     first_error.map_or(Ok(created), Err)
 }
 
-/// Converts the error, adding advice if there are fewer brokers than replicas.
+/// Converts a topic creation error, adding advice if there are fewer brokers than the replication factor.
 fn refusal(config: &Config, new: &NewTopic, brokers: u32, error: LogError) -> TopicsError {
     let factor = new.replication_factor;
     match TopicsError::new(config, error) {

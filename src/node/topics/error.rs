@@ -11,7 +11,7 @@ pub enum TopicsError {
         "Kafka at {servers} does not answer within {timeout_ms} ms: {reason}. Check kafka.properties \"bootstrap.servers\", the network and the brokers"
     )]
     Unreachable { servers: String, timeout_ms: u64, reason: String },
-    /// The broker refused the login or the request. The text includes the repair.
+    /// The broker refused the login or the request. The message says how to fix it.
     #[error("{0}")]
     Refused(String),
 }

@@ -100,7 +100,7 @@ pub struct TopicSpec {
     pub name: String,
     /// The partition count to create the topic with. `None` for the input topic, or if the input does not exist.
     pub partitions: Option<u32>,
-    /// `None` for the input topic, which the user manages.
+    /// The replication factor to create the topic with. `None` for the input topic, which the user manages.
     pub replication_factor: Option<u32>,
     pub settings: Vec<SettingSpec>,
     /// Whether the broker must assign or limit record timestamps. Applies only to the input.
@@ -114,7 +114,7 @@ pub struct TopicProblem {
     pub topic: String,
     /// Kafka's name of the setting, or `exists`, `partitions`, `replication.factor`.
     pub setting: &'static str,
-    /// The actual value.
+    /// The value that the setting has in Kafka.
     pub value: String,
     pub wanted: String,
     pub rule: Comparison,
@@ -158,7 +158,7 @@ pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<TopicSpec> 
         partitions: None,
         replication_factor: None,
         settings: Vec::new(),
-        // Silence is measured in log time, which a single far-future record would advance for all series.
+        // Idle series time out by log time, so a single far-future record timestamp would expire them all.
         timestamps_bounded: config.semantics().has_expiry(),
     };
     vec![
@@ -185,7 +185,7 @@ fn safety_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
 
 fn changelog_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
     let (at_most, at_least, warning) = (Comparison::AtMost, Comparison::AtLeast, Severity::Warning);
-    // "compact,delete" is wrong too: it deletes entries by age.
+    // The changelog's `cleanup.policy` must be exactly "compact": "compact,delete" would delete state by age.
     let mut settings = vec![setting("cleanup.policy", "compact", Comparison::Equal, Severity::Fatal)];
     settings.extend(safety_settings(topics));
     settings.extend([
@@ -199,7 +199,7 @@ fn changelog_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
 }
 
 fn plain_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
-    // Keys are devices, so compaction would keep only the last window of each.
+    // Outputs are keyed by device, so compaction would keep only each device's last window.
     let mut settings = vec![setting("cleanup.policy", "delete", Comparison::Equal, Severity::Warning)];
     settings.extend(safety_settings(topics));
     settings

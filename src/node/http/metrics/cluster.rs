@@ -46,7 +46,8 @@ pub(super) fn raft(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
 }
 
-/// Recent incidents of all nodes. Timestamps raise an alert even if the reporting node died before its next scrape.
+/// Exports the recent incidents of all nodes as timestamps, so that an alert fires even if the reporting node died before its
+/// next scrape.
 pub(super) fn incidents(page: &mut Page, view: &View) {
     let newest: BTreeMap<_, _> = view.recent_incidents.iter().map(|incident| (incident.kind, incident.at)).collect();
     page.fill(&all::INCIDENT_LAST, |series| {

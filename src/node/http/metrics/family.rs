@@ -10,17 +10,17 @@ use prometheus::proto::{LabelPair, MetricFamily};
 /// The label that is dropped with `metrics.per_partition = false`.
 const PARTITION: &str = "partition";
 
-/// All families of a scrape.
+/// The response to one scrape: all metric families.
 pub(super) struct Page {
     common: [(&'static str, String); 2],
-    /// The common labels, already rendered.
+    /// The rendered `cluster` and `slot` labels, which every series has.
     common_text: String,
     per_partition: bool,
     /// The rendered families, by metric name.
     families: BTreeMap<&'static str, String>,
 }
 
-/// The series of one family.
+/// The Prometheus time series of one metric family.
 pub(super) struct Series<'a> {
     metric: &'a Metric,
     per_partition: bool,
@@ -45,7 +45,7 @@ impl Series<'_> {
     }
 }
 
-/// `,name="value"` for each label that is shown.
+/// Renders each label as `,name="value"`. Omits the `partition` label unless `per_partition` is set.
 fn labels_text<'v>(metric: &Metric, per_partition: bool, values: impl Iterator<Item = &'v str>) -> String {
     let mut text = String::with_capacity(64);
     for (label, value) in metric.labels.iter().zip(values).filter(|(label, _)| per_partition || label.name != PARTITION)
@@ -96,7 +96,7 @@ pub(super) fn combinations(labels: &'static [Label]) -> Vec<Vec<&'static str>> {
 }
 
 impl Page {
-    /// An empty page that adds the labels `cluster` and `slot` to every series.
+    /// Creates an empty scrape response that adds the labels `cluster` and `slot` to every series.
     pub(super) fn new(cluster: &str, slot: &str, per_partition: bool) -> Self {
         let common = [("cluster", cluster.to_owned()), ("slot", slot.to_owned())];
         let mut common_text = String::new();
@@ -193,7 +193,7 @@ impl Page {
         }
     }
 
-    /// Adds the common labels to families from the `prometheus` crate.
+    /// Adds the `cluster` and `slot` labels to metric families from the `prometheus` crate.
     pub(super) fn add_common_labels(&self, families: &mut [MetricFamily]) {
         for family in families {
             for sample in family.mut_metric() {

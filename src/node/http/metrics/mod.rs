@@ -19,7 +19,7 @@ use prometheus::TextEncoder;
 
 use crate::replication::ReplicaStatus;
 
-/// The input of one scrape.
+/// The node state from which one scrape is rendered.
 pub(super) struct ScrapeInput<'a> {
     pub(super) cluster: &'a str,
     pub(super) slot: &'a str,
@@ -38,7 +38,7 @@ pub(super) struct ScrapeInput<'a> {
     pub(super) devices_split: usize,
     /// Time since a broker last responded, or since start-up if none has.
     pub(super) kafka_age: Duration,
-    /// Time since the async runtime last ticked.
+    /// Time since the periodic liveness task last ran on the async runtime.
     pub(super) tick_age: Duration,
     pub(super) now: Instant,
     /// Now, in milliseconds since 1970.
@@ -52,7 +52,6 @@ impl ScrapeInput<'_> {
     }
 }
 
-/// Renders all metrics.
 pub(super) fn text(facts: &ScrapeInput<'_>) -> prometheus::Result<String> {
     let mut page = family::Page::new(facts.cluster, facts.slot, facts.per_partition);
     node::export(&mut page, facts);

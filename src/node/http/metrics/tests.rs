@@ -146,7 +146,7 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
 #[test]
 fn the_text_for_a_known_node_is_this() {
     let lines = lines(|_| {});
-    // Buckets, and series that are zero because nothing has happened yet, are checked below.
+    // The golden file omits histogram buckets and series that are still zero. They are checked below.
     let is_shown = |line: &&String| {
         let zero = line.ends_with(" 0") && !line.contains("unaccounted");
         !zero && !line.contains("_bucket") && !line.contains("_info{") && !line.starts_with("# HELP")
@@ -340,13 +340,13 @@ fn the_leader_says_what_a_failover_would_take_and_who_may_be_stopped() {
     let lines = shown(one_is_cold);
     let killed = value(&lines, r#"hotspare_failover_predicted_seconds{scenario="killed"}"#);
     let silent = value(&lines, r#"hotspare_failover_predicted_seconds{scenario="silent"}"#);
-    // Detecting silence takes `suspect_after` plus a fifth of the heartbeat interval.
+    // Detecting an unresponsive node takes `suspect_after` plus a fifth of the heartbeat interval.
     assert!(killed > 0.0 && silent - killed > 0.3 && silent - killed < 0.31, "{lines:?}");
-    // The other copy of partition 0 is 41 s behind.
+    // Stopping `hotspare-0` is unsafe, because the standby of partition 0 is 41 s behind.
     for (target, safe) in [("hotspare-0", 0.0), ("hotspare-1", 1.0), ("hotspare-2", 1.0)] {
         assert_eq!(value(&lines, &format!("hotspare_node_stop_safe{{target=\"{target}\"}}")), safe, "{lines:?}");
     }
-    // The other copy of partition 1 restores.
+    // The standby of partition 1 is still restoring, so it cannot take over from `hotspare-2`.
     let lines = shown(view());
     assert_eq!(value(&lines, r#"hotspare_failover_predicted_seconds{scenario="killed"}"#), f64::INFINITY);
     assert_eq!(value(&lines, r#"hotspare_node_stop_safe{target="hotspare-2"}"#), 0.0);

@@ -1,7 +1,7 @@
 use super::operations::{alice, server_with};
 use super::*;
 
-/// Asserts that the response is a problem document whose status matches the status line.
+/// Asserts that the response is `application/problem+json` and that its `status` field matches the status line.
 fn assert_problem(response: &str, status: u16, request: &str) {
     let request = &request[..request.len().min(80)];
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{request}: {response:?}"));

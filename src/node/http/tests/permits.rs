@@ -82,7 +82,7 @@ fn an_event_stream_outlives_the_request_timeout_and_frees_its_permit() {
     let server = Server::start(options);
     let ask = || open(server.address, "GET /v1/events HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut stream = BufReader::new(ask());
-    // A status arrives every second, which is ten times the request timeout.
+    // The event stream must outlive the request timeout: a status event arrives every second, which is ten times that timeout.
     let mut wait_for_status = || {
         let mut line = String::new();
         while !line.starts_with("event: status") {
