@@ -1,9 +1,9 @@
-//! Validation errors, and parsers for the value types that several tables use.
+//! Configuration errors, and parsers for the value types that several TOML tables use.
 
 use hotspare_types::units::Timespan;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-/// About 10,000 years, so that a time plus two durations cannot overflow an `i64`.
+/// The longest allowed duration: about 10,000 years, so that a time plus two durations cannot overflow an `i64`.
 const DURATION_MAX: Timespan = Timespan::from_secs(3_652_500 * 86_400);
 
 /// An invalid setting.

@@ -107,7 +107,7 @@ fn headers_of(written: Vec<RawHeader>) -> Vec<(String, Option<String>)> {
     headers
 }
 
-/// Whether the first line is a record envelope instead of a bare payload.
+/// Whether the first line describes a Kafka record in this JSON Lines format, instead of being a bare payload.
 pub fn has_records(file: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Envelope {

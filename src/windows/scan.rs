@@ -31,7 +31,8 @@ fn first_of(marked: u64) -> usize {
     (marked & (ONES * 0x80)).trailing_zeros() as usize / 8
 }
 
-/// Sets the high bit of each quote, backslash and control character. Only the first mark is reliable.
+/// Sets the high bit of each byte that is a quote, backslash or control character. Bytes after the first match may be false
+/// positives.
 ///
 /// Source: Bit Twiddling Hacks, "Determine if a word has a byte less than n".
 fn special(word: u64) -> u64 {
@@ -39,7 +40,7 @@ fn special(word: u64) -> u64 {
     below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5C), 1)
 }
 
-/// Sets the high bit of each non-digit. Only the first mark is reliable.
+/// Sets the high bit of each byte that is not a digit. The result is unreliable after the first such byte.
 fn not_digits(word: u64) -> u64 {
     let digits = word ^ (ONES * 0x30);
     digits.wrapping_add(ONES * 0x76) | digits

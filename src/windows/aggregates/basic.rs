@@ -20,7 +20,7 @@ pub(crate) struct Basic<Sum = ExactSum> {
     pub(crate) last: f64,
 }
 
-/// Leaves the sum in its canonical encoding, because a standby usually only validates it.
+/// The basic aggregates with the sum still encoded, because a standby usually only validates the sum.
 pub(crate) type EncodedBasic<'a> = Basic<(usize, &'a [u8])>;
 
 impl Basic {

@@ -6,7 +6,7 @@ use crate::text::{as_string, write_string};
 pub(crate) enum Value<'a> {
     /// A name that identifies the window, such as its device.
     Key(&'a str),
-    /// Text from the data; `None` if the reading had none.
+    /// The value of an `[[input.label]]`, or `None` if the reading had none.
     Label(Option<&'a str>),
     Partition(u32),
     Integer(u64),
@@ -27,7 +27,7 @@ pub(crate) trait FieldSink<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Name<'a> {
     pub(crate) plain: &'a str,
-    /// The text `,"name":`, prepared so that the JSON writer needs only one copy for it.
+    /// The precomputed text `,"name":`, which the JSON writer appends with a single `memcpy`.
     pub(crate) json: &'a str,
 }
 

@@ -59,7 +59,7 @@ impl Fold for Increase {
         if step < 0.0 || settings.step_max.is_some_and(|step_max| step > step_max) {
             return;
         }
-        // `step` is rounded, so add its two terms separately to keep the sum exact.
+        // The floating-point difference `step` is rounded, so add its two operands separately to keep the sum exact.
         self.0.add(to.value);
         if !has_reset {
             self.0.add(-from.value);

@@ -35,7 +35,7 @@ pub(crate) struct Aggregates {
 }
 
 impl Aggregates {
-    /// Whether any metric has a time-ordered aggregate.
+    /// Whether any metric has an aggregate that needs its readings in time order: the time-weighted mean or the increase.
     pub(crate) fn has_timelines(&self) -> bool {
         self.time_weighted_mean.is_some() || self.increase.is_some()
     }
@@ -47,7 +47,7 @@ impl Aggregates {
         (mean.is_some() || increase.is_some()).then_some(OrderedSettings { mean, increase })
     }
 
-    /// Returns the parts that the windows of a metric need.
+    /// Returns which optional aggregate states the windows of a metric must keep.
     pub(crate) fn parts_of(&self, metric: &str) -> PartSet {
         PartSet {
             squares: self.variance != variance::Variance::None,
@@ -91,7 +91,7 @@ impl Aggregates {
     }
 }
 
-// The bit numbers and the order belong to the changelog format, so new parts go at the end.
+// The bit numbers and the order belong to the changelog format, so add new aggregate states at the end.
 part::define_parts! {
     0 => squares: variance::ExactSquares,
     1 => histogram: percentiles::Histogram,
@@ -99,7 +99,7 @@ part::define_parts! {
     3 => labels: labels::Labels,
 }
 
-/// All time-ordered aggregates of a window share one timeline.
+/// A window's readings in event-time order, shared by the time-weighted mean and the increase.
 pub(crate) type Timeline = timeline::Timeline<OrderedTotals>;
 
 /// The time-ordered aggregates that are enabled for one metric.

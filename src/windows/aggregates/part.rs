@@ -36,7 +36,7 @@ pub(super) trait Part: Default {
 /// that are present, without dynamic dispatch.
 macro_rules! define_parts {
     ($($bit:literal => $name:ident: $state:ty,)*) => {
-        /// Selects the parts of a window.
+        /// One flag per optional aggregate state, set if a window keeps that state.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) struct PartSet {
             $(pub(crate) $name: bool,)*

@@ -35,10 +35,10 @@ pub(crate) trait Fold: Clone + Default {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Timeline<Totals> {
-    /// The last point in the totals, or else the last point before the window.
+    /// The last reading that was folded into `totals` or, until there is one, the last reading before the window.
     previous: Option<Point>,
     totals: Totals,
-    /// The points within the grace, sorted by time.
+    /// The readings not yet folded into `totals`, because earlier ones may still arrive. Sorted by time.
     pending: Vec<Point>,
 }
 
@@ -59,7 +59,8 @@ impl<Totals: Fold> Timeline<Totals> {
         }
     }
 
-    /// Offers a reading from before the window. The latest such reading starts the first interval.
+    /// Remembers a reading from before the window if it is the latest so far. The window's first interval starts from that
+    /// reading.
     pub(crate) fn precede(&mut self, point: Point) {
         if self.previous.is_none_or(|previous| previous.time_ms <= point.time_ms) {
             self.previous = Some(point);
@@ -70,7 +71,7 @@ impl<Totals: Fold> Timeline<Totals> {
         self.previous.iter().chain(&self.pending).rfind(|point| point.time_ms < time_ms).copied()
     }
 
-    /// Returns the totals of the whole window, including the pending points.
+    /// Returns the totals of the whole window, including the readings that have not been folded in yet.
     pub(super) fn totals(&self, bounds: Bounds, settings: Totals::Settings) -> Totals {
         let (mut totals, mut previous) = (self.totals.clone(), self.previous);
         for point in &self.pending {
@@ -89,7 +90,8 @@ impl<Totals: Fold> Part for Timeline<Totals> {
     /// Does nothing. The store calls [`Timeline::add`] instead, because only the store knows the watermark.
     fn add_sample(&mut self, _: Sample<'_>) {}
 
-    /// The later session has no totals yet, because the reading that joins the two sessions was still within the grace.
+    /// Merges two sessions by appending the later one's pending readings. That session has no totals yet, because the reading
+    /// that joins the two was still within the grace period.
     fn merge(&mut self, other: &Self, is_later: bool) {
         let later = if is_later { other } else { &std::mem::replace(self, other.clone()) };
         self.pending.extend_from_slice(&later.pending);

@@ -12,7 +12,7 @@ pub struct Counters {
     pub counted: u64,
     /// Readings that arrived too late for all their windows.
     pub late: u64,
-    /// Candidates without a measured value.
+    /// Readings that were skipped without an error, for example because they have no measured value or were filtered out.
     pub missing: u64,
     /// Duplicates of counted readings.
     pub duplicate: u64,
@@ -63,7 +63,7 @@ impl RejectionCounts {
 }
 
 impl Counters {
-    /// The sum of all outcomes. It must equal the number of candidates and null records (SEMANTICS 4).
+    /// The sum of all outcome counters. It must equal the number of readings, valid or not, plus null records (SEMANTICS 4).
     #[must_use]
     pub fn consumed(&self) -> u64 {
         [self.late, self.missing, self.duplicate, self.null_record, self.rejected.total()]

@@ -11,7 +11,7 @@ use crate::window::{Accumulator, Shape};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowKey<'a> {
-    /// Index of the window definition.
+    /// The index of the window's `[[window]]` table in the configuration.
     pub(crate) definition: u8,
     pub(crate) device: &'a str,
     pub(crate) metric: &'a str,
@@ -27,11 +27,12 @@ pub enum EntryKey<'a> {
     /// A log-time fact that applies just before this input offset.
     LogTime(Offset),
     Identity(SeriesKey<'a>, Identity),
-    /// A kind that this version does not know.
+    /// A key whose first byte, the entry kind, is unknown to this release.
     Unknown,
 }
 
-/// Writes the key: kind, definition, device, metric, start. The start's sign is flipped, so that keys sort by time.
+/// Writes the key: kind byte, `[[window]]` index, device, metric, window start. The start's sign bit is flipped, so that keys
+/// sort by time.
 fn write_window_key(out: &mut Vec<u8>, key: &WindowKey<'_>) {
     out.extend_from_slice(&[kind::WINDOW, key.definition]);
     write_bytes(out, key.device.as_bytes());
@@ -79,13 +80,13 @@ fn read_window_key<'a>(reader: &mut Reader<'a>) -> Option<WindowKey<'a>> {
     if reader.is_at_end() { Some(key) } else { None }
 }
 
-/// Whether version 1 can represent a window with these parts.
+/// Whether version 1 of the value format can represent a window with these optional aggregates.
 fn fits_version_1(parts: PartSet) -> bool {
     parts == PartSet { squares: parts.squares, ..PartSet::NONE }
 }
 
-/// Encodes a window: the version, the basic aggregates, and the optional parts. Version 2 has a bit set of the parts before
-/// the parts. Version 1 has no bit set, and its only possible part is the sum of squares.
+/// Encodes a window: the format version, the basic aggregates, and the states of the optional aggregates. Version 2 puts a bit
+/// set before those states to say which are present. Version 1 has no bit set, and its only optional state is the sum of squares.
 pub(crate) fn write_window_value(out: &mut Vec<u8>, start_ms: i64, Accumulator { basic, parts }: &Accumulator) {
     let set = parts.as_ref().map(|parts| parts.present()).filter(|set| !fits_version_1(*set));
     out.push(if set.is_some() { EXTENDED_VERSION } else { VERSION });
@@ -98,7 +99,7 @@ pub(crate) fn write_window_value(out: &mut Vec<u8>, start_ms: i64, Accumulator {
     }
 }
 
-/// A partly decoded window value. The sum and the optional parts are still encoded.
+/// A partly decoded window value. The sum and the optional aggregates are still encoded.
 pub(crate) struct WindowValue<'a> {
     basic: EncodedBasic<'a>,
     start_ms: i64,
@@ -140,8 +141,8 @@ impl<'a> WindowValue<'a> {
     }
 }
 
-/// Decodes and validates a window value. Its times must lie in the window, and it must have exactly the configured
-/// parts.
+/// Decodes and validates a window value. Its times must lie in the window, and it must have exactly the configured optional
+/// aggregates.
 #[inline]
 pub(crate) fn decode_window<'a>(
     key: &[u8],
@@ -243,7 +244,8 @@ mod tests {
         assert_eq!(hex(&value(START_MS, &aggregate(true))), format!("{wanted}8c0202f41c"));
     }
 
-    /// Builds an accumulator with every part. It has a settled point, a pending point and a point before the window.
+    /// Builds an accumulator with every optional aggregate. Its timeline gets one reading before the window, one that is folded
+    /// into the totals, and one that is still pending.
     fn with_all_parts() -> Accumulator {
         let mut aggregate = aggregate_with(PartSet { squares: true, histogram: true, timeline: true, labels: true });
         let points = aggregate.timeline_mut().expect("points");

@@ -3,10 +3,10 @@
 //! | kind | rest of the key | rest of the value |
 //! |---|---|---|
 //! | 0 progress | empty | see [`Progress`] |
-//! | 1 window | definition, device, metric, start | all aggregates, never a delta (`entry.rs`) |
-//! | 2 series | device, metric | watermark, active time, summary of closed windows (`series.rs`) |
+//! | 1 window | `[[window]]` index, device, metric, start | all aggregates, never a delta (`entry.rs`) |
+//! | 2 series | device, metric | watermark, log time of last reading, closed-window summary (`series.rs`) |
 //! | 3 log time | input offset | the log time reached just before that offset |
-//! | 4 identity | device, metric, 16 bytes | the log time at which the reading was counted |
+//! | 4 identity | device, metric, 16-byte deduplication key | the log time at which the reading was counted |
 //! | 5 reseed | empty | empty; marks an unfinished reseed and is not part of the state |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
@@ -38,13 +38,13 @@ pub mod kind {
     pub const WINDOW: u8 = 1;
     pub const SERIES: u8 = 2;
     pub const LOG_TIME: u8 = 3;
-    /// The identity of a counted reading.
+    /// The deduplication key of an aggregated reading.
     pub const IDENTITY: u8 = 4;
     /// Marks an unfinished reseed.
     pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
 }
 
-/// The version of window and series values that version 1 cannot represent.
+/// The version byte of window and series values that do not fit format version 1.
 const EXTENDED_VERSION: u8 = 2;
 
 /// Checks the version byte of an entry's value and returns the bytes after it.

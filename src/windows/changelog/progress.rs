@@ -9,7 +9,8 @@ use crate::formats::Reason;
 pub type Progress = hotspare_types::changelog::Progress<Counters>;
 
 impl ProgressCounters for Counters {
-    /// Writes varints: the plain counters, the non-zero rejections as (code, count), and the lost records unless 0.
+    /// Writes the counters as varints: the fixed fields, a (reason code, count) pair per rejection reason that occurred, and
+    /// `lost` unless it is 0.
     fn encode(&self, out: &mut Vec<u8>) {
         for counter in [
             self.records,
@@ -137,7 +138,7 @@ mod tests {
         bytes[0] = 1;
         bytes.push(0);
         assert!(matches!(Progress::decode(&bytes), Err(ChangelogError::Corrupt { .. })));
-        // Give the last reason an invalid code. Code 255 used to cause a panic.
+        // Give the last rejection reason an invalid code. Code 255 used to cause a panic.
         bytes.pop();
         for code in [0, 1, 19, 255] {
             let at = bytes.len() - 2;

@@ -1,4 +1,4 @@
-//! The changelog records of series, log-time facts and deduplication identities.
+//! The changelog records of series metadata, log-time facts and deduplication keys.
 
 use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes, write_varint};
@@ -18,20 +18,21 @@ pub struct SeriesKey<'a> {
 pub(crate) struct SeriesMetadata {
     /// The largest event time of any counted reading.
     pub(crate) watermark_ms: i64,
-    /// The log time at which a reading was last counted.
+    /// The log time at which the series last accepted a reading.
     pub(crate) active_ms: i64,
-    /// The closed windows of the first window definition.
+    /// A summary of the windows that this series has closed for the first `[[window]]` table.
     first: ClosedWindows,
-    /// The closed windows of the other definitions, without trailing empty elements.
+    /// One summary of closed windows per `[[window]]` table after the first. The vector ends at the last table that has closed a
+    /// window.
     others: Vec<ClosedWindows>,
 }
 
-/// A summary of the closed windows of one definition.
+/// A summary of the windows that a series has closed for one `[[window]]` table.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct ClosedWindows {
     /// The latest end of any closed window.
     pub(crate) closed_end_ms: i64,
-    /// The latest reading in any closed window. Kept only for time-ordered aggregates.
+    /// The latest reading in any closed window. Kept only for the time-weighted mean and the increase.
     pub(crate) last: Option<Point>,
 }
 
@@ -75,7 +76,7 @@ impl SeriesMetadata {
         }
     }
 
-    /// The latest end of any closed window, across all definitions.
+    /// The latest end of any closed window, across all `[[window]]` tables.
     pub(crate) fn closed_end_ms(&self) -> i64 {
         self.others.iter().fold(self.first.closed_end_ms, |end_ms, closed| end_ms.max(closed.closed_end_ms))
     }
@@ -86,10 +87,12 @@ pub(super) fn write_series_key(out: &mut Vec<u8>, key: SeriesKey<'_>) {
     write_names(out, key);
 }
 
-/// Encodes series metadata. Version 1 holds the watermark, the closed end and the active time.
+/// Encodes series metadata. Version 1 holds the watermark, the end of the latest closed window and the log time of the last
+/// accepted reading (`active_ms`).
 ///
-/// Version 2 is used for several definitions or time-ordered aggregates. It holds the watermark, the active time and
-/// the number of definitions. Each definition then has its closed end and an optional latest reading.
+/// Version 2 is used for several `[[window]]` tables or time-ordered aggregates. It holds the watermark, `active_ms` and the
+/// number of tables. For each table follow the end of its latest closed window and, optionally, the latest reading in a closed
+/// window.
 pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
     let times = |out: &mut Vec<u8>, times_ms: &[i64]| {
         times_ms.iter().for_each(|time_ms| out.extend_from_slice(&time_ms.to_be_bytes()));
@@ -117,7 +120,8 @@ pub(super) fn write_fact_key(out: &mut Vec<u8>, before: Offset) {
     out.extend_from_slice(&before.0.to_be_bytes());
 }
 
-/// Encodes the value of a fact or an identity: the version, then a log time in Unix milliseconds.
+/// Encodes a log time as a changelog value: the version byte, then Unix milliseconds. Used for log-time facts and deduplication
+/// entries.
 pub(crate) fn log_time_value(log_time_ms: i64) -> [u8; 9] {
     let mut value = [VERSION; 9];
     value[1..].copy_from_slice(&log_time_ms.to_be_bytes());
@@ -148,7 +152,7 @@ pub(super) fn read_series_key(rest: &[u8]) -> Option<SeriesKey<'_>> {
     if reader.is_at_end() { Some(key) } else { None }
 }
 
-/// Decodes an identity key without its kind byte.
+/// Decodes the changelog key of a deduplication entry, without its kind byte.
 pub(super) fn read_identity_key(rest: &[u8]) -> Option<(SeriesKey<'_>, Identity)> {
     let mut reader = Reader::new(rest);
     let key = read_names(&mut reader)?;
@@ -204,7 +208,7 @@ fn read_definitions(reader: &mut Reader<'_>) -> Option<SeriesMetadata> {
     is_canonical.then_some(SeriesMetadata { watermark_ms, active_ms, first, others })
 }
 
-/// Decodes the value of a log-time fact or an identity.
+/// Decodes a changelog value that holds only a log time, as log-time facts and deduplication entries do.
 pub(crate) fn decode_log_time(key: &[u8], value: &[u8]) -> Result<i64, ChangelogError> {
     let mut reader = Reader::new(strip_version(key, value)?);
     let time_ms = reader.i64();

@@ -34,7 +34,7 @@ pub enum ReconfigureError {
     /// These settings can only change with an empty state.
     #[error("a running cluster cannot change {}. Repair: start a second cluster (docs/guide/changing-settings.md)", describe_differences(.0))]
     Settings(Vec<Difference>),
-    /// This program cannot compile the settings with the rules of the partition.
+    /// This release cannot compile the settings with the computation version and time zone data that the partition has recorded.
     #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
     Rules,
 }
@@ -51,7 +51,7 @@ fn with_compatible_changes(old: &Tables, new: &Tables) -> Tables {
     tables.output.dead_letter.clone_from(&new.output.dead_letter);
     tables.output.emit = new.output.emit;
 
-    // Values cannot be added with session windows, because a running session would lack its first readings.
+    // `[[input.value]]` tables cannot be added with session windows, because a running session would lack its first readings.
     let has_sessions = new.window.0.iter().any(|window| window.kind == WindowKind::Session);
     tables.input.apply_compatible_changes(&new.input, !has_sessions);
     let windows = &mut tables.window.0;
@@ -90,7 +90,8 @@ impl Semantics {
         self.lineage().any(|settings| settings.hash == hash)
     }
 
-    /// Returns the same settings and rules for a new, empty state.
+    /// Returns these settings without their change history, for a new, empty state. Keeps the computation version and time zone
+    /// data.
     #[must_use]
     pub fn without_lineage(&self) -> Option<Self> {
         self.tables().compile().ok()?.with_rules(self.rules.clone())

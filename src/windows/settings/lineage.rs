@@ -1,7 +1,7 @@
 //! Serializes the settings and their history of changes (the lineage) for the progress record.
 //!
-//! The text is a JSON object with the three tables and, where needed, `rules`, `changes` (oldest first) and `summary`. The summary
-//! replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
+//! The text is a JSON object with `input`, `window`, `output` and, where needed, `rules`, `changes` (oldest first) and `summary`.
+//! The summary replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::window::{GraceEra, ZoneEra};
 use super::{Change, Predecessor, Semantics};
 
-/// The maximum number of listed changes. Releases at format level 4 refuse longer lists.
+/// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
 const CHANGES_MAX: usize = 100;
-/// The number of changes that stay in the text when older ones are folded into the summary.
+/// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;
 
 type JsonObject = Map<String, Value>;
@@ -24,16 +24,17 @@ type JsonObject = Map<String, Value>;
 struct ChangeEntry {
     #[serde(flatten)]
     change: Change,
-    /// The old value of each table that changed.
+    /// The old value of each top-level member (`input`, `window`, `output` or `rules`) that changed.
     was: JsonObject,
 }
 
-/// The lasting effects of old changes that are no longer listed. The summary holds no input offsets.
+/// The lasting effects of old settings changes that were dropped from the serialized history. Holds no input offsets.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Summary {
     changes: usize,
-    /// The hash after these changes, XOR the hash of the same settings without a lineage. So the hash still covers the tables.
+    /// The settings hash after the summarized changes, XOR the hash of the same settings without history. Storing a delta keeps
+    /// the restored hash dependent on the settings themselves.
     hash_delta: u64,
     series_since_ms: Option<i64>,
     given_up_ms: i64,
@@ -69,7 +70,7 @@ impl Summary {
         })
     }
 
-    /// Applies the summary to settings that have no lineage.
+    /// Restores the effects of the summarized changes onto settings that have no change history.
     fn apply(self, mut settings: Semantics) -> Option<Semantics> {
         let mut text = parse(&settings.serialized);
         text.insert("summary".to_owned(), json!(self));
@@ -94,13 +95,13 @@ fn parse(serialized: &str) -> JsonObject {
     serde_json::from_str(serialized).unwrap_or_default()
 }
 
-/// Compiles the three tables with the recorded rules.
+/// Compiles serialized settings with the computation version and time zone data in their `rules` member.
 fn compile(mut text: JsonObject) -> Option<Semantics> {
     let rules = text.remove("rules").map(serde_json::from_value).transpose().ok()?;
     Semantics::from_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
 }
 
-/// Serializes `new` with the lineage of `old` and the change between them.
+/// Serializes `new` with the change history of `old`, extended by the change from `old` to `new`.
 fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
     let (mut before, mut text) = (parse(&old.serialized), parse(&new.serialized));
     let mut changes = match before.remove("changes") {
@@ -118,12 +119,14 @@ fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
 }
 
 impl Semantics {
-    /// Appends `next`, with its own rules, to the lineage. `None` if recorded zone data is invalid.
+    /// Returns `next` as the successor of these settings from `change` on. `next` keeps its own computation version and time zone
+    /// data. Returns `None` if recorded zone data is invalid.
     pub(super) fn followed_by(self: &Arc<Self>, mut next: Self, change: Change) -> Option<Self> {
         let serialized = write(self, &next, change);
         let Change { log_time_ms, newest_ms, .. } = change;
         next.expired_until_ms = self.oldest_end_ms(log_time_ms);
-        // A restored replica does not know the times of forgotten series, but the changelog may still hold their windows.
+        // Treat all windows before the retention cutoff as started: after a restore, `newest_ms` does not cover expired series,
+        // but the changelog may still hold their windows.
         let begun_ms = newest_ms.max(next.expired_until_ms.saturating_sub(1));
         for (index, window) in next.windows.iter_mut().enumerate() {
             match self.windows.get(index) {
@@ -139,8 +142,8 @@ impl Semantics {
         for (name, since_ms) in next.input.value_start_times() {
             *since_ms = known.get(name).map_or(newest_ms, |known| **known);
         }
-        // Idle time counts from when expiry is turned on. Once series entries exist, they are kept under all later
-        // settings.
+        // Idle time counts from when `idle_close` or `retention` is turned on. Once series metadata is written to the changelog,
+        // all later settings keep writing it.
         let is_first = next.has_expiry() && !self.has_expiry();
         next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
         next.changes = self.changes.checked_add(1)?;
@@ -178,7 +181,7 @@ impl Semantics {
         Some(settings)
     }
 
-    /// Folds old changes into the summary if the lineage is too long. The hash does not change.
+    /// Compacts the oldest settings changes into a `Summary` if the history is too long. The hash does not change.
     pub(super) fn folded(self) -> Option<Self> {
         if self.changes - self.folded_changes() <= CHANGES_MAX {
             return Some(self);
@@ -198,8 +201,8 @@ impl Semantics {
         oldest.map_or(self.changes, |oldest| oldest.changes)
     }
 
-    /// Whether the serialized settings predate the summary, so that [`Semantics::descends_from`] cannot know their
-    /// hash.
+    /// Whether `serialized` is older than all settings still listed in the change history, so that [`Semantics::descends_from`]
+    /// cannot know its hash.
     #[must_use]
     pub fn supersedes(&self, serialized: &str) -> bool {
         let text = Value::Object(parse(serialized));

@@ -38,15 +38,15 @@ pub struct Semantics {
     output: OutputRules,
     dead_letter: Vec<DeadLetterOutcome>,
     hash: u64,
-    /// The hash of the settings alone, without the rules version and earlier changes.
+    /// The hash of the configured values alone, without the computation version, time zone data and change history.
     settings_hash: u64,
     serialized: String,
     predecessor: Option<Predecessor>,
-    /// The number of changes that led to these settings, folded ones included.
+    /// The number of changes that led to these settings, including those that the history no longer lists.
     changes: usize,
     rules: rules::Rules,
-    /// Set by a change of settings that inherits series entries or turns expiry on. Idle time is not counted before
-    /// this log time.
+    /// The log time from which series can count as idle. Set by a settings change that turns expiry on, or whose predecessor
+    /// already wrote series metadata to the changelog.
     series_since_ms: Option<i64>,
     /// Windows that end at or before this time expired under an earlier retention.
     expired_until_ms: i64,
@@ -79,7 +79,6 @@ impl Semantics {
         Self::compile(&sections.input, &sections.window, &sections.output)
     }
 
-    /// The input topic.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.topic
@@ -95,14 +94,15 @@ impl Semantics {
         self.emit
     }
 
-    /// A hash of everything that affects results: non-default settings, the recorded rules and earlier changes.
-    /// Equivalent spellings such as `60m` and `1h` hash equally.
+    /// A hash of everything that affects results: non-default settings, the computation version, time zone data and the change
+    /// history. Equivalent spellings such as `60m` and `1h` hash equally.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The hash of the settings alone, without rules and earlier changes. It is stable across releases.
+    /// The hash of the configured values alone, without the computation version, time zone data and change history. It is stable
+    /// across releases.
     #[must_use]
     pub fn settings_hash(&self) -> u64 {
         self.settings_hash
@@ -120,7 +120,7 @@ impl Semantics {
         self.retention_ms.is_some() || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
     }
 
-    /// The idle log time after which a series is removed, or `None` for never.
+    /// How long a series may be idle, in log time, before it is removed. `None` means forever.
     pub(crate) fn retention_ms(&self) -> Option<i64> {
         self.retention_ms
     }
@@ -129,19 +129,21 @@ impl Semantics {
         &self.output
     }
 
-    /// How long identities are kept, in log time, or `None` if deduplication is off.
+    /// How long deduplication keys are kept, in log time, or `None` if deduplication is off.
     pub(crate) fn dedup_keep_ms(&self) -> Option<i64> {
         self.input.rules.dedup.as_ref().map(|rules| rules.keep_ms)
     }
 
-    /// Whether series need their own changelog entries. The `changelog` module explains when open windows are enough.
+    /// Whether each series needs a changelog entry for its metadata, such as its watermark. The `changelog` module explains when
+    /// the metadata can be derived from the open windows instead.
     pub(crate) fn has_series_entries(&self) -> bool {
         let has_sessions = self.windows.iter().any(|rules| rules.shape.is_session());
         let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.aggregates().has_timelines();
         has_sessions || is_needed || self.series_since_ms.is_some()
     }
 
-    /// The log time from which idle time counts (`i64::MIN` for always), or `None` if there are no series entries.
+    /// The log time from which series can count as idle (`i64::MIN` for always), or `None` if series metadata is not written to
+    /// the changelog.
     pub(crate) fn series_since_ms(&self) -> Option<i64> {
         self.has_series_entries().then_some(self.series_since_ms.unwrap_or(i64::MIN))
     }

@@ -91,7 +91,7 @@ pub struct OutputRules {
 }
 
 impl OutputRules {
-    /// The result is valid only if no error was added.
+    /// Compiles the `[output]` table. The result is valid only if no validation error was recorded.
     pub(super) fn compile(section: &OutputSection, labels: &[LabelSection], errors: &mut Errors) -> Self {
         let aggregates = Aggregates {
             variance: section.variance,

@@ -18,8 +18,8 @@ use crate::window::Shape;
 /// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
 const RULES_VERSION: u32 = 1;
 
-/// The format level at which a cluster may switch to this release's rules. Releases without these rules cannot join at
-/// that level.
+/// The cluster-wide format level required to switch to this release's computation version and time zone data. Releases that lack
+/// them cannot join at that level.
 pub const RULES_FORMAT_LEVEL: u32 = 5;
 
 /// The rules version and the zone database of this program, such as `1/2027a`.
@@ -28,14 +28,15 @@ pub fn program_rules() -> String {
     format!("{RULES_VERSION}/{}", zones::bundled_version())
 }
 
-/// The rules as a commit records them. The default is not recorded.
+/// The computation version and time zone data, as a commit records them. Commits omit the default value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Rules {
     version: u32,
-    /// The version of the zone database that last changed a zone in use; empty for the baseline.
+    /// The version of the zone database that last changed a zone in use. Empty for the frozen database in
+    /// `baseline-zones.txt.zst`.
     tzdb: String,
-    /// The data of each zone in use that differs from the baseline.
+    /// The TZif data, by zone name, of each zone in use that differs from `baseline-zones.txt.zst`.
     zones: BTreeMap<String, String>,
 }
 
@@ -46,7 +47,7 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// The rules of this program for the zones that the settings use.
+    /// Returns this release's computation version, and its data for the time zones that the settings use.
     pub(super) fn of_program(settings: &Semantics) -> Self {
         let update = |name: &str| Some((name.to_owned(), zones::bundled_update(name)?));
         let zones: BTreeMap<_, _> = settings.zone_names().filter_map(update).collect();
@@ -54,12 +55,12 @@ impl Rules {
         Self { version: RULES_VERSION, tzdb: tzdb.to_owned(), zones }
     }
 
-    /// The recorded data of a zone; `None` for the baseline.
+    /// The recorded TZif data of a time zone, or `None` if `baseline-zones.txt.zst` applies.
     pub(super) fn data_of(&self, zone: &TimeZone) -> Option<&str> {
         self.zones.get(zones::name_of(zone)?).map(String::as_str)
     }
 
-    /// These rules, plus the zones of `other` that only a newer database has.
+    /// Returns a copy that also has those time zones of `other` that are too new to be in `baseline-zones.txt.zst`.
     pub(super) fn with_new_zones(&self, other: &Self) -> Self {
         let mut rules = self.clone();
         for (name, data) in other.zones.iter().filter(|(name, _)| zones::baseline(name).is_none()) {
@@ -68,7 +69,7 @@ impl Rules {
         rules
     }
 
-    /// Upgrades these rules to those of this release. Older zone data never replaces newer data.
+    /// Upgrades to this release's computation version and time zone data. Older zone data never replaces newer data.
     fn upgraded(&self, program: Self, tzdb: &str) -> Self {
         if program.zones != self.zones && tzdb >= self.tzdb.as_str() {
             Self { tzdb: tzdb.to_owned(), ..program }
@@ -79,7 +80,7 @@ impl Rules {
 }
 
 impl Semantics {
-    /// The version of the computation that is in force, from 1.
+    /// The version of the window computation that these settings use. Versions start at 1.
     #[must_use]
     pub fn rules_version(&self) -> u32 {
         self.rules.version
@@ -95,20 +96,21 @@ impl Semantics {
         format!("rules version {version}, zone data {}", if tzdb.is_empty() { zones::baseline_version() } else { tzdb })
     }
 
-    /// Whether this program has newer rules that matter to these settings.
+    /// Whether this release has a newer computation version, or newer data for a time zone that these settings use.
     #[must_use]
     pub fn has_rules_upgrade(&self) -> bool {
         self.upgraded_rules() != self.rules
     }
 
-    /// The same settings with this program's rules from `change` on. `None` if the settings do not compile with these rules.
+    /// Returns these settings with this release's computation version and time zone data from `change` on, or `None` if they do
+    /// not compile that way.
     #[must_use]
     pub fn upgraded(self: &Arc<Self>, change: Change) -> Option<Self> {
         self.followed_by(self.without_lineage()?.with_rules(self.upgraded_rules())?, change)?.folded()
     }
 
-    /// Finds the settings for a commit or checkpoint that records only a hash. Tries the lineage, then these settings
-    /// with the baseline rules.
+    /// Finds the settings for a commit or checkpoint that records only a hash. Tries the change history, then these settings with
+    /// computation version 1 and `baseline-zones.txt.zst`.
     #[must_use]
     pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
         let baseline =
@@ -128,7 +130,8 @@ impl Semantics {
         calendars.chain(&self.input.rules.time.zone).filter_map(zones::name_of)
     }
 
-    /// Replaces the rules of settings that have no lineage. Returns `None` if this release does not support the rules.
+    /// Replaces the computation version and time zone data of settings without a change history. Returns `None` if this release
+    /// does not support `rules`.
     pub(super) fn with_rules(mut self, rules: Rules) -> Option<Self> {
         if rules == self.rules {
             return Some(self);
@@ -147,7 +150,7 @@ impl Semantics {
         Some(self)
     }
 
-    /// Puts the rules into the hash and the text of settings that have no lineage.
+    /// Stores `rules`, and updates the hash and the serialized form to match. Only for settings without a change history.
     pub(super) fn record_rules(&mut self, rules: Rules) {
         self.hash = self.settings_hash;
         if rules == Rules::default() && self.rules == rules {

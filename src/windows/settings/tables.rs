@@ -37,7 +37,7 @@ pub(super) fn write(input: &InputSection, window: &WindowsSection, output: &Outp
 
 /// Rewrites compound durations in a single unit (`1h30m` as `90m`), because 0.1.0 nodes cannot parse them.
 fn normalize_durations(value: &mut Value) {
-    /// The duration keys of 0.1.0. Newer keys need no entry, because 0.1.0 rejects them anyway.
+    /// The duration settings that release 0.1.0 knows. Newer ones need not be listed, because 0.1.0 rejects them anyway.
     const KEYS: [&str; 10] =
         ["max_future", "max_past", "keep", "size", "advance", "gap", "grace", "idle_close", "retention", "hold"];
     match value {
@@ -94,7 +94,7 @@ impl Tables {
         found
     }
 
-    /// Converts the tables to JSON, with windows and values keyed by name instead of position.
+    /// Converts the settings to JSON, with `[[window]]` and `[[input.value]]` tables keyed by name instead of position.
     fn by_name(&self) -> Value {
         let mut tables = serde_json::to_value(self).unwrap_or_default();
         if self.window.0.iter().all(|window| window.name.is_some()) {
@@ -120,13 +120,14 @@ fn keyed_by_name<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a S
 }
 
 impl Semantics {
-    /// The text that commits record: the settings without their defaults, the rules and the lineage.
+    /// The JSON text that commits record: the non-default settings, plus the computation version, time zone data and change
+    /// history.
     #[must_use]
     pub fn serialized(&self) -> &str {
         &self.serialized
     }
 
-    /// Returns the settings without rules and lineage, in the form that [`Semantics::from_json`] accepts.
+    /// Returns only the `input`, `window` and `output` settings, in the form that [`Semantics::from_json`] accepts.
     #[must_use]
     pub fn settings_json(&self) -> Value {
         let mut text: Map<String, Value> = serde_json::from_str(&self.serialized).unwrap_or_default();

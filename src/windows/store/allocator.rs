@@ -31,7 +31,7 @@ pub(super) enum Chunk {
 pub(super) struct ChunkAllocator {
     file: Option<File>,
     segments: Vec<MmapMut>,
-    /// The number of allocated bytes in the last segment.
+    /// The number of allocated bytes in the most recently mapped segment of the file.
     used: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Encodes the open batch, and commits it or rolls it back.
+//! Encodes the uncommitted changes (the open batch), and commits them or rolls them back.
 
 use std::sync::Arc;
 

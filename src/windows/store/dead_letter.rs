@@ -1,4 +1,4 @@
-//! Dead letters: copies of input records whose readings were not counted. SEMANTICS 9.
+//! Dead letters: copies of input records whose readings were not aggregated. SEMANTICS 9.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use hotspare_types::record::{ADDED_HEADERS, DeadLetter};
 use crate::formats::{InputRecord, Outcome};
 use crate::text::{write_integer, write_string};
 
-/// The maximum number of readings listed for one record.
+/// The maximum number of readings that one dead letter lists.
 const LISTED_MAX: u64 = 100;
 
-/// Collects the uncounted readings of one record for its dead letter.
+/// Collects the readings of one record that were not aggregated, for its dead letter.
 #[derive(Debug, Default)]
 pub(super) struct DeadLetterBuilder {
     reasons: BTreeMap<&'static str, u64>,

@@ -1,21 +1,22 @@
 //! The in-memory encoding of a committed series.
 //!
-//! The layout is the device name, the metric number, the value of the series entry (empty if there is none), and the
-//! sorted open windows. Each window has its definition, start and value. Names and values are length-prefixed, and
-//! values use the changelog format.
+//! The layout is the device name, the interned metric number, the series metadata (empty if it has no changelog entry), and the
+//! sorted open windows. Each window has its `[[window]]` index, start and value. Names and values are length-prefixed, and values
+//! use the changelog format.
 
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
 use super::ids::WindowId;
 
-/// Pads the arena cell after the last window. No window definition has this index.
+/// The byte that pads the arena cell after the last window. It cannot start a window, because no `[[window]]` table has this
+/// index.
 pub(super) const PADDING: u8 = u8::MAX;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EncodedSeries<'a> {
     pub(super) device: &'a [u8],
     pub(super) metric: u32,
-    /// The value of the series entry, if there is one.
+    /// The encoded series metadata, if it has a changelog entry.
     pub(super) metadata: Option<&'a [u8]>,
     windows: &'a [u8],
 }
@@ -72,13 +73,13 @@ impl<'a> EncodedSeries<'a> {
         old
     }
 
-    /// Whether the series has neither an entry nor open windows.
+    /// Whether the series has neither stored metadata nor open windows.
     pub(super) fn is_empty(&self) -> bool {
         self.metadata.is_none() && self.windows().next().is_none()
     }
 }
 
-/// Writes the part before the windows. A series without an entry has empty metadata.
+/// Writes the header of an encoded series: device, metric and metadata. The metadata is empty if it has no changelog entry.
 pub(super) fn write_series(out: &mut Vec<u8>, device: &[u8], metric: u32, metadata: &[u8]) {
     write_bytes(out, device);
     write_varint(out, u64::from(metric));

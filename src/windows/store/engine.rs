@@ -43,12 +43,13 @@ pub(super) struct Engine {
     pub(super) newest_ms: i64,
 }
 
-/// The counters and the log time.
+/// The partition-wide counters and log time, which are committed and rolled back together.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Totals {
     pub(super) counters: Counters,
     pub(super) log_time_ms: i64,
-    /// The number of candidates and null records. The conservation invariant compares it with the sum of the outcomes.
+    /// The number of readings, valid or not, plus null records. An invariant checks that it equals the sum of the outcome
+    /// counters.
     pub(super) consumed: u64,
 }
 
@@ -144,7 +145,7 @@ impl Engine {
         self.reschedule_all(semantics);
     }
 
-    /// Records the event time of a reading found in the changelog.
+    /// Raises `newest_ms` to an event time found in the changelog.
     pub(super) fn observe_event_time(&mut self, time_ms: Option<i64>) {
         self.newest_ms = self.newest_ms.max(time_ms.unwrap_or(i64::MIN));
     }
@@ -180,7 +181,7 @@ impl Engine {
     pub(super) fn count_lost(&mut self, records: u64) {
         self.open.prepared = None;
         self.totals.counters.lost += records;
-        // The records stay lost even if the batch is rolled back.
+        // Update the committed counter too, because the records stay lost even if the batch is rolled back.
         self.committed.counters.lost += records;
     }
 
@@ -198,7 +199,7 @@ impl Engine {
         self.open.dead_letters.push(Arc::new(letter));
     }
 
-    /// Checks that every candidate and null record has exactly one outcome.
+    /// Checks that every reading, valid or not, and every null record is in exactly one outcome counter.
     pub(super) fn check_conservation(&self) {
         let Totals { counters, consumed, .. } = &self.totals;
         let checked = invariants::conservation(*consumed, counters.consumed(), counters.records);
@@ -341,7 +342,7 @@ impl Engine {
         self.schedule(semantics, id);
     }
 
-    /// Loads a series and marks its series entry as changed.
+    /// Loads a series and, if the settings store series metadata in the changelog, marks that entry as changed.
     pub(super) fn touch_series(&mut self, id: SeriesId, semantics: &Semantics) {
         let has_entries = self.state.has_series_entries();
         if let Some(series) = self.state.load(id, semantics.windows())
@@ -352,7 +353,7 @@ impl Engine {
         }
     }
 
-    /// Adds a deduplication identity to a loaded series, or removes it if `since_ms` is `None`.
+    /// Adds a deduplication key to a loaded series, or removes it if `since_ms` is `None`.
     pub(super) fn change_identity(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) {
         if let Some(old_ms) = self.identities.change(id, identity, since_ms) {
             self.open.count_entry(self.state.get(id).map_or(0, |series| series.device().len()));

@@ -1,4 +1,4 @@
-//! Expiry by log time: closes the windows of idle series, and removes old series and identities. SEMANTICS 7.
+//! Expiry by log time: closes the windows of idle series, and removes old series and deduplication keys. SEMANTICS 7.
 
 use std::cmp::Reverse;
 
@@ -17,12 +17,12 @@ const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
 /// The action to take when a series has been idle long enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ExpiryAction {
-    /// Closes all windows of the definition with this index.
+    /// Closes the series' open windows of the `[[window]]` table with this index.
     Close(u8),
     Forget,
 }
 
-/// Returns the pending actions of a series with their log times.
+/// Returns the `idle_close` and `retention` deadlines of a series, in log time, each with its action.
 fn deadlines(series: &Series, semantics: &Semantics) -> impl Iterator<Item = (i64, ExpiryAction)> {
     let is_known = series.metadata.active_ms > i64::MIN;
     let active_ms = series.metadata.active_ms.max(semantics.series_since_ms().unwrap_or(i64::MIN));
@@ -37,8 +37,8 @@ fn deadlines(series: &Series, semantics: &Semantics) -> impl Iterator<Item = (i6
 }
 
 impl Engine {
-    /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just
-    /// before the next one and returns `false`. The step size does not affect the results.
+    /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just before the
+    /// next one and returns `false`. The limit `actions_max` does not affect the final results.
     pub(super) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> bool {
         if log_time_ms <= self.totals.log_time_ms {
             return true;
@@ -102,7 +102,7 @@ impl Engine {
         }
     }
 
-    /// Removes expired identities, and returns the log time up to which none remain.
+    /// Removes up to `actions_max` expired deduplication keys. Returns the log time up to which expiry is complete.
     fn expire_identities(&mut self, semantics: &Semantics, keep_ms: i64, log_time_ms: i64, actions_max: usize) -> i64 {
         let mut actions = 0;
         while let Some(Reverse((since_ms, id, identity))) = self.timers.identities.peek().copied() {
@@ -123,7 +123,8 @@ impl Engine {
         log_time_ms
     }
 
-    /// Runs the due actions of idle series, and returns the log time up to which none remain.
+    /// Closes the windows of idle series and removes expired series, in at most `actions_max` actions. Returns the log time up to
+    /// which expiry is complete.
     fn expire_series(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> i64 {
         let popped = self.timers.pop_due(log_time_ms);
         if popped.is_empty() {
@@ -201,7 +202,7 @@ impl Engine {
         }
     }
 
-    /// Closes the due windows of a series and emits their final outputs, in order of definition and start.
+    /// Closes the due windows of a series and emits their final outputs, ordered by `[[window]]` index and start time.
     pub(super) fn close(&mut self, id: SeriesId, semantics: &Semantics, is_due: impl Fn(&Window) -> bool) {
         let partition = self.partition;
         let Some(series) = self.state.get_mut(id) else { return };

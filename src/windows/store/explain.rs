@@ -1,4 +1,4 @@
-//! Explains the outcome of each candidate for `hotspare try --explain`.
+//! Explains why each reading was or was not aggregated, for `hotspare try --explain`.
 
 use super::engine::{Engine, LateReason};
 use crate::formats::{Candidate, Outcome, Reading};
@@ -7,10 +7,10 @@ use crate::settings::Semantics;
 /// The maximum number of windows listed for one reading.
 const WINDOWS_SHOWN_MAX: usize = 10;
 
-/// A candidate that has just been applied, with the context needed to explain its outcome.
+/// A reading, valid or not, that has just been processed, with the context needed to explain its outcome.
 pub(super) struct AppliedCandidate<'a> {
     pub(super) semantics: &'a Semantics,
-    /// The state after the candidate was applied.
+    /// The store's state after the reading was processed.
     pub(super) engine: &'a Engine,
     pub(super) candidate: &'a Candidate<'a>,
     /// The value of the input record.

@@ -1,11 +1,11 @@
-//! The identities of counted readings, for deduplication.
+//! The deduplication keys (`Identity`) of aggregated readings.
 
 use std::collections::HashMap;
 
 use super::ids::SeriesId;
 use crate::formats::Identity;
 
-/// Maps each series and identity to the log time at which the reading was counted.
+/// Maps each series and deduplication key to the log time at which its reading was aggregated.
 #[derive(Debug, Default)]
 pub(super) struct Identities {
     by_series: HashMap<SeriesId, HashMap<Identity, IdentityState>>,
@@ -14,9 +14,9 @@ pub(super) struct Identities {
 
 #[derive(Clone, Copy, Debug)]
 struct IdentityState {
-    /// `None` if the open batch has removed the identity.
+    /// The log time at which the deduplication key was added, or `None` if the uncommitted batch has removed it.
     since_ms: Option<i64>,
-    /// Whether the open batch has changed the identity.
+    /// Whether the uncommitted batch has added or removed this deduplication key.
     is_touched: bool,
 }
 
@@ -34,13 +34,14 @@ impl Identities {
         self.by_series.contains_key(&id)
     }
 
-    /// Returns the live identities of a series with their log times.
+    /// Returns the deduplication keys of a series, each with the log time at which it was added.
     pub(super) fn of(&self, id: SeriesId) -> impl Iterator<Item = (Identity, i64)> {
         let all = self.by_series.get(&id).into_iter().flatten();
         all.filter_map(|(identity, state)| Some((*identity, state.since_ms?)))
     }
 
-    /// Adds or removes an identity in the open batch. The first change in a batch returns the committed value.
+    /// Adds a deduplication key, or removes it if `since_ms` is `None`. The key's first change in a batch returns its committed
+    /// log time, for rollback.
     pub(super) fn change(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) -> Option<Option<i64>> {
         let state = self.by_series.entry(id).or_default().entry(identity).or_insert_with(|| {
             self.count += 1;
@@ -51,7 +52,7 @@ impl Identities {
         before
     }
 
-    /// Sets the final value of a changed identity after a commit or a rollback.
+    /// Sets the log time of a changed deduplication key after a commit or a rollback. `None` drops the key.
     pub(super) fn finalize(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) {
         let Some(all) = self.by_series.get_mut(&id) else { return };
         if since_ms.is_some() {

@@ -10,5 +10,5 @@ impl SeriesId {
     }
 }
 
-/// Identifies a window within its series by definition index and start time.
+/// Identifies a window within its series by the index of its `[[window]]` table and its start time.
 pub(super) type WindowId = (u8, i64);

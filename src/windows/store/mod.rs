@@ -111,7 +111,7 @@ impl Store {
         self.semantics.changed(wanted, self.change_at(offset)).map(Arc::new)
     }
 
-    /// The position of a change of settings or rules before the input record with this offset.
+    /// Returns the `Change` (offset, log time and newest event time) for new settings that take effect at this input offset.
     #[must_use]
     pub fn change_at(&self, offset: Offset) -> Change {
         Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.engine.newest_ms }
@@ -134,8 +134,8 @@ impl Store {
         self.apply_watched(record, |_| {});
     }
 
-    /// Like [`Store::apply`], but reports each candidate with the index of its body (`None` for the whole record) and
-    /// an explanation of its outcome.
+    /// Like [`Store::apply`], but calls `each` for every reading, valid or not, with its position in the record (such as the
+    /// array index; `None` for the whole record) and an explanation of its outcome.
     pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
         self.apply_watched(record, |applied| each(applied.candidate.body, applied.explain()));
     }
@@ -161,9 +161,9 @@ impl Store {
         engine.end_record(semantics, record, dead_letter);
     }
 
-    /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the
-    /// number of windows, series and identities that expire. If it returns `false`, commit with this record's offset as
-    /// the next offset and call it again. Active only.
+    /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of
+    /// windows, series and deduplication keys that expire. If it returns `false`, commit with this record's offset as the next
+    /// offset and call it again. Active only.
     pub fn raise_log_time(&mut self, log_time_ms: i64, actions_max: usize) -> bool {
         self.engine.raise_log_time(&self.semantics, log_time_ms, actions_max)
     }
@@ -262,7 +262,8 @@ impl Store {
                 Ok(RestoreOutcome::Progress(Box::new(progress)))
             }
             EntryKey::Window(window) => self.apply_window(&window, key, value),
-            // The entry belongs to different settings. The next progress record will reveal the mismatch.
+            // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
+            // next progress record will reveal the mismatch.
             _ if !self.semantics.has_series_entries() => Ok(RestoreOutcome::Unknown),
             EntryKey::Series(series) => {
                 let metadata = value.map(|value| decode_series(key, value)).transpose()?;
@@ -297,7 +298,8 @@ impl Store {
             .filter(|rules| rules.shape.is_start(window.start_ms));
         let rules = match (rules, value) {
             (Some(rules), _) => rules,
-            // A reseed from an older state deletes the windows of later settings.
+            // Accept a tombstone for an unconfigured window: a reseed from an older state deletes the windows that newer settings
+            // created.
             (None, None) => return Ok(applied(value)),
             (None, Some(_)) => return Err(ChangelogError::corrupt(key, value, "the configuration has no such window")),
         };
@@ -342,8 +344,8 @@ impl Store {
         &self.engine.totals.counters
     }
 
-    /// The number of candidates and null records up to the last commit. Since the last restore, it is counted
-    /// independently of [`Counters::consumed`], so that the conservation invariant can compare the two.
+    /// The number of readings, valid or not, plus null records, up to the last commit. Since the last restore, it is counted
+    /// independently of [`Counters::consumed`], so that an invariant can compare the two.
     #[must_use]
     pub fn consumed(&self) -> u64 {
         self.engine.committed.consumed
@@ -380,7 +382,6 @@ impl Store {
         self.engine.bytes()
     }
 
-    /// The number of open windows.
     #[must_use]
     pub fn windows_open(&self) -> u64 {
         let mut open = 0;
@@ -460,7 +461,7 @@ fn applied(value: Option<&[u8]>) -> RestoreOutcome {
     if value.is_some() { RestoreOutcome::Entry } else { RestoreOutcome::Tombstone }
 }
 
-/// Applies a candidate, counts its outcome, and adds it to the dead letter if required.
+/// Aggregates a reading if it is valid, counts its outcome, and adds it to the dead letter if required.
 fn apply_candidate(
     semantics: &Semantics,
     engine: &mut Engine,

@@ -42,8 +42,8 @@ impl MetricNames {
         self.names.len().try_into().unwrap_or(u32::MAX)
     }
 
-    /// Returns the number of a name, or `None` if there are already 2^32 names. Retain a new name before releasing any
-    /// name.
+    /// Interns a metric name and returns its number, or `None` if there are already 2^32 names. A new name has no references yet:
+    /// call `retain` on it before any call to `release`.
     pub(super) fn intern(&mut self, name: &str) -> Option<u32> {
         if let Some(number) = self.find(name) {
             return Some(number);

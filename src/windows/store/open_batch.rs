@@ -13,12 +13,12 @@ use crate::formats::Identity;
 /// The approximate size of an entry without its device and metric names.
 const ENTRY_BYTES: usize = 96;
 
-/// The changes since the last commit, except those held in the loaded series.
+/// The changes since the last commit, except changes to windows and series metadata, which each `Series` tracks itself.
 #[derive(Debug, Default)]
 pub(super) struct OpenBatch {
     /// How many entries were changed.
     pub(super) entries: usize,
-    /// The changed identities in order of first change, each with its committed value (`None` if it is new).
+    /// The changed deduplication keys in order of first change, each with its committed log time (`None` if it is new).
     pub(super) identities: Vec<(SeriesId, Identity, Option<i64>)>,
     /// The changed log-time facts, each with its committed value.
     pub(super) facts: Vec<(Offset, Option<i64>)>,
@@ -26,7 +26,7 @@ pub(super) struct OpenBatch {
     pub(super) dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) records: u64,
     pub(super) bytes: usize,
-    /// Set by `batch()` and cleared by any later change.
+    /// The progress record and re-encoded series that are ready to commit. Set by `batch()` and cleared by any later change.
     pub(super) prepared: Option<(Progress, StagedSeries)>,
     /// The previous values of the entries that the last batch wrote.
     pub(super) undo_log: Records,
@@ -36,7 +36,7 @@ pub(super) struct OpenBatch {
 }
 
 impl OpenBatch {
-    /// Counts the first change of an entry.
+    /// Adds a changelog entry to the batch's size estimate. Call it on the entry's first change in the batch.
     pub(super) fn count_entry(&mut self, names_bytes: usize) {
         self.entries += 1;
         self.bytes += ENTRY_BYTES + names_bytes;

@@ -1,5 +1,5 @@
-//! Applies changelog records to the state. If the settings need series entries, records modify working copies, as
-//! readings do. Otherwise they go straight into the encoded series.
+//! Applies changelog records to the state. If the settings store series metadata in the changelog, records modify decoded copies
+//! of the series, as readings do. Otherwise they go straight into the encoded series.
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -19,7 +19,8 @@ const TOUCHED_MAX: usize = 1024;
 const BUFFERED_MAX: usize = 64;
 
 impl Engine {
-    /// Buffers a window record or tombstone without loading its series. Only for settings without series entries.
+    /// Buffers a window record or tombstone without decoding its series. Only for settings that store no series metadata in the
+    /// changelog.
     pub(super) fn buffer_window(&mut self, key: &WindowKey<'_>, written_key: &[u8], value: Option<&[u8]>) {
         debug_assert!(self.state.touched().len() == 0, "a batch is open");
         self.state.unload_all();
@@ -65,7 +66,8 @@ impl Engine {
         bytes.clear();
     }
 
-    /// Inserts, replaces or deletes a window in a working copy. Only for settings with series entries.
+    /// Inserts, replaces or deletes a window in the decoded copy of its series. Only for settings that store series metadata in
+    /// the changelog.
     pub(super) fn put_window(
         &mut self,
         semantics: &Semantics,
@@ -83,7 +85,7 @@ impl Engine {
         self.schedule(semantics, id);
     }
 
-    /// Inserts, replaces or deletes a series entry.
+    /// Inserts, replaces or deletes the metadata of a series.
     pub(super) fn put_series(&mut self, semantics: &Semantics, key: SeriesKey<'_>, metadata: Option<SeriesMetadata>) {
         let Some(id) = self.series_for_entry(key, metadata.is_some()) else { return };
         self.touch_series(id, semantics);
@@ -93,7 +95,7 @@ impl Engine {
         self.schedule(semantics, id);
     }
 
-    /// Inserts, replaces or deletes a deduplication identity.
+    /// Inserts, replaces or deletes a deduplication key.
     pub(super) fn put_identity(
         &mut self,
         semantics: &Semantics,

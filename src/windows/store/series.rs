@@ -31,16 +31,16 @@ pub(super) struct Series {
     pub(super) device: CompactString,
     metric: Arc<str>,
     pub(super) metric_number: u32,
-    /// Whether the series has its own changelog entry. If the settings need series entries, the entry exists from the
-    /// first counted reading until the series expires.
+    /// Whether the series metadata has its own changelog entry. If the settings need such entries, it exists from the first
+    /// aggregated reading until the series expires.
     pub(super) has_entry: bool,
-    /// The content of the series entry. Without an entry, it is derived from the open windows.
+    /// The watermark and other per-series state. Derived from the open windows if it has no changelog entry.
     pub(super) metadata: SeriesMetadata,
-    /// Whether the open batch has counted the series entry as changed.
+    /// Whether the metadata's changelog entry is already marked as changed in the uncommitted batch.
     pub(super) is_entry_dirty: bool,
     /// A lower bound on the watermark at which the next window closes, or `i64::MAX` if no window is open.
     pub(super) due_ms: i64,
-    /// Sorted by definition and start. Includes the windows that closed in the open batch.
+    /// The windows, sorted by `[[window]]` index and start time. Includes those that closed in the uncommitted batch.
     windows: Vec<Window>,
 }
 
@@ -108,7 +108,7 @@ impl Window {
 }
 
 impl Series {
-    /// Loads a series from the arena into this working copy. A series without an entry counts as last active at
+    /// Loads a series from the arena into this working copy. Without stored metadata, the series counts as idle since log time
     /// `since_ms`.
     pub(super) fn load(
         &mut self,
@@ -164,7 +164,7 @@ impl Series {
         }
     }
 
-    /// Derives the metadata from an open window's latest reading, unless the series has its own entry.
+    /// Derives the series metadata from an open window's latest reading, unless the metadata has its own changelog entry.
     pub(super) fn observe_window(&mut self, since_ms: i64, last_ms: i64) {
         if !self.has_entry {
             derive_metadata(&mut self.metadata, since_ms, last_ms);
@@ -207,14 +207,14 @@ impl Series {
         open.count_entry(self.device.len() + self.metric.len());
     }
 
-    /// Counts the series entry as changed, once per batch.
+    /// Marks the metadata's changelog entry as changed, and adds it to the batch size once per batch.
     pub(super) fn mark_entry_dirty(&mut self, open: &mut OpenBatch) {
         if !std::mem::replace(&mut self.is_entry_dirty, true) {
             self.count_entry(open);
         }
     }
 
-    /// Returns the latest reading before `time_ms` in any window of the definition. Only time-ordered aggregates keep
+    /// Returns the latest reading before `time_ms` in any window of one `[[window]]` table. Only time-ordered aggregates keep
     /// such readings.
     pub(super) fn last_before(&self, definition: u8, time_ms: i64) -> Option<Point> {
         let of_window = |window: &Window| match &window.state {

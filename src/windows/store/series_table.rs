@@ -36,15 +36,15 @@ enum Slot {
 /// Stores series by id.
 #[derive(Debug)]
 struct SeriesStorage {
-    /// Set if the settings need series entries. Idle time is not counted before this log time.
+    /// The log time from which series can count as idle, or `None` if series metadata is not written to the changelog.
     series_since_ms: Option<i64>,
     slots: Vec<Slot>,
     arena: Arena,
-    /// The working copies, both loaded and spare.
+    /// The pool of decoded series (working copies), including those that are free for reuse.
     copies: Vec<Series>,
-    /// The indices of the copies that are free for reuse.
+    /// The indices in `copies` that are free for reuse.
     spare: Vec<u32>,
-    /// The indices of the copies that the open batch accessed, in order of first access.
+    /// The indices in `copies` of the series that the uncommitted batch accessed, in order of first access.
     used: Vec<u32>,
     /// A random seed that protects against hash flooding through device ids.
     seed: u64,
@@ -98,7 +98,7 @@ struct IndexEntry {
 }
 
 impl Entry for IndexEntry {
-    /// No series has the slot `u32::MAX`.
+    /// Marks an empty hash bucket. No series has the id `u32::MAX`.
     const NONE: Self = Self { hash: 0, slot: u32::MAX };
 
     #[inline]
@@ -115,7 +115,8 @@ impl Entry for IndexEntry {
 /// Fewer series than this (about 300 KB) stay in the CPU cache without prefetching.
 const PREFETCH_SERIES_MIN: usize = 512;
 
-/// The lookups in progress for the next three records. Each field is one stage further than the field before it.
+/// The CPU cache prefetches in flight for the series of the next three input records. Each field is one lookup step further than
+/// the field before it.
 #[derive(Clone, Copy, Debug, Default)]
 struct PrefetchPipeline {
     hash: u32,
@@ -148,7 +149,7 @@ pub struct SeriesEvent {
 }
 
 impl SeriesTable {
-    /// Creates an empty table. `series_since_ms` is set if the settings need series entries.
+    /// Creates an empty table. `series_since_ms` is set if the settings store series metadata in the changelog.
     pub(super) fn new(series_since_ms: Option<i64>, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
         let (slots, arena, copies) = (Vec::new(), Arena::new(backing), Vec::new());
@@ -162,12 +163,13 @@ impl SeriesTable {
         self.storage.series_since_ms.is_some()
     }
 
-    /// Turns series entries on or off. No series may be loaded.
+    /// Sets the log time from which series can count as idle. `None` turns off the changelog entries for series metadata. No
+    /// series may be loaded.
     pub(super) fn set_series_since(&mut self, series_since_ms: Option<i64>) {
         self.storage.series_since_ms = series_since_ms;
     }
 
-    /// The log time at which a series without its own entry counts as last active.
+    /// The log time since which a series without stored metadata counts as idle.
     pub(super) fn since_ms(&self) -> i64 {
         self.storage.series_since_ms.unwrap_or(i64::MIN)
     }
@@ -200,7 +202,7 @@ impl SeriesTable {
         self.index.find(hash, is_match).map(|it| SeriesId(it.slot))
     }
 
-    /// Returns `None` only if there are already 2^32 series.
+    /// Finds or creates a series. Returns `None` only if there are already 2^32 series.
     pub(super) fn find_or_insert(&mut self, device: &str, metric: &str) -> Option<SeriesId> {
         let hashed = self.storage.hashed_key(device.as_bytes(), self.names.intern(metric)?);
         self.find_hashed(hashed).or_else(|| self.insert(hashed, None))
@@ -265,8 +267,8 @@ impl SeriesTable {
         self.pipeline = PrefetchPipeline { hash, slot: found, series: slot };
     }
 
-    /// Replaces or deletes a window directly in the encoded series, and passes the old value to the callback. Only for
-    /// settings without series entries.
+    /// Replaces or deletes a window directly in the encoded series, and passes the old value to the callback. Only for settings
+    /// that store no series metadata in the changelog.
     pub(super) fn put_window(
         &mut self,
         hashed: HashedKey<'_>,
@@ -326,7 +328,7 @@ impl SeriesTable {
         Some(series)
     }
 
-    /// Returns a series only if it is loaded.
+    /// Returns the decoded working copy of a series, if it has one.
     pub(super) fn get(&self, id: SeriesId) -> Option<&Series> {
         match *self.storage.slots.get(id.0 as usize)? {
             Slot::Loaded(index) => self.storage.copies.get(index as usize),

@@ -1,4 +1,4 @@
-//! Connects the store to replication.
+//! Implements `StateMachine` for the store, so that it can be replicated.
 
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ impl StateMachine for Store {
             Some(before) => format!("from input offset {} on", before.change.offset),
             None => "from the beginning".to_owned(),
         };
-        // The previous active may have committed the change and died before reporting it.
+        // Succeed if the settings already match: the previous active may have committed the change and died before reporting it.
         if current.settings_hash() == wanted.settings_hash() {
             return Ok(SettingsChange { settings: None, description: describe(current) });
         }
@@ -175,7 +175,7 @@ impl MachineSettings for Semantics {
     }
 
     fn decode(&self, encoded: &str, hash: u64) -> Option<Self> {
-        // A node never switches to another input topic.
+        // Reject settings with a different input topic, because a node never switches topics.
         Self::from_serialized(encoded).filter(|found| found.hash() == hash && found.topic() == self.topic())
     }
 
@@ -195,7 +195,8 @@ impl MachineSettings for Semantics {
         self.supersedes(encoded)
     }
 
-    /// The identity is the window. The version is the window's count, and a final output has the highest version.
+    /// Returns a hash that identifies the output's window, and a version that orders that window's outputs: the reading count, or
+    /// `u64::MAX` for the final output.
     fn identify_output(&self, value: &[u8]) -> Option<(u128, u64)> {
         let key = OutputKey::of(self.output().format, value)?;
         Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))

@@ -1,4 +1,4 @@
-//! Log-time timers for the expiry of series and identities.
+//! Log-time timers for the expiry of series and deduplication keys.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,7 +13,7 @@ pub(super) struct Timers {
     pub(super) series: BinaryHeap<Reverse<(i64, SeriesId)>>,
     /// The current timer of each series, or `i64::MAX` for none. Other heap entries of the series are stale.
     scheduled_ms: Vec<i64>,
-    /// Each identity with the log time at which it was counted.
+    /// A min-heap of deduplication keys, ordered by the log time at which they were added.
     pub(super) identities: BinaryHeap<Reverse<(i64, SeriesId, Identity)>>,
 }
 
@@ -36,7 +36,7 @@ impl Timers {
         }
     }
 
-    /// Schedules an immediate check, because a rollback may have restored an earlier deadline.
+    /// Schedules an immediate expiry check of a series, because a rollback may have restored an earlier deadline.
     pub(super) fn schedule_now(&mut self, id: SeriesId) {
         self.schedule(i64::MIN, id);
     }

@@ -30,7 +30,7 @@ pub struct Calendar {
     pub(crate) zone: TimeZone,
     /// The zone name as configured. It is part of the settings hash.
     pub(crate) zone_name: String,
-    /// Older rules of the zone, oldest first. Each comes with the end (in milliseconds) of the last window that follows
+    /// Earlier versions of the time zone's data, oldest first, each with the end (Unix milliseconds) of the last window that uses
     /// it.
     pub(crate) earlier: Vec<(i64, TimeZone)>,
 }
@@ -55,15 +55,15 @@ impl Calendar {
     }
 }
 
-/// The windows under one version of a zone's rules.
+/// Computes calendar windows from one version of a time zone's data.
 struct LocalClock<'a> {
     unit: CalendarUnit,
     zone: &'a TimeZone,
 }
 
 impl LocalClock<'_> {
-    /// The end of the first window after a switch to these rules. If midnight moves by an hour, the first day has 23 or 25 hours,
-    /// never 1 hour. Hours are cut at the switch, as at any change of offset.
+    /// The end of the first window after this time zone data takes effect at `switch_ms`. If midnight moves by an hour, the first
+    /// day has 23 or 25 hours, never 1 hour. Hour windows are cut at the switch, as at any change of UTC offset.
     fn first_end_after(&self, switch_ms: i64) -> Option<i64> {
         let (start_ms, end_ms) = self.window_of(switch_ms)?;
         let is_remainder = self.unit != CalendarUnit::Hour && end_ms - switch_ms < switch_ms - start_ms;
@@ -194,11 +194,11 @@ mod tests {
             // Daylight saving time makes days of 23 and 25 hours.
             (Day, "Europe/Berlin", "2024-03-31T12:00:00Z", "2024-03-30T23:00:00Z 2024-03-31T22:00:00Z"),
             (Day, "Europe/Berlin", "2024-10-27T12:00:00Z", "2024-10-26T22:00:00Z 2024-10-27T23:00:00Z"),
-            // midnight is skipped: the day begins at 01:00
+            // The clock skips midnight, so the day begins at 01:00.
             (Day, "America/Sao_Paulo", "2018-11-04T12:00:00Z", "2018-11-04T03:00:00Z 2018-11-05T02:00:00Z"),
-            // the clock shows 23:00 of the 17th again after the 18th would have begun
+            // At midnight the clock falls back to 23:00 on the 17th, which delays the start of the 18th.
             (Day, "America/Sao_Paulo", "2018-02-18T02:30:00Z", "2018-02-17T02:00:00Z 2018-02-18T03:00:00Z"),
-            // midnight comes twice: the second one belongs to the day that began with the first
+            // Midnight occurs twice, and the day begins at the first occurrence.
             (Day, "America/Havana", "2024-11-03T05:30:00Z", "2024-11-03T04:00:00Z 2024-11-04T05:00:00Z"),
             // Samoa skipped 30 December.
             (Day, "Pacific/Apia", "2011-12-30T09:59:59Z", "2011-12-29T10:00:00Z 2011-12-30T10:00:00Z"),

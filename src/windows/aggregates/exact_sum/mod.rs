@@ -11,8 +11,8 @@ use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 /// The number of 64-bit limbs that fits any sum: 2098 bits for a double, 64 bits for up to 2^64 additions, and a sign
 /// bit.
 const LIMBS: usize = 35;
-/// The number of limbs in the small form. It suffices while the magnitudes of the values differ by less than about
-/// 2^64.
+/// The number of 64-bit limbs that a sum stores inline (`Form::Small`). It suffices while the magnitudes of the values differ by
+/// less than about 2^64.
 const SMALL_LIMBS: usize = 4;
 /// The left shift of the mantissa of the largest double, which is its exponent field minus one.
 const SHIFT_MAX: usize = 2045;
@@ -25,8 +25,7 @@ pub(crate) struct ExactSum(Form);
 
 #[derive(Clone, Debug)]
 enum Form {
-    /// A slice of the large form that starts at limb `base`, least significant first. Lower limbs are zero, and higher
-    /// limbs extend the sign.
+    /// Stores only a few limbs, inline, from index `base` upwards. Lower limbs are zero, and higher limbs extend the sign.
     Small {
         base: u8,
         limbs: [u64; SMALL_LIMBS],
@@ -76,7 +75,7 @@ impl ExactSum {
         }
     }
 
-    /// Handles an addend that does not fit the small form, by moving its base or switching to the large form.
+    /// Handles an addend that does not fit the inline limbs, by moving their base index or switching to the full-width heap form.
     fn add_slow(&mut self, addend: &Addend) {
         let mut limbs = self.all_limbs();
         addend.add_to(&mut limbs, addend.limb);
@@ -138,7 +137,7 @@ impl ExactSum {
             return None;
         }
         let sign = bytes.last().copied().map_or(0, sign_of);
-        // Fast path: build the small form directly, without expanding to all limbs.
+        // Fast path: fill the inline limbs directly, without expanding to the full-width integer.
         let base = (zeros / 8).saturating_sub(1).min(LIMBS - SMALL_LIMBS);
         let mut small = [sign; SMALL_LIMBS * 8];
         let skipped = zeros - base * 8;
@@ -175,7 +174,7 @@ impl ExactSum {
         }
     }
 
-    /// Uses the small form if the number fits, and leaves a spare limb on each side if possible.
+    /// Stores the number inline if it fits, with a spare limb on each side if possible.
     fn from_limbs(all: &[u64; LIMBS]) -> Self {
         let sign = if is_negative(all) { u64::MAX } else { 0 };
         let lowest = all.iter().position(|limb| *limb != 0).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Variance and standard deviation, rounded once. SEMANTICS 6.
+//! Variance and standard deviation, computed exactly and rounded only for output. SEMANTICS 6.
 
 mod squares;
 
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_large_mean_loses_no_precision() {
-        // With doubles, the difference of two squares near 1e30 is noise.
+        // Plain `f64` arithmetic would lose this variance to cancellation, because the squares are near 1e30.
         let far = 1_000_000_000_000_000.0;
         assert_eq!(found(&[far, far + 1.0, far + 2.0], Variance::Sample), (1.0, 1.0));
         assert_eq!(found(&[0.1; 10], Variance::Population), (0.0, 0.0));

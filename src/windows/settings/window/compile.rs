@@ -27,7 +27,7 @@ pub(crate) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<
     Some((compiled.into_iter().map(|(rules, _)| rules).collect(), retention_ms))
 }
 
-/// Checks that multiple definitions have unique names.
+/// Checks that the `[[window]]` tables have unique names, if there are several.
 fn check_names(sections: &[WindowSection], errors: &mut Errors) {
     for (index, section) in sections.iter().enumerate() {
         let name = section.name.as_deref();

@@ -1,4 +1,5 @@
-//! Window definitions, including the earlier graces and zone data that still apply to older windows.
+//! Window definitions (compiled `[[window]]` tables), including the earlier grace periods and time zone data that still apply to
+//! older windows.
 
 mod compile;
 mod section;
@@ -11,7 +12,7 @@ use super::rules::Rules;
 use crate::window::Shape;
 use crate::zones;
 
-/// One compiled window definition. Changelog keys refer to it by index.
+/// One window definition: a compiled `[[window]]` table. Changelog keys refer to it by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WindowRules {
     /// The value of the `window` field in outputs.
@@ -21,31 +22,31 @@ pub struct WindowRules {
     pub(super) grace_ms: i64,
     /// The earlier grace settings, oldest first.
     pub(super) eras: Vec<GraceEra>,
-    /// Calendar windows with older zone data, the oldest first.
+    /// Earlier versions of the time zone data, which still apply to older calendar windows. Oldest first.
     pub(super) zone_eras: Vec<ZoneEra>,
     /// Only windows that start after this time exist. Set when a definition is added to a running cluster.
     pub(crate) since_ms: i64,
-    /// The idle log time after which the open windows of a series close, or `None` for never.
+    /// How long a series may be idle, in log time, before its open windows close. `None` means forever.
     pub(crate) idle_close_ms: Option<i64>,
 }
 
-/// The windows that started under an earlier grace. `until_ms` and `last_due_ms` never decrease from one era to the
-/// next.
+/// An earlier grace period, and the range of windows that started under it and keep it. `until_ms` and `last_due_ms` never
+/// decrease from one `GraceEra` to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GraceEra {
-    /// The era covers windows that start at or before this time.
+    /// This grace period applies to windows that start at or before this time.
     pub(super) until_ms: i64,
     pub(super) grace_ms: i64,
-    /// The watermark at which the era's last window closes. No later window closes earlier.
+    /// The watermark at which the last window with this grace period closes. No later window closes earlier.
     pub(super) last_due_ms: i64,
 }
 
-/// Calendar windows that began before the data of their zone changed.
+/// An earlier version of a time zone's data, kept for the calendar windows that started under it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ZoneEra {
-    /// The end of the last of these windows.
+    /// The end of the last window that uses this time zone data.
     end_ms: i64,
-    /// The zone data; `None` for the baseline.
+    /// The TZif data of the time zone, or `None` if `baseline-zones.txt.zst` applies.
     data: Option<String>,
 }
 
@@ -68,7 +69,8 @@ impl WindowRules {
         }
     }
 
-    /// The zone eras after a change of rules: windows that began up to `begun_ms` keep their bounds.
+    /// Returns the history of time zone data after a switch from `old` to `new`. Windows that started up to `begun_ms` keep the
+    /// old data, and so their bounds.
     pub(super) fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
         let mut eras = self.zone_eras.clone();
         if let Shape::Calendar(calendar) = &self.shape
@@ -81,7 +83,7 @@ impl WindowRules {
         eras
     }
 
-    /// `None` if the zone data of an era is invalid.
+    /// Sets the time zone data that older calendar windows use. Returns `None` if any of it is invalid.
     pub(super) fn set_zone_eras(&mut self, eras: Vec<ZoneEra>) -> Option<()> {
         if let Shape::Calendar(calendar) = &mut self.shape {
             let load = |era: &ZoneEra| Some((era.end_ms, zones::load(&calendar.zone, era.data.as_deref())?));
@@ -91,7 +93,8 @@ impl WindowRules {
         Some(())
     }
 
-    /// The index of the era of the window with this start; the number of eras if the window has the current grace.
+    /// The index in `eras` of the grace period of the window that starts at `start_ms`, or `eras.len()` if the current grace
+    /// period applies.
     #[inline]
     fn era_of(&self, start_ms: i64) -> usize {
         self.eras.partition_point(|era| start_ms > era.until_ms)

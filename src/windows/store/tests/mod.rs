@@ -165,10 +165,10 @@ fn reported_memory_follows_series_and_aggregates() {
         [at(&mut store, 1, 0), at(&mut store, 2_000, 1), at(&mut store, 1, 600)]
     };
     let ([few, many, fewer], [_, with_squares, _]) = (bytes(""), bytes("[output]\nvariance = \"sample\"\n"));
-    // Each series needs at least its name, its slot and one accumulator.
+    // Each series needs memory for at least its name, its entry in the series table and one accumulator.
     assert!((2_000 * 100..2_000 * 250).contains(&(many - few)), "{few} {many}");
     assert!(with_squares > many + 2_000 * 6, "{many} {with_squares}");
-    // The slots stay allocated for future series.
+    // The series table keeps its capacity for future series.
     assert!(fewer < many / 2, "{many} {fewer}");
 }
 

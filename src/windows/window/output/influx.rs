@@ -58,7 +58,8 @@ pub(super) fn is_final(output: &[u8]) -> Option<bool> {
     (is_final || fields.ends_with(b",final=false")).then_some(is_final)
 }
 
-/// Returns the tags and the timestamp, which identify the window, and the text that starts with the count.
+/// Splits an output line into what identifies its window (tags and timestamp), and the text from the value of the `count` field
+/// onwards.
 pub(super) fn split_key(output: &str) -> Option<([&str; 2], &str)> {
     let (tags, fields) = output.split_once(" window_end_ms=")?;
     Some(([tags, output.rsplit_once(' ')?.1], fields.split_once(",count=")?.1))

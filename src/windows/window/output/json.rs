@@ -48,8 +48,8 @@ pub(super) fn is_final(output: &[u8]) -> Option<bool> {
     (is_final || output.ends_with(b",\"final\":false}")).then_some(is_final)
 }
 
-/// Returns the text that identifies the window, and the text that starts with the count. Quotes within strings are
-/// escaped, so no device or metric name can contain the separator.
+/// Splits an output at `,"count":` into the prefix, which identifies the window, and the rest. Quotes within strings are escaped,
+/// so no device or metric name can contain this separator.
 pub(super) fn split_key(output: &str) -> Option<([&str; 2], &str)> {
     output.split_once(",\"count\":").map(|(window, count)| ([window, ""], count))
 }

@@ -52,7 +52,8 @@ pub fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
 /// Identifies one output among all outputs of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputKey<'a> {
-    /// Two outputs have the same value here if and only if they belong to the same window.
+    /// The substrings of the output that identify its window. They are equal if and only if two outputs belong to the same
+    /// window.
     pub window: [&'a str; 2],
     pub count: u64,
     pub is_final: bool,
