@@ -21,10 +21,10 @@ pub struct Assignments {
 pub struct Assignment {
     /// The epoch of the latest promotion order.
     pub epoch: Epoch,
-    /// The active node. If the order named an earlier process of this node, this is `None` and the node is listed as a
+    /// The active node. If the promotion was meant for this node before it restarted, this is `None` and the node is listed as a
     /// standby.
     pub active: Option<NodeId>,
-    /// Incarnation of the process that was ordered to be active.
+    /// The incarnation (random process id) of the process that was promoted.
     pub active_incarnation: u64,
     pub standbys: Vec<NodeId>,
     /// The latest promotion order.
@@ -72,7 +72,7 @@ impl AssignmentPublisher {
         self.sender.subscribe()
     }
 
-    /// The id of this node is known only after it joined.
+    /// Sets this node's id, which is known only after it has joined the cluster.
     pub(crate) fn set_me(&self, me: NodeId) {
         self.me.store(me.0, Ordering::Release);
     }
@@ -100,7 +100,8 @@ impl AssignmentPublisher {
             let mut changed = false;
             for (partition, assignment) in updates {
                 let known = current.by_partition.get(&partition);
-                // `had_state` changes without a new revision, and the orders of an older leader lack it.
+                // Merge `had_state` separately: it changes without a new revision, and a leader on an older version does not send
+                // it.
                 let had_state = assignment.had_state || known.is_some_and(|known| known.had_state);
                 let kept =
                     known.filter(|known| assignment.revision <= known.revision || assignment.epoch < known.epoch);
@@ -114,7 +115,7 @@ impl AssignmentPublisher {
         });
     }
 
-    /// Makes this node a standby if the order named one of its earlier processes.
+    /// Makes this node a standby if the promotion was meant for one of its processes before a restart.
     fn demote_if_restarted(&self, mut assignment: Assignment) -> Assignment {
         let me = NodeId(self.me.load(Ordering::Acquire));
         if assignment.active == Some(me) && assignment.active_incarnation != self.incarnation {

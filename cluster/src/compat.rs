@@ -1,15 +1,15 @@
 //! Format levels and version compatibility, which make rolling upgrades and rollbacks safe.
 
-/// Programs keep incidents in the replicated state since this level.
+/// The first format level whose replicated state stores incidents.
 pub(crate) const INCIDENTS_SINCE: u32 = 5;
 
-/// Programs record whether a partition had state since this level.
+/// The first format level that records whether a partition's changelog ever held a commit (`had_state`).
 pub(crate) const HAD_STATE_SINCE: u32 = 5;
 
-/// From this cluster level on, a forwarded operation must carry the operator's token.
+/// From this format level on, an operation forwarded to the Raft leader must carry the operator's token.
 pub(crate) const TOKENS_SINCE: u32 = 4;
 
-/// From this cluster level on, the state ignores an automatic order that was planned just before a pause.
+/// From this format level on, an automatic promotion is ignored if an operator's pause was committed after it was planned.
 pub(crate) const STRICT_PAUSE_SINCE: u32 = 3;
 
 /// The first level whose handshake includes the format level.
@@ -20,7 +20,7 @@ pub(crate) fn level(reported: u32) -> u32 {
     reported.max(1)
 }
 
-/// The highest level that a peer can support, given the level in its handshake (0 if absent).
+/// The highest format level that a peer may support, given the level in its handshake (0 if absent).
 pub(crate) fn level_at_handshake(reported: u32) -> u32 {
     if reported == 0 { HANDSHAKE_LEVEL_SINCE - 1 } else { reported }
 }
@@ -34,7 +34,7 @@ pub(crate) fn versions_incompatible(one: &str, other: &str) -> bool {
     }
 }
 
-/// The first two numbers of a version.
+/// Parses the major and minor numbers of a version.
 pub(crate) fn major_and_minor(version: &str) -> Option<(u64, u64)> {
     let mut parts = version.split('.').map(str::parse);
     Some((parts.next()?.ok()?, parts.next()?.ok()?))

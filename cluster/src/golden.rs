@@ -100,7 +100,7 @@ fn contains(now: &Value, then: &Value) -> bool {
     }
 }
 
-/// The file with one sample of each message that a level added or changed.
+/// The file with one sample of each message that a format level added or changed.
 fn path(level: u32) -> PathBuf {
     folder(level).join("messages.jsonl")
 }

@@ -204,7 +204,7 @@ pub enum InputStall {
     },
     /// An input producer has an open transaction, which blocks all later records.
     OpenTransaction {
-        /// The first offset of the transaction.
+        /// The first offset of the open transaction in the input partition.
         offset: Offset,
         for_ms: u64,
     },
@@ -216,7 +216,7 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
     let active = partition.active.and_then(|id| view.nodes.iter().find(|node| node.node_id == id))?;
     let replica =
         replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active && !replica.reseeding)?;
-    // Add the age of the report to the durations in it.
+    // The reported durations end when the report was sent, so add the time since then.
     let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
     if now(replica.waiting_ms) >= STANDSTILL_MS && replica.waiting_ms > 0 {
         let of_kafka = || active.report.as_ref()?.kafka_problem.clone();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::framing;
 use crate::framing::ReadResult;
 
-/// Format that this program writes, and the newest it reads.
+/// The identity file version that this program writes, and the newest that it reads.
 pub(crate) const FORMAT: u8 = 1;
 
 /// A node's identity. It is stored in the data folder and checked in every peer handshake.
@@ -51,7 +51,7 @@ pub enum IdentityError {
     )]
     Foreign {
         folder: PathBuf,
-        /// `cluster` or `node`.
+        /// Which name differs: `cluster` or `node`.
         what: &'static str,
         /// The name in the identity file.
         found: String,

@@ -148,7 +148,8 @@ impl OperationKind {
             | Self::RestartInput { .. }
             | Self::AdoptPartitions { .. } => 4,
             Self::Remove { .. } | Self::Replace { .. } | Self::UnsafeRecover { .. } => 2,
-            // Finalize must work before the level is raised. Its preflight checks every node instead.
+            // `Finalize` raises the format level, so it must be allowed at every level. Its preflight check verifies every node's
+            // support instead.
             Self::Finalize { .. }
             | Self::Switchover { .. }
             | Self::Failover { .. }

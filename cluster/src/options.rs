@@ -49,13 +49,13 @@ pub struct Options {
 pub struct Settings {
     /// `failover.heartbeat_interval`: time between heartbeats to each peer.
     pub heartbeat_interval: Duration,
-    /// `failover.probe_timeout`: how long to retry rapidly after a connection reset.
+    /// `failover.probe_timeout`: how long to keep reconnecting rapidly after a peer's connection is reset.
     pub probe_timeout: Duration,
     /// `failover.confirm_timeout`: how long to wait for another node to confirm a suspicion.
     pub confirm_timeout: Duration,
     /// `failover.suspect_after`: the longest silence before a peer is suspected. Regular heartbeats shorten it.
     pub suspect_after: Duration,
-    /// If this node's own tick is delayed for longer, it restarts the silence timers of all peers.
+    /// If the failure detector's own tick is delayed by more than this, it restarts the silence timers of all peers.
     pub own_stall_max: Duration,
     /// `failover.promote_timeout`: how long a promotion may take before the next candidate is tried.
     pub promote_timeout: Duration,
@@ -69,21 +69,22 @@ pub struct Settings {
     pub stuck_after: Duration,
     /// `failover.stalled_after`: how long the active's node may be cut off from Kafka while a standby is not.
     pub stalled_after: Duration,
-    /// `failover.antiflap_window`: how long a failover counts towards the backoff.
+    /// `failover.antiflap_window`: how long a failover counts towards the backoff between automatic failovers.
     pub antiflap_window: Duration,
     /// `failover.observe_only`: record automatic decisions without carrying them out.
     pub observe_only: bool,
-    /// `raft.heartbeat_interval`.
+    /// `raft.heartbeat_interval`: time between the Raft leader's heartbeats.
     pub raft_heartbeat_interval: Duration,
-    /// `raft.election_timeout_min`.
+    /// `raft.election_timeout_min`: the lower bound of the randomised election timeout.
     pub raft_election_timeout_min: Duration,
-    /// `raft.election_timeout_max`.
+    /// `raft.election_timeout_max`: the upper bound of the randomised election timeout.
     pub raft_election_timeout_max: Duration,
     /// `raft.proof_election`: start an election immediately when the leader's death is proven and confirmed.
     pub proof_election: bool,
-    /// `raft.proof_election_gap`: the minimum time between proof elections.
+    /// `raft.proof_election_gap`: the minimum time between two elections that `proof_election` starts.
     pub proof_election_gap: Duration,
-    /// `raft.quorum_loss_probe_interval`: at least twice the maximum election timeout.
+    /// `raft.quorum_loss_probe_interval`: how often a leader that has lost its quorum probes for it. At least twice the maximum
+    /// election timeout.
     pub quorum_loss_probe_interval: Duration,
     /// `raft.snapshot_entries`: log entries between snapshots.
     pub snapshot_entries: u64,

@@ -67,7 +67,7 @@ impl Survivor {
         let (raft, fresh) = (folder.join("raft"), folder.join("raft.new"));
         let io = |what: String| move |source| RecoverError::Io { what, source };
         if !raft.exists() && fresh.exists() {
-            // An earlier recovery was interrupted between its two renames.
+            // An earlier recovery was interrupted after it moved `raft` aside. Finish it by renaming `raft.new`.
             std::fs::rename(&fresh, &raft)
                 .map_err(io(format!("cannot finish the recovery in {}", folder.display())))?;
         }
@@ -172,8 +172,8 @@ impl Survivor {
         }
         offline::write_single_voter(&fresh, me, member, state, &self.offline)
             .map_err(io("write the new raft files"))?;
-        // Save the identity first. After a crash, peers then reject the old Raft files, and the recovery can be
-        // repeated.
+        // Save the new cluster id before replacing the Raft files. After a crash in between, peers reject this node with its old
+        // Raft files, and the recovery can be repeated.
         let identity = Identity { cluster_id: cluster_id.clone(), ..self.identity.clone() };
         identity::save(&self.folder, &identity)?;
         std::fs::rename(&raft, &aside).map_err(io("set the old raft files aside"))?;

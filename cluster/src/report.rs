@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::drill::Fault;
 use crate::operation::TokenHash;
 
-/// Starts [`NodeReport::disk_failed`] while Raft is stopped. Part of the peer protocol: all releases send this text.
+/// The prefix of [`NodeReport::disk_failed`] while Raft is stopped. Part of the peer protocol: all releases send this text.
 pub(crate) const RAFT_STOPPED: &str = "raft has stopped there";
 
 /// The data plane of this node, as the control plane sees it.
@@ -62,13 +62,13 @@ pub struct NodeReport {
     /// The longest gap between Kafka responses in the last 10 to 20 seconds, or 0 if not reported.
     #[serde(default)]
     pub kafka_gap_ms: u64,
-    /// One report for each replica here.
+    /// One report for each replica on this node.
     pub replicas: Vec<ReplicaReport>,
     /// Whether this node is shutting down.
     pub stopping: bool,
     /// The hash of the aggregation settings in effect on this node.
     pub semantics_hash: u64,
-    /// The versions of the rules that this program knows; empty for a program before format level 5.
+    /// The versions of this program's aggregation rules and time zone database, such as `1/2027a`. Empty before format level 5.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub rules: String,
     /// Whether the node's configuration file differs from the settings in effect.
@@ -120,12 +120,12 @@ impl NodeReport {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PromotionOutcome {
     pub partition: PartitionId,
-    /// The epoch that was ordered.
+    /// The epoch that the Raft leader assigned to this promotion.
     pub epoch: Epoch,
     pub result: PromotionResult,
     /// Phase durations measured on the promoted node.
     pub phases_ms: PromotionPhases,
-    /// Changelog records applied between the order and the end of catching up.
+    /// The number of changelog records that the node applied to catch up during the promotion.
     pub records_caught_up: u64,
     /// Input records read again because the old active had not committed them.
     pub readings_replayed: u64,

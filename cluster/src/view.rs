@@ -46,7 +46,7 @@ pub struct View {
     /// The highest input partition count that any node reports. Added partitions are not consumed until they are
     /// adopted.
     pub partitions_of_input: Option<u32>,
-    /// Decisions that are currently withheld. Only the leader knows them.
+    /// Changes of active that are needed but currently blocked. Only the Raft leader knows them.
     pub withheld: Vec<WithheldView>,
     /// The cluster-wide pause of automatic changes, if any.
     pub pause: Option<Pause>,
@@ -58,11 +58,12 @@ pub struct View {
     pub problems: Vec<ProblemReport>,
     /// The incidents of the last [`crate::INCIDENT_SHOWN_HOURS`] hours, oldest first.
     pub recent_incidents: Vec<Incident>,
-    /// Suspicions by outcome: `confirmed`, `refuted`, `cleared`.
+    /// How often this node suspected a peer of failure, by outcome: `confirmed`, `refuted` (by another node) or `cleared` (the
+    /// peer was heard again).
     pub suspicions: BTreeMap<String, u64>,
     /// Refused peer connections by reason.
     pub refused_connections: BTreeMap<String, u64>,
-    /// The total number of finished events by `kind/reason/result`.
+    /// The total number of finished history events by `kind/reason/result`.
     pub events_total: BTreeMap<String, u64>,
     /// The total number of failovers whose deposed process turned out to be alive.
     pub false_positives_total: u64,
@@ -72,9 +73,9 @@ pub struct View {
     pub tombstones: Vec<NodeId>,
     /// Longest fsync of the Raft log in this process, in microseconds.
     pub raft_fsync_us_max: u64,
-    /// Random name of this node's data folder.
+    /// The random id of this node's data folder.
     pub store_uuid: String,
-    /// Counters over the whole history.
+    /// Statistics of all history events, including trimmed ones.
     pub totals: Totals,
     pub meters: ControlPlaneMetrics,
 }
@@ -90,7 +91,8 @@ pub struct ControlPlaneMetrics {
     pub peer_rtt: BTreeMap<String, Histogram>,
     /// How often another node became the Raft leader.
     pub leader_changes: u64,
-    /// This node's candidacies by `cause/result`: `timeout`, `proof` or `transfer`; `won` or `lost`.
+    /// The elections that this node started, by `cause/result`. The cause is `timeout`, `proof` (the leader is proven dead) or
+    /// `transfer`. The result is `won` or `lost`.
     pub elections: BTreeMap<String, u64>,
     /// The number of actives that died while there was no quorum to replace them.
     pub blocked_no_quorum: u64,

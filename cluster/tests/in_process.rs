@@ -96,7 +96,7 @@ async fn a_handed_over_node_leaves_nothing_behind_and_comes_back_as_standby() {
     })
     .await;
     assert!(nodes[2].actives().is_empty());
-    // The next leader must not plan a failover, even if it sees the goodbye before it has applied the switchovers.
+    // The next Raft leader must not plan a failover, even if it sees the shutdown notice before it has applied the switchovers.
     let moved = moved(&nodes[0]);
     assert_eq!(moved.len(), 2, "{moved:?}");
     assert!(moved.iter().all(|e| e.kind == EventKind::Switchover && e.reason == Reason::Shutdown), "{moved:?}");

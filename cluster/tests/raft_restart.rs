@@ -25,7 +25,7 @@ async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_pee
     let leads = |node: &Node| node.view().is_leader && settled(&node.view(), 1, 1);
     let leader = wait("there is a leader", || nodes.iter().position(leads)).await;
     let victim = nodes.remove(leader);
-    // The leader still tries to replicate to this node when it fails.
+    // Stop one follower, so that the leader is still retrying replication to it when the leader's storage fails.
     nodes.remove(0).stop().await;
     let peer = nodes.remove(0);
     for _ in 0..10 {

@@ -72,7 +72,7 @@ async fn nodes_with_certificates_form_a_cluster_and_take_over() {
     })
     .await;
     assert!(nodes.iter().all(|node| refused(node) == 0));
-    // No goodbye: the others see the connections break.
+    // The node sends no shutdown notice, so its peers only see the connections break.
     let gone = nodes.remove(0);
     gone.stop().await;
     wait("the two others have all", || {

@@ -236,7 +236,8 @@ impl EventLoop {
     }
 
     fn report_false_positive(&self, slot: &Slot, incarnation: u64) {
-        // Every node reports the false positive, because there may be no leader right now. The command is idempotent.
+        // Every node reports that the peer was wrongly declared dead, because there may be no leader right now. The command is
+        // idempotent.
         let Some(node) = self.node.peers().get(slot).map(|p| p.heartbeat.node_id) else { return };
         let command = Command::FalsePositive { node, incarnation };
         self.node.enqueue_report(Report::Command(command));

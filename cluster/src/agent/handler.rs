@@ -18,7 +18,8 @@ use crate::report::PromotionOutcome;
 use crate::state::{Batch, Command, NewNode, Timing};
 use crate::transport::{Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, RefusalReason, Request, Response};
 
-/// How long to wait for our own proof of a death. The requesting peer may have noticed the death first.
+/// How long this node waits for its own proof that the Raft leader is dead before it answers a peer's poll. The peer may have
+/// noticed the death first.
 const PROOF_WAIT: Duration = Duration::from_millis(20);
 
 /// Connects the transport to the agent.
@@ -213,7 +214,7 @@ async fn proof(node: &Node, slot: &Slot, incarnation: u64) -> Response {
     }
 }
 
-/// Admits an empty node, once the previous holder of its slot has been silent for long enough. Leader only.
+/// Admits a node with an empty data folder, once the previous holder of its slot has been silent for long enough. Leader only.
 async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
     let status = node.raft_status();
     let Some(group) = node.group().filter(|_| status.is_leader) else {

@@ -1,4 +1,4 @@
-//! Moves incidents from the replicas of this node into the replicated history.
+//! Moves incidents (reports that Kafka lost or changed data) from this node's replicas into the replicated history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,14 +29,15 @@ pub(super) async fn record(node: Arc<Node>) {
     }
 }
 
-/// Returns whether the history has the incident now.
+/// Proposes an incident to the Raft leader. Returns whether the replicated history now contains it.
 async fn propose(node: &Arc<Node>, incident: &Incident) -> bool {
     let command = {
         let state = node.replicated.read();
         if state.history.incidents.contains(incident) {
             return true;
         }
-        // An older program would drop the incident from its copy of the log entry, and lack it after its upgrade.
+        // Wait until all nodes support incidents. An older version would drop the incident from its copy of the Raft log entry,
+        // and still lack it after an upgrade.
         if state.nodes.values().any(|member| member.format_level < INCIDENTS_SINCE) {
             return false;
         }
@@ -45,7 +46,8 @@ async fn propose(node: &Arc<Node>, incident: &Incident) -> bool {
     outbox::send(node, &Report::Command(command)).await
 }
 
-/// After a rollback, an older program reads this command as a note on the newest event of the partition.
+/// Builds the Raft command that records an incident. After a rollback, an older version reads it as a note on the partition's
+/// newest history event.
 fn command(state: &State, incident: &Incident) -> Command {
     let order = state.partitions.get(&incident.partition).and_then(|entry| entry.order.as_ref());
     Command::Note {

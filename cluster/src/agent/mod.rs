@@ -189,8 +189,8 @@ impl Cluster {
         self.node.enqueue_report(Report::Outcome(outcome));
     }
 
-    /// Reports that the changelog already contains the ordered epoch or a higher one. The planner then orders an epoch
-    /// above it.
+    /// Reports that the changelog already contains the assigned epoch or a higher one. The planner then assigns an epoch above
+    /// `seen`.
     pub fn report_epoch_seen(&self, partition: PartitionId, seen: Epoch) {
         self.node.enqueue_report(Report::Command(Command::EpochSeen { partition, seen }));
     }
@@ -206,7 +206,8 @@ impl Cluster {
         }
     }
 
-    /// The pending task of each partition's active. A task stays pending until [`Cluster::report_task`] is committed.
+    /// The work that running operations need from each partition's active, such as applying new settings. A task stays pending
+    /// until [`Cluster::report_task`] is committed.
     #[must_use]
     pub fn tasks(&self) -> BTreeMap<PartitionId, Task> {
         self.node.replicated.read().operations.tasks()
@@ -297,7 +298,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a handover message to a peer. Delivery is not guaranteed.
+    /// Sends a message that coordinates a switchover to a peer. Delivery is not guaranteed.
     pub fn send_handover(&self, to: NodeId, message: HandoverMessage) {
         if let Some(slot) = self.node.slot_of(to) {
             self.node.links.notify(&slot, &Notice::Handover(message));
@@ -332,7 +333,7 @@ impl Cluster {
             if view.nodes.iter().any(is_useful) {
                 successor_seen = node.now();
             } else if node.now().saturating_sub(successor_seen) > SUCCESSOR_WAIT {
-                // All others are dead or stopping too: nobody will ever take over.
+                // Stop waiting: all other nodes are dead or stopping too, so none can take over the partitions.
                 break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -23,7 +23,7 @@ use crate::state::Command;
 use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS};
 use crate::view::ControlPlaneMetrics;
 
-/// Capacity of the handover queue. Excess messages are dropped, and their senders retry.
+/// Capacity of the queue of incoming switchover messages. Excess messages are dropped, and their senders retry.
 const HANDOVERS_MAX: usize = 1024;
 
 /// A message to the event loop.
@@ -53,7 +53,7 @@ pub(crate) enum Input {
     },
     /// A membership change succeeded or failed.
     MembersChanged,
-    /// An attempt to form or to join has ended.
+    /// An attempt to form or join a cluster has ended.
     JoinEnded,
     /// The Raft instance was replaced: Raft restarted, or this node joins under a new id.
     RaftReplaced,
@@ -70,7 +70,7 @@ pub(crate) enum Input {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OrderTiming {
     pub(crate) last_sign: Moment,
-    /// The phase durations known when the order was planned.
+    /// The durations of the failover phases that had ended when the promotion was planned.
     pub(crate) phases_ms: Phases,
     pub(crate) committed: Option<Moment>,
 }
@@ -99,7 +99,7 @@ pub(crate) struct Findings {
     pub(crate) problems: Vec<ProblemReport>,
 }
 
-/// The shared part of the agent.
+/// The state that all tasks of this node's control plane share.
 pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) replicas: Arc<dyn Replicas>,
@@ -114,7 +114,7 @@ pub(crate) struct Node {
     tasks: Mutex<JoinSet<()>>,
     stopped: AtomicBool,
     stopping: AtomicBool,
-    /// The id of this node is tombstoned.
+    /// Whether this node was permanently removed from the cluster.
     removed: AtomicBool,
     /// Serialises updates of the identity file. See [`Node::save_identity`].
     pub(crate) identity_change: tokio::sync::Mutex<()>,
@@ -135,7 +135,8 @@ pub(crate) struct Node {
     refused: Mutex<BTreeMap<String, u64>>,
     fenced: Mutex<BTreeMap<PartitionId, Epoch>>,
     meters: Mutex<ControlPlaneMetrics>,
-    /// Set when this node triggers a proof election, and cleared when the metrics have counted it.
+    /// Set when this node starts an election because the Raft leader is proven dead. Cleared when the metrics have counted the
+    /// election.
     pub(crate) voting_by_proof: AtomicBool,
     pub(crate) voted_at_us: AtomicU64,
     /// Forwards incoming handover messages to the data plane.
@@ -143,7 +144,7 @@ pub(crate) struct Node {
     handover_receiver: Mutex<Option<mpsc::Receiver<(NodeId, HandoverMessage)>>>,
 }
 
-/// Grants the exclusive right to update the identity.
+/// Grants the exclusive right to update the identity file.
 pub(crate) type IdentityGuard<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -336,7 +337,8 @@ impl Node {
         held(&self.pending_incidents)
     }
 
-    /// The format level of the cluster. After a restart, the identity has it before the log is applied.
+    /// The format level of the cluster. Also consults the identity file, because the replicated state lags after a restart until
+    /// the Raft log is replayed.
     pub(crate) fn format_level(&self) -> u32 {
         let replicated = self.replicated.read().format_level;
         crate::compat::level(replicated.max(self.identity().format_level))

@@ -22,9 +22,10 @@ pub(super) async fn supervise(node: Arc<Node>) {
     }
 }
 
-/// The stopped group stays in place until the new one runs: a node without a group would look empty to its peers.
+/// Restarts Raft if an error has stopped it. The stopped instance stays registered until the new one runs, or peers would take
+/// this node for one with an empty disk.
 async fn restart_if_stopped(node: &Arc<Node>) -> Result<(), String> {
-    // A removal or a new join replaces the group under the same lock.
+    // Removing this node and rejoining also replace the Raft instance, and take the same lock.
     let _identity = node.identity_change.lock().await;
     let Some(stopped) = node.group().filter(|group| group.status().failed.is_some()) else { return Ok(()) };
     stopped.shutdown().await;

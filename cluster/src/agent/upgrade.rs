@@ -16,7 +16,7 @@ pub(super) async fn persist_format_level(node: Arc<Node>) {
     let identity = Identity { format_level: level, ..before };
     match node.save_identity(&guard, identity).await {
         Ok(()) => tracing::info!(format_level = level, "format_level_raised"),
-        // The next state change triggers a retry.
+        // The next change of the replicated state retries the write.
         Err(error) => tracing::warn!(error, "format_level_not_written"),
     }
 }

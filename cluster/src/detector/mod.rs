@@ -85,14 +85,14 @@ pub(crate) enum Cause {
 pub(crate) struct Verdict {
     pub(crate) incarnation: u64,
     pub(crate) cause: Cause,
-    /// The last sign of life.
+    /// When the process was last known to be alive.
     pub(crate) last_sign: Moment,
-    /// When the verdict was reached.
+    /// When the process was declared gone.
     pub(crate) at: Moment,
     pub(crate) evidence: Vec<Evidence>,
 }
 
-/// Suspicions by outcome.
+/// Counts suspicions of silent peers by outcome: confirmed, refuted by another node, or cleared because the peer was heard again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Suspicions {
     pub(crate) confirmed: u64,
@@ -122,7 +122,7 @@ struct Peer {
     samples: u32,
     gaps: RecentMax<Moment>,
     status: Status,
-    /// The verdict on the previous process in this slot.
+    /// Why and when the previous process in this slot was declared gone.
     previous_verdict: Option<Verdict>,
 }
 
@@ -301,7 +301,8 @@ impl Detector {
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
         };
-        // Heartbeats reach different nodes at different times, so the reporting node may have received one or two more.
+        // Two thirds of the timeout is enough to confirm the silence, because the reporting node may have received one or two
+        // more heartbeats than this node.
         let enough = peer.suspect_timeout(&self.settings, now) * 2 / 3;
         let Status::Suspect { since, refuted, .. } = &mut peer.status else {
             return Vec::new();
@@ -381,7 +382,7 @@ impl Detector {
         self.peers.get(slot).map(|p| p.incarnation).filter(|i| *i != 0)
     }
 
-    /// The verdict on the slot's current or previous process. Incarnation 0 selects the current one.
+    /// Why and when the slot's current or previous process was declared gone. Incarnation 0 selects the current one.
     pub(crate) fn verdict(&self, slot: &Slot, incarnation: u64) -> Option<&Verdict> {
         let peer = self.peers.get(slot)?;
         let present = match &peer.status {
@@ -411,7 +412,7 @@ impl Detector {
         self.peers.get(slot).map(|peer| peer.suspect_timeout(&self.settings, now))
     }
 
-    /// Suspicions so far, by outcome.
+    /// How often peers have been suspected of failure, by outcome.
     pub(crate) fn suspicions(&self) -> Suspicions {
         self.suspicions
     }

@@ -20,7 +20,7 @@ fn connected() -> Detector {
     d
 }
 
-/// Ticks every 10 ms up to `to`, with heartbeats of the peers named.
+/// Ticks the detector every 10 ms from `from` to `to`, with heartbeats from the peers in `beating`.
 fn run(d: &mut Detector, from: u64, to: u64, beating: &[(&str, u64)]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for now in (from..=to).step_by(10) {

@@ -285,7 +285,7 @@ impl HistoryEvent {
         }
     }
 
-    /// Checks that this event is not an automatic change made during a pause.
+    /// Checks that this event is not an automatic change of active made while an operator had paused such changes.
     pub fn respects_pause(&self) -> Result<(), invariants::Violation> {
         let acts = self.result != EventResult::Withheld && is_automatic(self.kind, self.reason);
         invariants::nothing_automatic_while_paused(acts && self.paused, self.seq, self.partition)

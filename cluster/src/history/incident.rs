@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 /// How long status and metrics show an incident, in hours.
 pub const INCIDENT_SHOWN_HOURS: u64 = 24;
 const HOUR_MS: u64 = 3_600_000;
-/// The history keeps this many incidents of each kind, so that frequent repairs never evict a loss.
+/// The history keeps this many incidents of each kind, so that frequent repair incidents never evict a report of data loss.
 const PER_KIND_MAX: usize = 100;
-/// A longer description is cut. The log of the node has the full text.
+/// The length at which an incident's description is truncated. The node's log has the full text.
 const DETAIL_CHARS_MAX: usize = 2_000;
 
 /// One incident of the history.
@@ -40,7 +40,8 @@ impl Incident {
         self.at.after(INCIDENT_SHOWN_HOURS * HOUR_MS)
     }
 
-    /// A retry, or a successor that finds the same damage, reports the same text again.
+    /// Whether two incidents are duplicates: same partition, kind and text within an hour. A retry, or a new active that finds
+    /// the same damage, reports it again.
     fn repeats(&self, other: &Self) -> bool {
         (self.partition, self.kind, &self.detail) == (other.partition, other.kind, &other.detail)
             && self.at.0.abs_diff(other.at.0) < HOUR_MS

@@ -9,33 +9,33 @@ use serde::{Deserialize, Serialize};
 use super::event::{EventResult, HistoryEvent, Phases};
 use crate::drill::DrillTotals;
 
-/// Replicated counters; names of kinds, reasons and phases are those of the history.
+/// Replicated statistics of history events. The map keys use the events' names for kinds, reasons and phases.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Total durations of successful changes by `kind/reason`, with [`TOTAL_BOUNDS_S`].
+    /// Histograms of the total duration of successful promotions, by `kind/reason`. The buckets are [`TOTAL_BOUNDS_S`].
     pub durations: BTreeMap<String, Histogram>,
-    /// Phase durations of successful changes by `kind/phase`, with [`PHASE_BOUNDS_S`].
+    /// Histograms of the phase durations of successful promotions, by `kind/phase`. The buckets are [`PHASE_BOUNDS_S`].
     pub phases: BTreeMap<String, Histogram>,
-    /// The newest successful change by `kind`.
+    /// The newest successful promotion of each event kind, such as `failover`.
     pub last: BTreeMap<String, LastChange>,
     /// Failovers after which the deposed process was heard again, by reason.
     pub false_failovers: BTreeMap<String, u64>,
-    /// The number of withheld decisions by reason. A decision counts once, however long it lasts.
+    /// The number of blocked failovers by reason. Each counts once, however long it is blocked.
     pub withheld: BTreeMap<String, u64>,
     /// Results of drills.
     #[serde(default, skip_serializing_if = "DrillTotals::is_empty")]
     pub drills: DrillTotals,
 }
 
-/// When the newest successful change of a kind was decided, and how long it took.
+/// When the newest successful promotion of an event kind was decided, and how long it took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LastChange {
     pub at: WallTime,
-    /// From the last sign of life to the report of the first commit, in milliseconds.
+    /// Milliseconds from the old active's last sign of life until the new active reported its first commit.
     pub total_ms: f64,
 }
 
-/// Lists the phases in order, with their names in the history.
+/// Lists the phases of a failover or switchover in order, with their names in the history.
 #[must_use]
 pub fn phases_by_name(phases: &Phases) -> [(&'static str, f64); 9] {
     let Phases { prepare, last_commit, detect, held, elect, decide, fence, catch_up, first_output } = *phases;

@@ -24,7 +24,7 @@ pub(crate) struct Choice {
     pub(crate) highest_epoch: Epoch,
 }
 
-/// Chooses the target for a partition.
+/// Chooses the node to promote for a partition.
 pub(crate) fn choose(
     facts: &Facts<'_>,
     state: &State,
@@ -43,10 +43,10 @@ pub(crate) fn choose(
             Err(reason) => choice.passed_over.push(passed_over(state, node, reason)),
         }
     }
-    // A failover ranks warm preferred nodes first, then the highest offset, then the fewest actives, and avoids the
-    // Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores offsets. A shutdown
-    // may be part of a rolling restart, so it also favours nodes that restart last or have restarted. Each partition
-    // then moves at most twice.
+    // A failover ranks preferred nodes that are warm (nearly caught up) first, then the highest changelog offset, then the fewest
+    // actives, and avoids the Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores
+    // offsets. A shutdown may be part of a rolling restart, so it also favours nodes that restart last or have restarted. Each
+    // partition then moves at most twice.
     let planned = trigger.kind == EventKind::Switchover;
     let best = good.iter().max_by_key(|(node, applied, rank)| {
         let (warm, far) = if planned { (judge.is_warm(*node), 0) } else { (true, *applied) };
@@ -66,7 +66,7 @@ pub(crate) fn choose(
     choice
 }
 
-/// Major, minor and patch.
+/// A program version: major, minor and patch.
 type Version = (u64, u64, u64);
 
 /// Parses `major.minor.patch` and ignores any suffix.
@@ -105,8 +105,8 @@ impl Evaluator<'_> {
         }
         let mut all = self.entry.standbys.clone();
         if self.trigger.kind == EventKind::Failover {
-            // The active's node is a candidate too, after a restart or as a last resort, unless its current process is
-            // being replaced.
+            // The active's own node is a candidate too, after a restart or as a last resort. It is excluded if the same process
+            // still runs and is stuck, stalled or being replaced by an operator.
             let replaced = matches!(self.trigger.reason, Reason::Operator | Reason::Stuck | Reason::Stalled);
             let without = |a: &NodeId| replaced && self.is_ordered_process(*a);
             all.extend(self.entry.active.filter(|a| !self.entry.standbys.contains(a) && !without(a)));
@@ -114,7 +114,7 @@ impl Evaluator<'_> {
         all
     }
 
-    /// Whether the process of a node is the one that was ordered to be active.
+    /// Whether the node still runs the process that was promoted, so it has not restarted since.
     fn is_ordered_process(&self, node: NodeId) -> bool {
         let seen = self.facts.nodes.get(&node);
         seen.is_some_and(|seen| seen.incarnation == Some(self.entry.active_incarnation))
@@ -175,7 +175,7 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Operator requests and drains need a warm successor unless `allow_cold` is set. Shutdowns and failures cannot
+    /// Operator requests and drains need a nearly caught-up successor unless `allow_cold` is set. Shutdowns and failures cannot
     /// wait for one.
     fn must_be_warm(&self) -> bool {
         matches!(self.trigger.reason, Reason::Operator | Reason::Drain) && !self.trigger.intent.allow_cold

@@ -26,7 +26,7 @@ pub(crate) enum MembershipChange {
 }
 
 impl MembershipChange {
-    /// The name of the failpoints around this change.
+    /// The name used in the failpoints before and after this membership change.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Learn(..) => "learn",

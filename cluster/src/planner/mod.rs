@@ -34,12 +34,12 @@ pub(crate) use withhold::failover_backoff;
 /// The maximum number of commands in a plan. The rest go into the next plan.
 const COMMANDS_MAX: usize = 2_000;
 
-/// What the leader knows at this moment.
+/// The planner's input: the Raft leader's current observations of the cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Facts<'a> {
     pub(crate) now: Moment,
     pub(crate) wall: WallTime,
-    /// The leader.
+    /// The id of this node, the Raft leader.
     pub(crate) me: NodeId,
     pub(crate) leader_since: Moment,
     /// When a node last appeared or failed.
@@ -49,14 +49,14 @@ pub(crate) struct Facts<'a> {
     /// Members of the Raft group that vote.
     pub(crate) voters: BTreeSet<NodeId>,
     pub(crate) promote_retry_after: Duration,
-    /// `failover.stuck_after`.
+    /// `failover.stuck_after`: how long an active's loop may make no progress.
     pub(crate) stuck_after: Duration,
-    /// `failover.stalled_after`.
+    /// `failover.stalled_after`: how long an active's node may be cut off from Kafka while a standby is not.
     pub(crate) stalled_after: Duration,
     pub(crate) nodes: BTreeMap<NodeId, NodeFacts<'a>>,
-    /// When this leader first saw the newest order of a partition.
+    /// When this leader first saw the newest promotion order of each partition.
     pub(crate) ordered_at: &'a BTreeMap<PartitionId, (Epoch, Moment)>,
-    /// When each currently withheld decision was first withheld.
+    /// Since when each partition's needed change of active has been blocked.
     pub(crate) withheld_since: &'a BTreeMap<PartitionId, Moment>,
 }
 
@@ -76,7 +76,7 @@ impl Facts<'_> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeFacts<'a> {
     pub(crate) liveness: Liveness,
-    /// The node's latest known process.
+    /// The incarnation (random process id) of the node's latest known process.
     pub(crate) incarnation: Option<u64>,
     pub(crate) report: Option<&'a NodeReport>,
     pub(crate) replicas_here: bool,
@@ -88,7 +88,7 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) last_heard_ms: Option<u64>,
     pub(crate) address: String,
     pub(crate) zone: String,
-    /// See [`hotspare_types::FORMAT_LEVEL`].
+    /// The highest format level that the node supports. See [`hotspare_types::FORMAT_LEVEL`].
     pub(crate) format_level: u32,
     /// The failure detector's verdicts on the node's current and previous processes.
     pub(crate) verdicts: Vec<&'a Verdict>,
@@ -115,18 +115,18 @@ impl NodeFacts<'_> {
 pub(crate) struct Plan {
     /// Commands to commit in one log entry.
     pub(crate) commands: Vec<Command>,
-    /// The moment from which each order's failover time is measured.
+    /// For each planned promotion, the moment from which the failover's duration is measured.
     pub(crate) last_signs: BTreeMap<(PartitionId, Epoch), Moment>,
-    /// Changes that are needed but blocked.
+    /// Changes of active that are needed but blocked.
     pub(crate) withheld: Vec<Withheld>,
     /// Problems that need an operator's attention.
     pub(crate) problems: Vec<ProblemReport>,
-    /// Partitions whose promotion timeout is suspended.
+    /// Partitions whose promotion timeout is suspended because the new active is reseeding the changelog.
     pub(crate) reseeding: Vec<PartitionId>,
 }
 
 impl Plan {
-    /// Turns every order into a withheld decision, because nothing can be committed without a quorum.
+    /// Marks every planned promotion as withheld, because nothing can be committed without a Raft quorum.
     pub(crate) fn without_quorum(mut self) -> Self {
         for command in std::mem::take(&mut self.commands) {
             if let Command::Order(order) = command {
@@ -150,12 +150,12 @@ pub(crate) struct Withheld {
     pub(crate) partition: PartitionId,
     pub(crate) reason: WithheldReason,
     pub(crate) remaining: Option<Duration>,
-    /// The input offset at which successive actives die.
+    /// The input offset at which successive actives died before their first commit, if that is what blocks the failover.
     pub(crate) input_offset: Option<Offset>,
     pub(crate) candidates: Vec<RejectedCandidate>,
 }
 
-/// The names of these reasons are stored in the history and shown in the status.
+/// Why a change of active is blocked. The variant names are stored in the history and shown in the status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum WithheldReason {
@@ -177,13 +177,13 @@ pub(crate) struct Trigger {
     verdict: Option<Verdict>,
     /// Whether the active's death is proven rather than inferred from silence.
     proved: bool,
-    /// Evidence in addition to the verdict.
+    /// Observations that support the change, in addition to those of the failure detector.
     evidence: Vec<Evidence>,
     last_sign: Option<Moment>,
     pub(crate) intent: OperatorIntent,
 }
 
-/// An operator's constraints on a change. Automatic changes use the default.
+/// An operator's constraints on the choice of a new active. Automatic changes use the default.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OperatorIntent {
     pub(crate) operation: Option<OperationId>,

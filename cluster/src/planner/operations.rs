@@ -8,7 +8,7 @@ use crate::history::Reason;
 use crate::operation::{OperationKind, OperationRequest};
 use crate::state::{Command, State};
 
-/// A step fails if its promotion cannot be ordered within this time.
+/// An operation fails for a partition if no promotion can be ordered within this time.
 const STEP_WAIT_MS: i64 = 60_000;
 
 /// The pending failover request for a partition, if any.
@@ -39,7 +39,7 @@ fn intent(
         Some(OperatorIntent {
             operation: Some(operation.id),
             by: Some(operation.by.clone()),
-            // A removed slot maps to node id 0, which matches no node. `None` would allow every node.
+            // If the requested target was removed, use node id 0, which matches no node. `None` would allow any target.
             to: to.map(|slot| state.holder(slot).unwrap_or_default()),
             allow_cold,
             allow_nofailover,
@@ -47,7 +47,7 @@ fn intent(
     })
 }
 
-/// Fails a step that has been withheld for too long.
+/// Fails an operation's step for a partition whose promotion has been blocked for too long.
 pub(super) fn expire_step(facts: &Facts<'_>, state: &State, trigger: &Trigger, withheld: &Withheld, plan: &mut Plan) {
     let Some(operation) = trigger.intent.operation.and_then(|id| state.operations.get(id)) else { return };
     if facts.wall.0.saturating_sub(operation.at.0) < STEP_WAIT_MS || trigger.reason != Reason::Operator {

@@ -117,8 +117,8 @@ pub(crate) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
             continue;
         }
         let mut new = entry.standbys.clone();
-        // An order can still list a node that was removed just before it. The state would reject a new list with that
-        // id.
+        // Drop removed nodes, because the replicated state rejects a standby list that names one. A promotion order may still
+        // list a node that was removed just before it was committed.
         new.retain(|s| state.nodes.contains_key(s));
         let leaves = |s: &NodeId| state.nodes.get(s).and_then(|n| n.drain.as_ref()).is_some_and(|d| d.evacuate);
         let gone = |s: &NodeId| leaves(s) || facts.nodes.get(s).is_none_or(|n| n.liveness == Liveness::Dead);
@@ -132,7 +132,8 @@ pub(crate) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
             loads.add_standby(standby);
             new.push(standby);
         }
-        // Drop an evacuating standby once enough others are warm, or as many as the remaining hosts allow.
+        // Drop the standby on a node that is being evacuated once enough other standbys are nearly caught up, or as many as the
+        // remaining hosts allow.
         let warm_ones = new.iter().filter(|s| !leaves(s) && is_warm(facts, *partition, **s)).count();
         let enough = warm_ones >= wanted.min(hosts.len().saturating_sub(1)).max(1);
         new.retain(|s| !(leaves(s) && enough));
@@ -164,12 +165,12 @@ pub(super) fn is_warm(facts: &Facts<'_>, partition: PartitionId, node: NodeId) -
     replica.is_some_and(health::is_warm)
 }
 
-/// Reading rates below this are too small to justify moving a partition.
+/// Input rates below this are too small to justify moving a partition.
 const BUSY_READINGS_PER_S: u64 = 100;
-/// The weight of an idle partition. An average busy partition weighs twice as much.
+/// The load-balancing weight of an idle partition. An average busy partition weighs twice as much.
 const WEIGHT: u64 = 1_000;
 
-/// The weight of each partition: a constant plus a share proportional to its reading rate.
+/// The load-balancing weight of each partition: a constant plus a share proportional to its input rate.
 fn weights(facts: &Facts<'_>, state: &State) -> BTreeMap<PartitionId, u64> {
     let rate = |partition: PartitionId, entry: &Partition| {
         let replica = facts.nodes.get(&entry.active?)?.report?.replica(partition)?;
@@ -188,8 +189,8 @@ struct Imbalance {
     partitions: Vec<PartitionId>,
 }
 
-/// Finds actives to move. Actives leave non-preferred nodes first. Otherwise they leave the busiest node, if a move
-/// lowers the higher of the two loads by at least [`WEIGHT`].
+/// Finds actives to move to the least loaded node. Actives leave non-preferred nodes first. Otherwise they leave the busiest
+/// node, if a move lowers the maximum of the source's and the target's load by at least [`WEIGHT`].
 fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
     let able = |id: &NodeId| facts.nodes.get(id).is_some_and(|n| !n.nofailover);
     let hosts: Vec<NodeId> = hosts(facts, state).into_iter().filter(able).collect();

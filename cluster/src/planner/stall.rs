@@ -12,10 +12,12 @@ use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
 use crate::state::{Partition, Stage, State};
 
-/// Multiplies `stalled_after` when there is no other active to compare with.
+/// With no other active to compare with, an active counts as stalled only after its input has waited this multiple of
+/// `stalled_after`.
 const ALONE_FACTOR: u32 = 5;
-/// Multiplies `stalled_after` when the active's node can reach Kafka. A Kafka leader change blocks a partition for over
-/// a second, because followers retry only after `replica.fetch.backoff.ms`. A successor would be blocked too.
+/// An active that can reach Kafka counts as stalled only after its input has waited this multiple of `stalled_after`. A Kafka
+/// leader change blocks a partition for over a second, because followers retry only after `replica.fetch.backoff.ms`. A successor
+/// would be blocked too.
 const REACHABLE_FACTOR: u32 = 3;
 /// An active must be this many times slower than the others to be replaced. If all are slow, Kafka is the cause.
 const SLOWER_FACTOR: u32 = 3;
@@ -37,7 +39,8 @@ pub(super) fn find_trigger(
     let connected_standby = entry.standbys.iter().copied().find(|standby| reaches_kafka(*standby));
     let by = |node: NodeId, what: String| Evidence { seen_by: state.slot_of(node), what, at_ms: 0.0 };
     let heard = connected_standby.map(|standby| by(standby, "kafka_answers".to_owned()));
-    // The baseline is the smallest response gap among the other nodes that reach Kafka.
+    // Each node reports its longest recent gap between Kafka responses. The smallest among the other connected nodes is the
+    // baseline for judging the active.
     let others = facts.nodes.iter().filter(|(id, _)| **id != active && reaches_kafka(**id));
     let gap = others.filter_map(|(_, node)| Some(node.report?.kafka_gap_ms)).min().map(Duration::from_millis);
     let slower = |than: Option<Duration>| than.unwrap_or_default().saturating_mul(SLOWER_FACTOR);
@@ -48,7 +51,7 @@ pub(super) fn find_trigger(
         return Some(trigger(facts, Reason::Stalled, kafka_age, [Some(own), heard]));
     }
     if reseeding {
-        // A successor would have to start the same reseed from the beginning.
+        // Do not replace a slow active that is reseeding the changelog: a successor would have to start over.
         return None;
     }
     let replica = report.replica(partition).filter(|r| r.role == Role::Active && r.epoch == entry.epoch)?;
@@ -124,8 +127,8 @@ impl OtherActives {
             let replica = facts.nodes.get(&node)?.report?.replica(*partition).filter(|replica| !replica.reseeding)?;
             let ms = Duration::from_millis;
             let commits = replica.commit_age_ms.is_some_and(|age| ms(age) <= late);
-            // An assigned active in another role has had trouble with Kafka too. An idle active says nothing about
-            // Kafka.
+            // A replica that is assigned as active but reports another role has had trouble with Kafka too, so count it as not
+            // committing. Skip idle actives, which say nothing about Kafka.
             let is_active = replica.role == Role::Active;
             let (commits, is_relevant) = (commits && is_active, !is_active || commits || ms(replica.waiting_ms) > late);
             let waits = ms(replica.waited_ms.max(replica.waiting_ms));
@@ -135,7 +138,7 @@ impl OtherActives {
         Self(if elsewhere.is_empty() { here } else { elsewhere })
     }
 
-    /// Returns the fastest active if at least half of them commit [`SLOWER_FACTOR`] times faster than `waiting`.
+    /// Returns the fastest of the other actives if at least half of them commit within `waiting` divided by [`SLOWER_FACTOR`].
     fn most_are_faster(&self, waiting: Duration) -> Option<(NodeId, PartitionId, Duration)> {
         let is_faster = |other: &&OtherActive| other.commits && other.waits.saturating_mul(SLOWER_FACTOR) <= waiting;
         let faster: Vec<_> = self.0.iter().filter(is_faster).collect();

@@ -1,4 +1,5 @@
-//! Withholds a needed change because of observe-only mode, a pause, anti-flap backoff or the lack of a candidate.
+//! Withholds a needed change of active because of observe-only mode, an operator's pause, the backoff between repeated failovers
+//! (anti-flap) or the lack of a candidate.
 
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ pub(super) fn record(
 ) {
     let partition = withheld.partition;
     let Some(entry) = state.partitions.get(&partition) else { return };
-    // The history already shows the failed promotion.
+    // Do not record the backoff before a retry: the history already shows the failed promotion.
     if withheld.reason == WithheldReason::Antiflap
         && matches!(trigger.reason, Reason::PromotionFailed | Reason::EpochJump)
     {
@@ -115,7 +116,7 @@ fn recently_recorded(
     recent.into_iter().any(same)
 }
 
-/// Clears a partition's withheld marker, so that the next withheld failover is recorded again.
+/// Clears the stored reason why a partition's failover was withheld, so that the next withheld failover gets a history event.
 pub(super) fn clear(partition: PartitionId, entry: &Partition, plan: &mut Plan) {
     if entry.withheld.is_some() {
         let command = WithheldCommand { partition, why: None, event: None };
@@ -202,10 +203,10 @@ fn doubled(base: Duration, times: usize) -> Duration {
     base.saturating_mul(factor.unwrap_or(u32::MAX))
 }
 
-/// The anti-flap backoff of a partition.
+/// The delay between repeated automatic failovers of a partition, which prevents flapping.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Backoff {
-    /// Automatic failovers in the window.
+    /// The number of automatic failovers within `failover.antiflap_window`.
     pub(crate) recent: usize,
     /// The minimum delay between two failovers.
     pub(crate) pause: Duration,
@@ -213,8 +214,8 @@ pub(crate) struct Backoff {
     pub(crate) remaining: Option<Duration>,
 }
 
-/// Successive failovers in the anti-flap window wait 0, 0, base, 2 × base, and so on. Without proof of death, the
-/// backoff starts one step earlier.
+/// Computes the delay before the next automatic failover. Successive failovers within `antiflap_window` wait 0, 0,
+/// `antiflap_base`, twice that, and so on. Without proof that the active died, the backoff starts one step earlier.
 pub(crate) fn failover_backoff(
     state: &State,
     partition: PartitionId,
@@ -226,7 +227,7 @@ pub(crate) fn failover_backoff(
     let window_ms = millis(settings.antiflap_window);
     let recent: Vec<_> = entry.failovers.iter().filter(|t| wall.0.saturating_sub(t.0) < window_ms).collect();
     if recent.is_empty() {
-        // The common case: skip the scan of the history.
+        // Usually there was no recent failover, so skip the scan of the history.
         return Backoff::default();
     }
     let pause = if is_crash_looping(state, partition) {

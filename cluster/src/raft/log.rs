@@ -95,7 +95,7 @@ impl Log {
         self.file.fsyncs()
     }
 
-    /// Alive until the writing thread has ended.
+    /// A weak reference that stays alive until the log's writer thread has ended.
     pub(super) fn storage_guard(&self) -> Weak<()> {
         self.file.storage_guard.clone()
     }

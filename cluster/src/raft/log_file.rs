@@ -22,7 +22,7 @@ use super::types::{WireEntry, WireLogId, WireVote};
 use crate::framing;
 use crate::framing::ReadResult;
 
-/// First byte of each frame.
+/// The format version, which is the first byte of each frame.
 const FORMAT: u8 = 1;
 
 /// The maximum number of queued writes.
@@ -37,7 +37,7 @@ pub(crate) enum Record {
     Committed(Option<WireLogId>),
     /// Discards the entries after this index, or all entries for `None`.
     TruncateAfter(Option<u64>),
-    /// Entries up to this one are in a snapshot.
+    /// Discards the entries up to this log id, because a snapshot covers them.
     PurgeUpTo(WireLogId),
 }
 
@@ -46,7 +46,7 @@ pub(crate) type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 enum Job {
     Append(Vec<Record>, WriteCallback),
-    /// Replaces the whole content.
+    /// Replaces the contents of the log file with these records.
     Rewrite(Vec<Record>, WriteCallback),
 }
 

@@ -37,10 +37,11 @@ use state_machine::StateMachine;
 pub(crate) use types::{ApplyResult, Member};
 use types::{LogId, Types, Vote, WireVote, wire_log_id};
 
-/// Free space that Raft needs to resume, beside a second copy of its log.
+/// The free disk space that Raft needs to restart after a storage error, in addition to room for a copy of its log.
 const RESUME_FREE_BYTES: usize = 128 * 1024;
 
-/// Held by everything that can write the files or the state of one Raft instance. The next instance waits for the last drop.
+/// A reference count held by everything that can write the files or the state of one Raft instance. Raft restarts only after all
+/// clones are dropped.
 type StorageGuard = Arc<()>;
 
 /// Why a proposal failed.
@@ -100,9 +101,10 @@ pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
     log_file::open(&folder.join("log"), Duration::MAX).map(drop)
 }
 
-/// Prepares a restart after a storage error. Fails while the disk is full or read-only.
+/// Rewrites the Raft log to a new file before a restart after a storage error. Fails while the disk is full or read-only.
 ///
-/// After a failed fsync, the page cache may hold bytes that never reach the disk. A new file makes all that is read durable.
+/// After a failed fsync, the page cache may hold bytes that never reach the disk. The rewrite makes everything that Raft reads
+/// back durable.
 pub(crate) fn rewrite_log(data_dir: &Path) -> io::Result<()> {
     let (log, probe) = (data_dir.join("raft/log"), data_dir.join("raft/space-probe"));
     let result = atomic_file::write(&probe, &vec![0xff; RESUME_FREE_BYTES])

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::types::{Entry, LogId, Member, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
 
-/// First byte of each body.
+/// The format version, which is the first byte of each Raft message.
 const FORMAT: u8 = 1;
 
 /// Snapshots are sent in chunks, so that they do not delay heartbeats on the same connection.
@@ -139,7 +139,7 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, String> {
     Ok(body)
 }
 
-/// Reads a versioned body.
+/// Decodes a message that consists of a format byte followed by JSON.
 pub(crate) fn decode<T: for<'de> Deserialize<'de>>(body: &[u8]) -> Result<T, String> {
     match body.split_first() {
         Some((&FORMAT, json)) => serde_json::from_slice(json).map_err(|e| e.to_string()),

@@ -16,14 +16,15 @@ use super::state_machine;
 use super::types::{LogId, Member, SnapshotMeta, StoredMembership, Types, Vote, WireLogId, WireVote, wire_log_id};
 use crate::state::State;
 
-/// A recovery skips this many log indexes, because the lost disks may have held later entries. Node ids are log indexes
-/// and must never be reused.
+/// `unsafe-recover` skips this many Raft log indexes, because the lost disks may have held later entries. Node ids are log
+/// indexes and must never be reused.
 const INDEX_GAP: u64 = 1_000_000;
 
 /// The contents of a node's Raft files.
 #[derive(Debug)]
 pub(crate) struct OfflineState {
-    /// Includes entries that are not known to be committed, because their orders may have been carried out.
+    /// The replicated state, including log entries that are not known to be committed, because their promotions may already have
+    /// happened.
     pub(crate) state: State,
     /// Members that vote.
     pub(crate) voters: BTreeSet<NodeId>,

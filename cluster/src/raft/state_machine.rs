@@ -22,7 +22,7 @@ use crate::framing;
 use crate::framing::ReadResult;
 use crate::state::{Batch, Effect, State};
 
-/// First byte of a snapshot.
+/// The format version, which is the first byte of a snapshot.
 const FORMAT: u8 = 1;
 
 type OurSnapshot = openraft::type_config::alias::SnapshotOf<Types, Vec<u8>>;
@@ -137,7 +137,7 @@ impl StateMachine {
         })
     }
 
-    /// Alive until this machine and its snapshot builders are dropped.
+    /// A weak reference that stays alive until this state machine and its snapshot builders are dropped.
     pub(super) fn storage_guard(&self) -> Weak<()> {
         Arc::downgrade(&self.guard)
     }
@@ -257,7 +257,8 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
-        // During a replay, the snapshot would hold commands beyond its log id.
+        // Skip snapshots while a restarted Raft replays its log: the state in memory is ahead of `last_applied`, which would be
+        // the snapshot's log id.
         if !force && self.replicated.is_ahead_of(self.last_applied) {
             return None;
         }

@@ -60,7 +60,7 @@ pub(crate) enum Command {
     },
     /// Admits a node with an empty disk. Its id is the log index of this entry.
     Allot { node: NewNode, replaces: Option<NodeId> },
-    /// Registers a node's current process.
+    /// Records the incarnation (random process id) and other details of a node's current process.
     NodeUp {
         node: NodeId,
         incarnation: u64,
@@ -95,7 +95,7 @@ pub(crate) enum Command {
     SetStandbys { partition: PartitionId, revision: u64, standbys: Vec<NodeId> },
     /// How a promotion ended.
     Outcome { outcome: PromotionOutcome, timing: Option<Timing>, at: WallTime },
-    /// An epoch was seen in the changelog.
+    /// A replica found this epoch in the changelog, so the next promotion must use a higher one.
     EpochSeen { partition: PartitionId, seen: Epoch },
     /// Kafka fenced this active, although it knows of no successor.
     Fenced { partition: PartitionId, node: NodeId, epoch: Epoch },
@@ -105,7 +105,7 @@ pub(crate) enum Command {
     Note {
         seq: u64,
         text: String,
-        /// Recorded instead of the note. Programs before format level 5 ignore this field and keep the note.
+        /// An incident to record instead of the note. Programs before format level 5 ignore this field and keep the note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         incident: Option<Incident>,
     },
@@ -129,7 +129,7 @@ impl Command {
 /// A node that is joining the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NewNode {
-    /// 0 if the id will be assigned from the log index.
+    /// The node's id, or 0 if the index of the Raft log entry will become its id.
     pub(crate) node_id: NodeId,
     pub(crate) slot: Slot,
     pub(crate) address: String,
@@ -179,10 +179,10 @@ pub(crate) struct OrderCommand {
     pub(crate) by: Option<String>,
     pub(crate) at: WallTime,
     pub(crate) evidence: Vec<Evidence>,
-    /// The phase durations known when the order was planned.
+    /// The durations of the failover phases that had ended when the promotion was planned.
     pub(crate) phases_ms: Phases,
     pub(crate) passed_over: Vec<RejectedCandidate>,
-    /// How long a failover counts for the anti-flap pause.
+    /// How long a failover counts towards the backoff between automatic failovers.
     pub(crate) antiflap_window_ms: i64,
     /// The operation that requested the promotion.
     #[serde(default)]
@@ -192,7 +192,7 @@ pub(crate) struct OrderCommand {
 /// Failover durations measured by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Timing {
-    /// The phases up to the order.
+    /// The durations of the phases until the promotion order was committed.
     pub(crate) phases_ms: Phases,
     pub(crate) total_ms: f64,
 }

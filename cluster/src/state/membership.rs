@@ -43,7 +43,8 @@ impl State {
         }
         self.tombstones.insert(node, gone.slot.clone());
         let successor = self.nodes.iter_mut().find(|(_, n)| n.replaces == Some(node)).map(|(id, n)| {
-            // If the removed node was itself still replacing another node, its successor inherits that replacement.
+            // If the removed node was itself still replacing an earlier holder of the slot, the newest node now replaces that
+            // holder.
             n.replaces = gone.replaces;
             *id
         });
@@ -87,8 +88,8 @@ impl State {
         }
     }
 
-    /// Returns the state after an unsafe recovery: a new cluster id, all other nodes tombstoned, and epoch floors that
-    /// cover the changelogs.
+    /// Returns the state after `unsafe-recover`: the cluster has a new id, all other nodes are removed, and future epochs exceed
+    /// those in the changelogs.
     pub(crate) fn recovered(mut self, recovery: Recovery) -> Self {
         let Recovery { me, cluster_id, lost, highest, by, reason, at } = recovery;
         let before = std::mem::replace(&mut self.cluster_id, cluster_id);

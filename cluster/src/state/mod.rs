@@ -58,7 +58,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     pub(crate) zone: String,
     pub(crate) store_uuid: String,
-    /// The process last registered; 0 before the first.
+    /// The random id of the node's last registered process, or 0 if none has registered.
     pub(crate) incarnation: u64,
     /// Whether the registered process is shutting down.
     pub(crate) stopping: bool,
@@ -80,7 +80,7 @@ pub(crate) struct Node {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) epoch: Epoch,
-    /// Highest epoch seen in the changelog; the next order is above it.
+    /// The highest epoch seen in the changelog. The next promotion gets a higher one.
     pub(crate) floor: Epoch,
     pub(crate) active: Option<NodeId>,
     /// The process that was promoted. A restarted process on the same node is not the active.
@@ -89,9 +89,9 @@ pub(crate) struct Partition {
     pub(crate) since: WallTime,
     pub(crate) order: Option<Order>,
     pub(crate) stage: Stage,
-    /// Times of automatic failovers, for the anti-flap pause.
+    /// The times of recent automatic failovers, which determine the backoff before the next one.
     pub(crate) failovers: Vec<WallTime>,
-    /// Log index of the newest change.
+    /// The Raft log index of the newest change to this partition's assignment.
     pub(crate) revision: u64,
     /// The partition's own pause of automatic changes.
     #[serde(default)]
@@ -102,7 +102,7 @@ pub(crate) struct Partition {
     /// Whether the partition was added after the cluster was formed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) adopted: bool,
-    /// See [`Assignment::had_state`].
+    /// Whether a promotion of this partition has ever succeeded. See [`Assignment::had_state`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) had_state: bool,
 }
@@ -111,7 +111,7 @@ pub(crate) struct Partition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Stage {
-    /// No outcome yet.
+    /// The promotion was ordered, and its outcome has not been reported yet.
     #[default]
     Ordered,
     /// The active has committed.
@@ -208,8 +208,8 @@ impl State {
                 self.record_outcome(outcome, timing, at).into_iter().chain(first_commit).collect()
             }
             Command::EpochSeen { partition, seen } => match self.partitions.get_mut(&partition) {
-                // The current epoch is expected in the changelog. If another writer used it, the active reports that in
-                // its outcome.
+                // Only a higher epoch matters, because the active itself writes the current one. If another writer used the
+                // current epoch, the active reports that in its promotion outcome.
                 Some(known) if seen > known.floor.max(known.epoch) => {
                     known.floor = seen;
                     Vec::new()
@@ -361,14 +361,14 @@ impl State {
         vec![Effect::Assigned(order.partition)]
     }
 
-    /// Whether an automatic order was planned just before a pause was committed. The check starts at format level 3,
-    /// because older nodes would apply the order and all nodes must agree.
+    /// Whether an automatic promotion was planned just before an operator's pause was committed. The check starts at format level
+    /// 3, because older versions would apply the promotion and all nodes must agree.
     fn is_blocked_by_pause(&self, order: &OrderCommand) -> bool {
         let paused = self.blocking_pause(Some(order.partition), order.at).is_some();
         paused && is_automatic(order.kind, order.reason) && self.has_format_level(compat::STRICT_PAUSE_SINCE)
     }
 
-    /// Records a withheld decision in the history, or clears the partition's withheld marker.
+    /// Records a blocked failover in the history, or clears the partition's stored reason for blocking it.
     fn record_withheld(&mut self, command: WithheldCommand, events_max: usize) -> Vec<Effect> {
         let WithheldCommand { partition, why, event } = command;
         let Some(entry) = self.partitions.get_mut(&partition).filter(|entry| entry.withheld != why) else {
@@ -456,7 +456,8 @@ impl State {
         }
         self.step_ended(&event, at);
         if let Some(entry) = self.partitions.get_mut(&outcome.partition) {
-            // An outdated promotion that sees the current epoch must not depose the current active.
+            // A superseded promotion may find the current active's epoch in the changelog. That must not depose the current
+            // active.
             let above = seen_above.filter(|seen| entry.epoch == outcome.epoch || *seen > entry.epoch);
             entry.floor = entry.floor.max(above.unwrap_or_default());
             if entry.epoch == outcome.epoch {

@@ -147,7 +147,7 @@ impl State {
         if self.operations.running().count() >= RUNNING_MAX {
             return vec![Effect::Ignored("too many operations are running")];
         }
-        // An epoch change does not invalidate a task, because the next active takes it over.
+        // A step that the active carries out itself stays valid after an epoch change, because the next active takes it over.
         let is_older = |(p, epoch): &(PartitionId, Epoch)| {
             self.partitions.get(p).is_none_or(|entry| entry.epoch != *epoch && !request.kind.runs_on_actives())
         };
@@ -295,7 +295,8 @@ impl State {
             step.detail = Some(detail.clone());
         }
         self.operations.finish_completed(at);
-        // An input restart ends an outage, so note the skipped input on the outage's history event.
+        // Restarting the input at a new offset ends an outage, so note the skipped input on the history event of the current
+        // epoch.
         let epoch = self.partitions.get(&partition).map_or(Epoch(0), |entry| entry.epoch);
         if is_restart
             && is_done
@@ -312,7 +313,8 @@ impl State {
         }
     }
 
-    /// Starts the oldest waiting drain. Only one node is drained at a time, until it is undrained.
+    /// Starts the oldest waiting drain. Only one node may be drained at a time, so the next drain waits until that node is
+    /// undrained.
     fn next_drain(&mut self, at: WallTime) {
         let held = self.nodes.values().find_map(|node| Some((node.slot.clone(), node.drain.clone()?)));
         let waits = |operation: &&mut Operation| {
@@ -406,7 +408,7 @@ impl State {
         Vec::new()
     }
 
-    /// Advances the step that requested this order, and fails the partition's other unfinished steps.
+    /// Advances the operation step that requested this promotion, and fails the partition's unfinished steps in other operations.
     pub(super) fn steps_ordered(&mut self, order: &OrderCommand) {
         let to = self.node_ref(order.target);
         let what = format!("epoch {} was given to {} before that ({:?})", order.epoch, to.slot, order.reason);
@@ -431,7 +433,7 @@ impl State {
         let of_event = |step: &Step| step.partition == event.partition && step.epoch == Some(event.epoch);
         for (_, step) in self.operations.steps_mut().filter(|(_, step)| of_event(step)) {
             (step.phases_ms, step.pause_ms, step.detail) = (event.phases_ms, event.pause_ms, event.error.clone());
-            // After a failed promotion, the next order ends the step.
+            // After a failed promotion, the step stays open until the partition's next promotion is ordered.
             if event.result == EventResult::Success {
                 step.state = StepState::Done;
             }

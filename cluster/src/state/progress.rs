@@ -11,8 +11,7 @@ fn listed(partitions: &[PartitionId]) -> String {
 }
 
 impl State {
-    /// Returns a copy of the operation for display. If it is running and has no detail, the detail says what it is
-    /// waiting for.
+    /// Returns a copy of the operation for display. If it is running, an empty `detail` is filled in with what it is waiting for.
     pub(crate) fn with_progress(&self, operation: &Operation) -> Operation {
         let mut shown = operation.clone();
         if operation.is_running() && operation.detail.is_none() {

@@ -138,7 +138,7 @@ fn the_same_incarnation_heard_again_marks_its_failovers_as_false() {
     assert!(!state.history.events[1].false_positive);
     state.apply(6, Command::FalsePositive { node: NodeId(1), incarnation: 71 }, 10);
     assert!(state.history.events[1].false_positive);
-    // Several nodes report the same false positive.
+    // Several nodes report that the same process was wrongly declared dead.
     state.apply(7, Command::FalsePositive { node: NodeId(1), incarnation: 71 }, 10);
     assert_eq!(state.history.false_positives, 1);
     assert_eq!(state.history.totals.false_failovers["process_dead"], 1);
@@ -206,7 +206,7 @@ fn a_partition_had_state_from_its_first_successful_promotion_also_in_an_older_sn
         state.partitions.values().map(|entry| entry.assignment().had_state).collect::<Vec<_>>()
     };
     let mut state = formed();
-    // The history keeps 10 events, so both the first order and the success are trimmed on the way.
+    // The history keeps 10 events, so this loop evicts both the first assignment and the only successful promotion.
     for epoch in 1..30 {
         give(&mut state, 2 * epoch + 1, order(0, epoch - 1, epoch, 1));
         let result = if epoch == 15 { PromotionResult::Ok } else { PromotionResult::Failed { error: "no".into() } };

@@ -1,4 +1,4 @@
-//! Completes a snapshot that an older program wrote.
+//! Fills in the fields that a Raft snapshot from an older version lacks.
 
 use super::{Stage, State};
 use crate::history::{EventKind, EventResult};
@@ -13,7 +13,8 @@ impl State {
         for (partition, entry) in &mut self.partitions {
             let events = || history.events.iter().filter(|event| event.partition == *partition);
             let is_complete = entry.order.is_none() || events().any(|event| event.kind == EventKind::Initial);
-            // A trimmed success may belong to another partition. Assuming state is the safe error: it only asks an operator.
+            // A successful promotion that was trimmed from the history may belong to any partition. When in doubt, set
+            // `had_state`: at worst, an operator has to intervene needlessly.
             entry.had_state = entry.stage == Stage::Confirmed
                 || events().any(|event| event.result == EventResult::Success)
                 || (success_was_trimmed && !is_complete);

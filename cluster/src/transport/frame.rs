@@ -75,7 +75,7 @@ impl Frame {
 pub(crate) struct UnexpectedTls;
 
 impl UnexpectedTls {
-    /// Whether an IO error wraps this error.
+    /// Whether `error` wraps an `UnexpectedTls`.
     pub(crate) fn caused(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|inner| inner.is::<Self>())
     }

@@ -22,10 +22,10 @@ pub(crate) struct Hello {
     pub(crate) protocol_lowest: u16,
     pub(crate) protocol_highest: u16,
     pub(crate) cluster_name: String,
-    /// Empty until the Raft log has its first entry.
+    /// The cluster id. Empty until the Raft log has its first entry.
     pub(crate) cluster_id: String,
     pub(crate) slot: Slot,
-    /// 0 until the node has joined.
+    /// The sender's node id, or 0 until it has joined.
     pub(crate) node_id: NodeId,
     pub(crate) store_uuid: String,
     /// The random id of the process.
@@ -64,7 +64,7 @@ pub(crate) struct Refusal {
     pub(crate) detail: String,
 }
 
-/// The names of these reasons are sent to peers and used as metric labels.
+/// The reason for refusing a handshake. The variant names are sent to peers and used as metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, AsRefStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]

@@ -45,10 +45,10 @@ pub(crate) struct Heartbeat {
     pub(crate) leader: Option<NodeId>,
     pub(crate) term: u64,
     pub(crate) last_log_index: Option<u64>,
-    /// See [`crate::raft::RaftStatus::led_index`].
+    /// The sender's commit index, if it is the Raft leader and has committed in its own term.
     #[serde(default)]
     pub(crate) led_index: Option<u64>,
-    /// See [`hotspare_types::FORMAT_LEVEL`].
+    /// The highest format level that the sender supports. See [`hotspare_types::FORMAT_LEVEL`].
     #[serde(default)]
     pub(crate) format_level: u32,
     pub(crate) report: NodeReport,

@@ -44,7 +44,7 @@ pub(crate) struct TransportOptions {
     pub(crate) frame_bytes_max: usize,
     /// An outgoing connection is closed if it receives nothing for this long.
     pub(crate) idle_max: Duration,
-    /// `None` means plaintext.
+    /// The TLS configuration, or `None` for plaintext.
     pub(crate) tls: Option<Arc<PeerTls>>,
 }
 
@@ -236,7 +236,7 @@ impl RaftTransport for Links {
         within: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, RequestError>> + Send + 'a>> {
         Box::pin(async move {
-            // If another disk holds the slot now, it must not receive the old node's Raft messages.
+            // Match the node id too: a replacement node in the same slot must not receive the old node's Raft messages.
             let link = self.get(slot).filter(|link| link.node_id.load(Ordering::Acquire) == to.0);
             let link = link.ok_or_else(|| RequestError::Unreachable(slot.clone()))?;
             let frame = |id| Ok(Frame { kind: Kind::RaftRequest, id, body });

@@ -17,7 +17,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
     Unreachable,
-    /// A node responded with its node id and store UUID.
+    /// A node responded with its node id and the UUID of its data folder.
     Node(NodeId, String),
     /// A process is listening, but the handshake failed.
     Refused(String),
@@ -54,7 +54,7 @@ pub(crate) async fn probe(address: &str, identity: &Identity, tls: Option<&PeerT
         Ok(Ok(Welcome::Welcome { hello, .. })) => ProbeResult::Node(hello.node_id, hello.store_uuid),
         Ok(Ok(Welcome::Refused(refusal))) => ProbeResult::Refused(refusal.detail),
         Ok(Err(error)) => ProbeResult::Refused(format!("the peer handshake failed: {error}")),
-        // A frozen process does not count as lost.
+        // A process that accepts the connection but times out may only be frozen, so `unsafe-recover` must not treat it as lost.
         Err(_) => ProbeResult::Refused("it accepts connections but does not respond".to_owned()),
     }
 }

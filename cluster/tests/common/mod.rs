@@ -348,7 +348,7 @@ impl Process {
         told.iter().rev().find(|t| !t.history.is_empty()).map(|t| t.history.clone()).unwrap_or_default()
     }
 
-    /// SIGSTOP and SIGCONT.
+    /// Sends a signal, such as SIGSTOP or SIGCONT, to the node's process.
     pub fn signal(&self, signal: rustix::process::Signal) {
         let pid = i32::try_from(self.child.id()).unwrap();
         rustix::process::kill_process(rustix::process::Pid::from_raw(pid).unwrap(), signal).unwrap();

@@ -51,7 +51,7 @@ impl Leader {
         }
     }
 
-    /// Restarts the quiet period that rebalancing waits for.
+    /// Restarts the `planner.rebalance_after` timer, because a node appeared or failed.
     pub(crate) fn on_liveness_change(&mut self) {
         self.calm_since = self.node.now();
     }
@@ -149,7 +149,7 @@ impl Leader {
         self.propose(group, Plan { commands: vec![command], ..Plan::default() });
     }
 
-    /// Remembers when each order was first seen by this leader.
+    /// Records when this leader first saw each promotion order, which starts the promotion timeout.
     fn track_order_times(&mut self, now: Moment) {
         let state = self.node.replicated.read();
         for (partition, entry) in &state.partitions {
@@ -226,7 +226,7 @@ impl Leader {
         then(&facts, &state)
     }
 
-    /// Stores the plan's withheld decisions and problems for the status view.
+    /// Stores the plan's blocked changes of active and its problems for the status view.
     fn publish_findings(&self, plan: &Plan, now: Moment) {
         let mut findings = self.node.findings();
         for withheld in &plan.withheld {
@@ -237,7 +237,7 @@ impl Leader {
         findings.problems.clone_from(&plan.problems);
     }
 
-    /// Commits a plan as one log entry, then sends its orders directly to the affected nodes, which is faster than
+    /// Commits a plan as one Raft log entry, then sends the new assignments directly to the affected nodes, which is faster than
     /// replication.
     fn propose(&mut self, group: &Group, plan: Plan) {
         self.proposing = true;

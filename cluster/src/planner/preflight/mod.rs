@@ -22,7 +22,8 @@ pub(crate) struct Approval {
 }
 
 pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) -> Result<Approval, OperationError> {
-    // A node cannot read the log past an operation that it does not support. A node that is being removed is exempt.
+    // Every node must support the operation, or it could not read the Raft log past that entry. A node that is being removed or
+    // replaced is exempt.
     let leaving = match kind {
         OperationKind::Remove { slot } | OperationKind::Replace { slot } => Some(find_node(state, slot)?),
         _ => None,
@@ -108,7 +109,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
     }
 }
 
-/// Refuses if another exclusive operation is running.
+/// Refuses the request if another operation that changes settings or partitions is running.
 fn check_exclusive(state: &State) -> Result<(), OperationError> {
     match state.operations.running().find(|other| other.kind.is_exclusive()) {
         Some(other) => {
@@ -129,7 +130,8 @@ fn tasks(state: &State, partitions: &[PartitionId], detail: &str) -> Result<Appr
     Ok(Approval { steps, ..allowed(detail.to_owned())? })
 }
 
-/// Only blocked partitions may restart their input. Any other partition would lose or repeat readings.
+/// Checks a request to resume the input at another offset. Only partitions that a replica reports as blocked qualify, because a
+/// working partition would lose or repeat readings.
 fn restart_input(facts: &Facts<'_>, state: &State, which: &PartitionSelector) -> Result<Approval, OperationError> {
     let is_blocked = |partition: &PartitionId| {
         let reports = facts.nodes.values().filter_map(|seen| seen.report?.replica(*partition));

@@ -35,7 +35,7 @@ impl MoveCheck<'_> {
         let node = find_node(self.state, slot)?;
         let held: Vec<_> = self.state.actives_on(node).collect();
         let resolved = self.check_all(&held, &Trigger::new(self.kind, self.reason), Some(slot))?;
-        // A drain has no steps: the planner moves the actives a few at a time.
+        // A drain has no per-partition steps: the planner moves the actives a few at a time.
         Ok(Approval { steps: Vec::new(), ..resolved })
     }
 
@@ -149,7 +149,7 @@ impl MoveCheck<'_> {
         }
     }
 
-    /// The median pause of the successful switchovers in the history.
+    /// The median processing pause of the successful switchovers in the history.
     fn predicted_ms(&self) -> Option<f64> {
         let events = self.state.history.events.iter();
         let good = events.filter(|e| e.kind == EventKind::Switchover && e.result == EventResult::Success);

@@ -108,7 +108,7 @@ fn a_partition_whose_actives_die_before_their_first_commit_is_held_and_its_offse
     for _ in 0..3 {
         let active = world.active(0);
         world.die(active, Cause::ProcessDead);
-        // Reset the ordinary anti-flap backoff.
+        // Forget the earlier failovers, so that the backoff between failovers does not delay the next one.
         world.state.partitions.get_mut(&PartitionId(0)).unwrap().failovers.clear();
         let plan = world.plan();
         assert_eq!(orders(&plan).len(), 1);
@@ -125,7 +125,7 @@ fn a_partition_whose_actives_die_before_their_first_commit_is_held_and_its_offse
 
 #[test]
 fn failovers_that_repeat_are_held_back_longer_and_longer() {
-    // (failovers before, proved, pause in s after the last one)
+    // Columns: earlier failovers, whether the death is proven, expected backoff in seconds.
     let table = [
         (0, true, 0),
         (1, true, 0),
@@ -177,7 +177,7 @@ fn future_timestamps_do_not_extend_the_backoff() {
     assert_eq!(world.plan().withheld[0].remaining, Some(Duration::from_millis(1)));
     world.pass(Duration::from_millis(1));
     assert_eq!(orders(&world.plan()).len(), 1);
-    // The same limit applies to retrying a failed promotion on the only node.
+    // A future timestamp must not extend the delay before a failed promotion is retried on the only node either.
     let mut world = World::settled(1, 1, 0);
     let later = WallTime(world.wall.0 + hour_ms);
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().stage = Stage::Failed { at: later };
@@ -397,7 +397,7 @@ fn a_drained_node_hands_over_a_few_at_a_time() {
     assert_eq!(rounds, 2);
 }
 
-/// Replaces an order before its promotion finishes. Returns the world, the outdated epoch, the current active and its
+/// Supersedes a promotion before it finishes. Returns the simulated cluster, the outdated epoch, the current active and its
 /// epoch.
 fn replaced() -> (World, Epoch, u64, Epoch) {
     let mut world = World::settled(3, 1, 2);
@@ -414,7 +414,7 @@ fn replaced() -> (World, Epoch, u64, Epoch) {
     (world, outdated, active, newest)
 }
 
-/// Found by the model: a slow promotion reported its successor's epoch from the changelog, and the planner deposed the
+/// Found by model checking: a slow promotion reported its successor's epoch from the changelog, and the planner deposed the
 /// healthy successor.
 #[test]
 fn an_outdated_promotion_does_not_depose_the_current_active() {
@@ -424,7 +424,7 @@ fn an_outdated_promotion_does_not_depose_the_current_active() {
     let seen = Command::EpochSeen { partition: PartitionId(0), seen: newest };
     let _ = world.state.apply(world.index, seen, 10_000);
     assert!(orders(&world.plan()).is_empty());
-    // A higher epoch cannot come from the current active, so it needs a new order.
+    // The current active cannot have written an epoch above its own, so seeing one must trigger a new promotion.
     world.outcome(PartitionId(0), outdated, PromotionResult::Superseded { seen: Epoch(newest.0 + 5) });
     assert_eq!(orders(&world.plan())[0].epoch, Epoch(newest.0 + 6));
 }

@@ -19,7 +19,7 @@ struct World {
     settings: Settings,
     nodes: BTreeMap<NodeId, Sim>,
     standbys: u32,
-    /// `None` means that all nodes vote.
+    /// The Raft voters. `None` means that all nodes vote.
     voters: Option<BTreeSet<NodeId>>,
     now: Moment,
     wall: WallTime,

@@ -11,7 +11,7 @@ fn an_order_that_was_decided_just_before_a_pause_is_not_given() {
         assert!(!orders(&plan).is_empty());
         world.submit(request(OperationKind::Pause { partition: None, for_ms: 60_000 })).unwrap();
         plan.commands.into_iter().for_each(|command| world.apply(command));
-        // At format level 2 the order is applied, because older nodes would apply it too.
+        // At format level 2 the failover is applied despite the pause, because older versions would apply it too.
         assert_eq!(world.active(0) != active, given, "level {level}");
         let event = world.state.history.events.back().unwrap().clone();
         assert_eq!((event.paused, event.respects_pause().is_err()), (given, given), "{event:?}");
@@ -381,7 +381,7 @@ fn a_drill_is_exclusive_until_its_lease_expires() {
     let until = |world: &World| world.state.operations.get(id).unwrap().until.unwrap();
     let first = until(&world);
     assert_eq!(first, world.wall.after(30_000));
-    // Repeating the request renews the lease.
+    // Repeating the request renews the drill's lease.
     world.wall = world.wall.after(20_000);
     let again = Command::Begin { request: Box::new(drill("r1")), steps: Vec::new(), at: world.wall };
     assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Effect::Begun(id)]);
@@ -392,7 +392,7 @@ fn a_drill_is_exclusive_until_its_lease_expires() {
     let plan = world.plan();
     world.commit(plan);
     assert_eq!(world.state.history.events.back().unwrap().operation, Some(id));
-    // Let the lease expire.
+    // Let the drill's lease expire.
     world.wall = world.wall.after(30_001);
     let plan = world.plan();
     world.commit(plan);

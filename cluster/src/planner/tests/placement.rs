@@ -148,7 +148,7 @@ fn rebalancing_weighs_reading_rates_and_converges() {
     let moves = rebalance_fully(&mut world);
     let busy = (0..6).filter(|p| world.replica(1, *p).readings_per_s == 9_000 && world.active(*p) == 1).count();
     assert!((1..=3).contains(&moves) && (1..=2).contains(&busy), "{moves} moves, {busy} busy ones on node 1");
-    // At low reading rates, only the number of partitions matters.
+    // At low input rates, balancing considers only the number of partitions.
     let mut world = World::settled(2, 6, 1);
     (0..6).filter(|p| world.active(*p) == 1).collect::<Vec<_>>().into_iter().for_each(|p| readings(&mut world, p, 40));
     assert_eq!(rebalance_fully(&mut world), 0);
@@ -162,7 +162,7 @@ fn actives_live_on_preferred_nodes_and_return_there_when_all_is_calm() {
     }
     world.settle();
     assert_eq!(world.loads(), [0, 2, 2]);
-    // A warm preferred node wins over a node with a slightly higher offset.
+    // A nearly caught-up preferred node wins over a node with a slightly higher changelog offset.
     let partition = (0..4).find(|partition| world.active(*partition) == 2).unwrap();
     world.replica(1, partition).applied = Offset(120);
     world.die(2, Cause::ProcessDead);
