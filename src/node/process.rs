@@ -58,7 +58,7 @@ fn translate_targets(level: &str) -> String {
     let moved = [
         ("hotspare::partition", "hotspare_replica"),
         ("hotspare::checkpoint", "hotspare_replica::checkpoint"),
-        ("hotspare::http", "crate::http"),
+        ("hotspare::http", "hotspare_node::http"),
         ("hotspare::store", "hotspare_windows::store"),
         ("hotspare::", "hotspare_"),
     ];
@@ -73,5 +73,6 @@ mod tests {
             super::translate_targets("info,hotspare::kafka=debug,hotspare::partition::active=trace"),
             "info,hotspare_kafka=debug,hotspare_replica::active=trace"
         );
+        assert_eq!(super::translate_targets("hotspare::http=debug"), "hotspare_node::http=debug");
     }
 }
