@@ -39,7 +39,7 @@ pub struct DeadLetter {
     pub headers: Vec<(String, Option<Vec<u8>>)>,
     /// The number of readings per outcome, such as `late=2,not_numeric=1`.
     pub reasons: String,
-    /// A JSON array with `[body, metric, reason]` for the first 100 readings.
+    /// A JSON array with `[index in the record, metric, reason]` for the first 100 readings that were not counted.
     pub readings: String,
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Violation {
     pub(super) message: String,
 }
 
-/// Checks the name and value of a Kafka client property.
+/// Checks the name and value of a Kafka client property. The CLI supplies the check, so this crate need not link librdkafka.
 pub type PropertyValidator = fn(name: &str, value: &str) -> Result<(), String>;
 
 pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Violation> {
