@@ -304,9 +304,9 @@ mod tests {
     fn a_bad_line_is_named_with_what_is_wrong() {
         let good = "{\"partition\":0,\"offset\":0,\"timestamp\":0,\"value\":null}\n";
         for (line, wanted) in [
-            ("{\"partition\":0}", "line 3: no record: missing field `offset`"),
-            ("{\"offset\":0}", "line 3: no record: missing field `partition`"),
-            ("{", "line 3: no record: EOF"),
+            ("{\"partition\":0}", "line 3: invalid record: missing field `offset`"),
+            ("{\"offset\":0}", "line 3: invalid record: missing field `partition`"),
+            ("{", "line 3: invalid record: EOF"),
             (
                 "{\"partition\":0,\"offset\":1,\"timestamp\":0,\"value_base64\":\"?\"}",
                 "line 3: value_base64 is not base64",
