@@ -9,6 +9,7 @@ use std::time::Duration;
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
+use hotspare_harness::node::revive;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -63,19 +64,6 @@ fn voters(cluster: &TestCluster<'_>, node: usize) -> usize {
     status["voters"].as_array().map_or(0, Vec::len)
 }
 
-/// Feeds for a while, and until `done`.
-fn fed_until<T>(
-    cluster: &mut TestCluster<'_>,
-    workload: &mut Workload,
-    what: &str,
-    mut done: impl FnMut(&mut TestCluster<'_>) -> Option<T>,
-) -> T {
-    cluster.wait_until(what, WITHIN, |cluster| {
-        cluster.broker.produce(&cluster.topic, &workload.chunk(20));
-        done(cluster)
-    })
-}
-
 /// The fourth node requests an id after the first election, but before the founding members are committed.
 #[test]
 fn a_node_that_comes_while_the_cluster_is_formed_gets_an_id_of_its_own() {
@@ -95,11 +83,11 @@ fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_
     let mut cluster = operator.plan(Broker::shared(), 5, 4, "[planner]\nrebalance_after = \"1s\"").prepare();
     cluster.nodes[..3].iter_mut().for_each(hotspare_harness::node::Node::start);
     let mut workload = Workload::new(71, 4);
-    fed_until(&mut cluster, &mut workload, "three nodes work", |cluster| {
+    cluster.feed_until(&mut workload, "three nodes work", |cluster| {
         (0..4).all(|partition| cluster.active_of(partition).is_some()).then_some(())
     });
     cluster.nodes[3..].iter_mut().for_each(hotspare_harness::node::Node::start);
-    fed_until(&mut cluster, &mut workload, "the new ones hold replicas and take an active", |cluster| {
+    cluster.feed_until(&mut workload, "the new ones hold replicas and take an active", |cluster| {
         let status = cluster.nodes[0].status()?;
         let (d, e) = (node_of(&status, "hotspare-3")?, node_of(&status, "hotspare-4")?);
         let learners = d["voter"] == false && e["voter"] == false;
@@ -131,7 +119,7 @@ fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_
         answer.body.contains("[-]not_removed").then_some(())
     });
     operator.done(&mut cluster, &[4], &["join", "--discard-state"]);
-    fed_until(&mut cluster, &mut workload, "it is a node again", |cluster| {
+    cluster.feed_until(&mut workload, "it is a node again", |cluster| {
         let back = node_of(&cluster.nodes[0].status()?, "hotspare-4")?;
         (back["state"] == "live" && cluster.nodes[4].is_ready()).then_some(())
     });
@@ -152,7 +140,7 @@ fn a_removal_goes_on_whenever_the_leader_dies() {
         let mut cluster = operator.plan(Broker::shared(), 4, 1, "[drill]\nenabled = true").prepare();
         cluster.nodes.iter_mut().for_each(|node| node.start_with_env(&[("HOTSPARE_FAILPOINTS", step)]));
         let mut workload = Workload::new(73, 1);
-        let victim = fed_until(&mut cluster, &mut workload, "four nodes, and a voter to be removed", |cluster| {
+        let victim = cluster.feed_until(&mut workload, "four nodes, and a voter to be removed", |cluster| {
             let status = cluster.nodes[0].status()?;
             let nodes = status["nodes"].as_array().filter(|nodes| nodes.len() == 4)?;
             cluster.active_of(0)?;
@@ -163,7 +151,7 @@ fn a_removal_goes_on_whenever_the_leader_dies() {
         cluster.nodes[number].kill9();
         let asked: Vec<usize> = (0..4).filter(|node| *node != number).collect();
         let (mut deaths, mut begun) = (0, false);
-        fed_until(&mut cluster, &mut workload, &format!("{step}: it is removed in the end"), |cluster| {
+        cluster.feed_until(&mut workload, &format!("{step}: it is removed in the end"), |cluster| {
             if !begun {
                 let arguments = ["remove", &victim, "--reason", "old", "--request-id", "r1", "--wait", "1s"];
                 let (code, said) = operator.ask(cluster, &asked, &arguments);
@@ -180,7 +168,7 @@ fn a_removal_goes_on_whenever_the_leader_dies() {
             (gone && status["voters"].as_array()?.len() == 3).then_some(())
         });
         assert!(deaths >= 1, "{step} was never reached");
-        fed_until(&mut cluster, &mut workload, "all goes on", |cluster| cluster.active_of(0));
+        cluster.feed_until(&mut workload, "all goes on", |cluster| cluster.active_of(0));
         cluster.wait_clean();
     }
 }
@@ -195,11 +183,6 @@ const JOIN_POINTS: [&str; 6] = [
     "adopt_before_identity",
     "adopt_after_identity",
 ];
-
-/// Restarts dead nodes without failpoints and returns their number.
-fn revive(nodes: &mut [hotspare_harness::node::Node]) -> usize {
-    nodes.iter_mut().filter_map(|node| (!node.is_running()).then(|| node.start())).count()
-}
 
 #[test]
 fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
@@ -221,26 +204,22 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
         }
         // Work left from the previous round may already hit the leader's failpoint.
         let mut deaths = 0;
-        fed_until(&mut cluster, &mut workload, "three nodes work", |cluster| {
+        cluster.feed_until(&mut workload, "three nodes work", |cluster| {
             deaths += revive(&mut cluster.nodes[..3]);
             let leads = cluster.nodes[0].status()?["leader"]["slot"].is_string();
             (leads && cluster.active_of(0).is_some()).then_some(())
         });
         let armed = [("HOTSPARE_FAILPOINTS", armed.as_str())];
         cluster.nodes[3].start_with_env(if of_leader { &[] } else { &armed });
-        let id = fed_until(
-            &mut cluster,
-            &mut workload,
-            &format!("{point} is reached and it has joined in the end"),
-            |cluster| {
+        let id =
+            cluster.feed_until(&mut workload, &format!("{point} is reached and it has joined in the end"), |cluster| {
                 deaths += revive(&mut cluster.nodes);
                 let status = cluster.nodes[0].status()?;
                 let joined = node_of(&status, "hotspare-3")?;
                 let whole = joined["state"] == "live" && status["nodes"].as_array()?.len() == 4;
                 // Wait for the death too, because a node may hit its failpoint after it appears healthy.
                 (deaths > 0 && whole && cluster.nodes[3].is_ready()).then(|| joined["node_id"].as_u64()).flatten()
-            },
-        );
+            });
         assert!(ids.insert(id), "{point}: node id {id} was given before: {ids:?}");
         cluster.wait_clean();
         cluster.nodes[3].sigterm();
@@ -359,7 +338,7 @@ fn a_lost_volume_gets_a_new_id_by_itself_its_old_disk_fences_itself_and_a_dead_v
     let (folder, kept) = (data(&cluster, 2), cluster.dir().join("kept"));
     std::fs::rename(&folder, &kept).expect("its volume goes");
     cluster.nodes[2].start();
-    fed_until(&mut cluster, &mut workload, "the empty disk votes under a new id", |cluster| {
+    cluster.feed_until(&mut workload, "the empty disk votes under a new id", |cluster| {
         let status = cluster.nodes[0].status()?;
         let now = node_of(&status, "hotspare-2")?;
         let gone = status["tombstones"].as_array()?.iter().any(|gone| gone.as_u64() == Some(old));
@@ -384,7 +363,7 @@ fn a_lost_volume_gets_a_new_id_by_itself_its_old_disk_fences_itself_and_a_dead_v
     // The three that are left survive a death.
     let active = cluster.wait_active(0, WITHIN);
     cluster.nodes[active].kill9();
-    fed_until(&mut cluster, &mut workload, "another one is active", |cluster| {
+    cluster.feed_until(&mut workload, "another one is active", |cluster| {
         cluster.active_of(0).filter(|now| *now != active).map(drop)
     });
     cluster.nodes[active].start();

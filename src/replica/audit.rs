@@ -159,8 +159,8 @@ impl Auditor<'_> {
         Ok(match (end, outcome) {
             (ScanEnd::Open, _) => Outcome::Open,
             (_, Some(outcome)) => outcome,
-            // Missing records count as lost only if no commit follows. Otherwise compaction or an earlier repair has replaced
-            // them.
+            // The records of a receipt count as lost only if the topic has no later commit.
+            // Otherwise compaction or an earlier repair has replaced them.
             (ScanEnd::Complete, None) if is_expected && !has_later => Outcome::Lost,
             (_, None) => Outcome::Kept,
         })

@@ -1,4 +1,4 @@
-//! The problems that nodes report. Programs decide by the code; the text beside it is only for people.
+//! The problems that nodes report. Clients should match on the code; the message is for humans.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -38,12 +38,6 @@ fn feed_and_kill(cluster: &mut TestCluster<'_>, workload: &mut Workload) -> Vec<
     files(&folder)
 }
 
-/// The node's log since its last start.
-fn log_of_this_life(cluster: &TestCluster<'_>) -> String {
-    let log = cluster.nodes[0].log_text();
-    log.rsplit("--- start").next().unwrap_or_default().to_owned()
-}
-
 #[test]
 fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     let mut cluster = TestCluster::of(Broker::shared(), 1, 1)
@@ -58,7 +52,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     file.set_len(length * 2 / 3).expect("cut off");
     cluster.nodes[0].start();
     cluster.wait_ready();
-    let log = log_of_this_life(&cluster);
+    let log = cluster.nodes[0].log_since_start();
     assert!(log.contains("checkpoint refused") && log.contains("it was cut off"), "{log}");
     assert!(log.contains("restored from a checkpoint"), "the older one is used:\n{log}");
     cluster.wait_clean();
@@ -71,7 +65,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     }
     cluster.nodes[0].start();
     cluster.wait_ready();
-    let log = log_of_this_life(&cluster);
+    let log = cluster.nodes[0].log_since_start();
     assert!(log.matches("checkpoint refused").count() >= 2 && log.contains("fails its checksum"), "{log}");
     assert!(log.contains("restoring from the changelog") && !log.contains("restored from a checkpoint"), "{log}");
     let discarded = cluster.nodes[0].metric("hotspare_checkpoints_discarded_total", "reason=\"checksum\"");
@@ -85,7 +79,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     cluster.nodes[0].start_with_env(&[("HOTSPARE_FAILPOINTS", "checkpoint_write_error=error")]);
     cluster.wait_until("a checkpoint could not be written", WITHIN, |cluster| {
         cluster.broker.produce(&cluster.topic, &workload.chunk(5));
-        log_of_this_life(cluster).contains("checkpoint not written").then_some(())
+        cluster.nodes[0].log_since_start().contains("checkpoint not written").then_some(())
     });
     assert!(cluster.nodes[0].metric("hotspare_checkpoint_failures_total", "stage=\"write\"") > Some(0.0));
     assert_eq!(files(&folder(&cluster, 0)), kept, "what was there stays, and nothing half-written is there");
@@ -93,7 +87,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     cluster.nodes[0].kill9();
     cluster.nodes[0].start();
     cluster.wait_ready();
-    assert!(log_of_this_life(&cluster).contains("restored from a checkpoint"));
+    assert!(cluster.nodes[0].log_since_start().contains("restored from a checkpoint"));
     cluster.wait_clean();
 }
 

@@ -22,11 +22,6 @@ fn failovers(cluster: &TestCluster<'_>) -> usize {
     cluster.history().iter().filter(|event| event["kind"] == "failover").count()
 }
 
-/// A node's log since its last start.
-fn log_of_this_life(cluster: &TestCluster<'_>, node: usize) -> String {
-    cluster.nodes[node].log_text().rsplit("--- start").next().unwrap_or_default().to_owned()
-}
-
 fn wait_commits(cluster: &mut TestCluster<'_>, node: usize, workload: &mut Workload) {
     let before = commit(cluster, node, 0);
     cluster.wait_until("the active goes on committing", WITHIN, |cluster| {
@@ -40,7 +35,7 @@ fn restart(cluster: &mut TestCluster<'_>, node: usize) -> String {
     cluster.nodes[node].kill9();
     cluster.nodes[node].start();
     cluster.wait_ready();
-    log_of_this_life(cluster, node)
+    cluster.nodes[node].log_since_start()
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::broker::Broker;
 use super::network::NetworkHost;
 use super::node::{Node, node_program};
 use super::{unique_name, wait_until_or_explain};
+use crate::workload::Workload;
 
 const READY_WITHIN: Duration = Duration::from_secs(90);
 
@@ -200,6 +201,19 @@ impl<'b> TestCluster<'b> {
             assert!(dead.is_empty(), "ended instead of becoming ready: {dead:?}");
             cluster.nodes.iter().all(|node| node.pid().is_none() || node.is_ready()).then_some(())
         });
+    }
+
+    /// Produces readings until `done` returns a value.
+    pub fn feed_until<T>(
+        &mut self,
+        workload: &mut Workload,
+        what: &str,
+        mut done: impl FnMut(&mut Self) -> Option<T>,
+    ) -> T {
+        self.wait_until(what, crate::WITHIN, |cluster| {
+            cluster.broker.produce(&cluster.topic, &workload.chunk(20));
+            done(cluster)
+        })
     }
 
     /// Polls until `check` returns a value. On timeout, panics with the state of each node.

@@ -134,9 +134,8 @@ impl Node {
         read_response(response)
     }
 
-    pub fn http_post(&self, path: &str, body: &serde_json::Value) -> Result<HttpResponse, String> {
-        let request = agent().post(format!("http://{}{path}", self.http)).header("content-type", "application/json");
-        read_response(request.send(body.to_string()))
+    pub fn log_since_start(&self) -> String {
+        self.log_text().rsplit("--- start").next().unwrap_or_default().to_owned()
     }
 
     /// Posts JSON with a bearer token.
@@ -208,4 +207,9 @@ fn read_response(response: Result<ureq::http::Response<ureq::Body>, ureq::Error>
     let mut response = response.map_err(|error| error.to_string())?;
     let body = response.body_mut().read_to_string().map_err(|error| error.to_string())?;
     Ok(HttpResponse { status: response.status().as_u16(), body })
+}
+
+/// Restarts dead nodes without failpoints and returns their number.
+pub fn revive(nodes: &mut [Node]) -> usize {
+    nodes.iter_mut().filter_map(|node| (!node.is_running()).then(|| node.start())).count()
 }

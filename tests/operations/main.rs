@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
+use hotspare_harness::node::revive;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -237,12 +238,6 @@ const DRAIN_POINTS: [&str; 9] = [
     "handover_after_left",
 ];
 
-/// Restarts dead nodes without failpoints and returns their number.
-fn revive(cluster: &mut TestCluster<'_>) -> usize {
-    let dead = cluster.nodes.iter_mut().filter_map(|node| (!node.is_running()).then(|| node.start()));
-    dead.count()
-}
-
 #[test]
 fn a_death_at_any_step_of_a_drain_only_delays_it() {
     let tokens = Tokens::new();
@@ -265,26 +260,26 @@ fn a_death_at_any_step_of_a_drain_only_delays_it() {
             cluster.wait_until(&format!("{point}: the drain is done"), WITHIN, |cluster| {
                 let (code, out, err) = tokens.run(cluster, "alice", &arguments);
                 said.push(format!("{code} {out}{err}"));
-                deaths += revive(cluster);
+                deaths += revive(&mut cluster.nodes);
                 // The drain may be refused, pending or without a leader, but it must never fail.
                 assert!(matches!(code, 0 | 3 | 4 | 5), "{point}: {said:#?}");
                 (code == 0).then_some(())
             });
             assert!(deaths >= 1, "{point} was never reached: {said:#?}");
             let node = cluster.wait_until("the status tells of it", WITHIN, |cluster| {
-                revive(cluster);
+                revive(&mut cluster.nodes);
                 let status = cluster.nodes.iter().find_map(hotspare_harness::node::Node::status)?;
                 let node = status["nodes"].as_array()?.iter().find(|node| node["slot"] == slot.as_str())?.clone();
                 status["operations"].as_array()?.is_empty().then_some(node)
             });
             assert!(node["draining"] == true && node["actives"] == 0, "{point}: {node}");
             cluster.wait_until("the drain is ended", WITHIN, |cluster| {
-                revive(cluster);
+                revive(&mut cluster.nodes);
                 let arguments = ["undrain", &slot, "--request-id", &format!("undrain {point}")];
                 (tokens.run(cluster, "alice", &arguments).0 == 0).then_some(())
             });
         });
-        revive(&mut cluster);
+        revive(&mut cluster.nodes);
         cluster.wait_clean();
     }
 }

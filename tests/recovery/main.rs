@@ -32,19 +32,6 @@ fn epochs(cluster: &TestCluster<'_>) -> Vec<u64> {
     (0..cluster.partitions).map(last).collect()
 }
 
-/// Feeds until `done`.
-fn fed_until<T>(
-    cluster: &mut TestCluster<'_>,
-    workload: &mut Workload,
-    what: &str,
-    mut done: impl FnMut(&mut TestCluster<'_>) -> Option<T>,
-) -> T {
-    cluster.wait_until(what, WITHIN, |cluster| {
-        cluster.broker.produce(&cluster.topic, &workload.chunk(20));
-        done(cluster)
-    })
-}
-
 fn all_active(cluster: &TestCluster<'_>) -> Option<()> {
     (0..cluster.partitions.unsigned_abs()).all(|partition| cluster.active_of(partition).is_some()).then_some(())
 }
@@ -56,7 +43,7 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
     for _ in 0..2 {
         let active = cluster.wait_active(0, WITHIN);
         cluster.nodes[active].kill9();
-        fed_until(&mut cluster, &mut workload, "another one is active", |cluster| cluster.active_of(0));
+        cluster.feed_until(&mut workload, "another one is active", |cluster| cluster.active_of(0));
         cluster.nodes[active].start();
         cluster.wait_ready();
     }
@@ -70,7 +57,7 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
         lose(&cluster, node);
     }
     cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
-    let named = fed_until(&mut cluster, &mut workload, "each node says whose the changelog is", |cluster| {
+    let named = cluster.feed_until(&mut workload, "each node says whose the changelog is", |cluster| {
         let said = |node: &hotspare_harness::node::Node| Some(node.status()?["problems"].to_string());
         let all: Vec<_> = cluster.nodes.iter().map(said).collect::<Option<_>>()?;
         all.iter().all(|text| text.contains("belongs to another cluster of this name")).then(|| all[0].clone())
@@ -91,7 +78,7 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
         std::thread::sleep(Duration::from_secs(1));
         (take_over(cluster).0 == Some(0)).then_some(())
     });
-    fed_until(&mut cluster, &mut workload, "a new control plane has actives above the old epochs", |cluster| {
+    cluster.feed_until(&mut workload, "a new control plane has actives above the old epochs", |cluster| {
         all_active(cluster)?;
         epochs(cluster).iter().zip(&before).all(|(now, before)| now > before).then_some(())
     });
@@ -115,7 +102,7 @@ fn recover(cluster: &TestCluster<'_>, node: usize, more: &[&str]) -> (i32, Strin
 fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_a_lost_one_answers() {
     let mut cluster = plan(Broker::shared(), 2, "").start();
     let mut workload = Workload::new(62, 2);
-    fed_until(&mut cluster, &mut workload, "all have an active", |cluster| all_active(cluster));
+    cluster.feed_until(&mut workload, "all have an active", |cluster| all_active(cluster));
     let status = cluster.nodes[0].status().expect("it answers");
     let id = |slot: &str| {
         let nodes = status["nodes"].as_array().into_iter().flatten();
@@ -142,7 +129,7 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     let (code, said) = recover(&cluster, 0, &["--lost", &both, "--confirm", &both]);
     assert_eq!(code, 0, "{said}");
     cluster.nodes[0].start();
-    fed_until(&mut cluster, &mut workload, "it works alone, above the old epochs", |cluster| {
+    cluster.feed_until(&mut workload, "it works alone, above the old epochs", |cluster| {
         let all = (0..2).all(|partition| cluster.nodes[0].is_active(partition));
         (all && epochs(cluster).iter().zip(&before).all(|(now, before)| now > before)).then_some(())
     });
@@ -154,7 +141,7 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     assert_eq!(audit["lost"].as_array().map(Vec::len), Some(2), "{audit}");
     cluster.nodes[1].start();
     cluster.nodes[2].start();
-    let nodes = fed_until(&mut cluster, &mut workload, "the empty disks join and vote", |cluster| {
+    let nodes = cluster.feed_until(&mut workload, "the empty disks join and vote", |cluster| {
         let status = cluster.nodes[0].status()?;
         let three = status["voters"].as_array().map(Vec::len) == Some(3);
         (three && cluster.nodes.iter().all(hotspare_harness::node::Node::is_ready)).then_some(status["nodes"].clone())
@@ -179,7 +166,7 @@ fn hung(point: &str, partitions: i32, reason: &str) -> Value {
     }
     cluster.wait_ready();
     let mut workload = Workload::new(63, partitions);
-    let event = fed_until(&mut cluster, &mut workload, "the active is replaced", |cluster| {
+    let event = cluster.feed_until(&mut workload, "the active is replaced", |cluster| {
         std::thread::sleep(Duration::from_millis(20));
         cluster
             .history()
@@ -210,9 +197,9 @@ fn an_active_whose_commit_hangs_while_others_commit_is_replaced_as_stalled_with_
 fn partitions_added_to_the_input_are_named_and_refused_and_the_others_go_on() {
     let mut cluster = plan(Broker::shared(), 2, "[topics]\ncheck_interval = \"1s\"").start();
     let mut workload = Workload::new(64, 2);
-    fed_until(&mut cluster, &mut workload, "all have an active", |cluster| all_active(cluster));
+    cluster.feed_until(&mut workload, "all have an active", |cluster| all_active(cluster));
     cluster.broker.add_partitions(&cluster.topic, 3);
-    let said = fed_until(&mut cluster, &mut workload, "it is named on every node", |cluster| {
+    let said = cluster.feed_until(&mut workload, "it is named on every node", |cluster| {
         let said: Vec<String> = cluster
             .nodes
             .iter()
@@ -224,7 +211,7 @@ fn partitions_added_to_the_input_are_named_and_refused_and_the_others_go_on() {
     });
     assert!(said.contains("Repair: hotspare adopt-partitions"), "{said}");
     let before = epochs(&cluster);
-    fed_until(&mut cluster, &mut workload, "the others go on", |cluster| {
+    cluster.feed_until(&mut workload, "the others go on", |cluster| {
         (cluster.progress(0).last()?.commit > 3).then_some(())
     });
     assert_eq!(epochs(&cluster), before, "nobody was deposed for it");
@@ -233,7 +220,7 @@ fn partitions_added_to_the_input_are_named_and_refused_and_the_others_go_on() {
         (0..3).find(|node| (0..2).all(|p| cluster.active_of(p) != Some(*node))).expect("a node without actives");
     cluster.nodes[standby].kill9();
     cluster.nodes[standby].start();
-    fed_until(&mut cluster, &mut workload, "a node that restarts works", |cluster| {
+    cluster.feed_until(&mut workload, "a node that restarts works", |cluster| {
         cluster.nodes[standby].is_ready().then_some(())
     });
     let metrics = cluster.nodes[0].http_get("/metrics").expect("it answers").body;
@@ -305,7 +292,7 @@ fn nodes_that_are_restarted_with_other_settings_go_on_with_those_of_the_changelo
     let mut cluster = plan(broker, 2, "[window]\nsize = \"10s\"\ngrace = \"5s\"").start();
     let mut workload = Workload::new(67, 2);
     cluster.wait_ready();
-    fed_until(&mut cluster, &mut workload, "all are active", |cluster| all_active(cluster));
+    cluster.feed_until(&mut workload, "all are active", |cluster| all_active(cluster));
     for node in 0..3 {
         let config = cluster.nodes[node].config.clone();
         let text = std::fs::read_to_string(&config).expect("a configuration");
@@ -313,7 +300,7 @@ fn nodes_that_are_restarted_with_other_settings_go_on_with_those_of_the_changelo
         cluster.nodes[node].sigterm();
         cluster.nodes[node].wait_exit(WITHIN);
         cluster.nodes[node].start();
-        fed_until(&mut cluster, &mut workload, "all are ready and active", |cluster| {
+        cluster.feed_until(&mut workload, "all are ready and active", |cluster| {
             (cluster.nodes.iter().all(hotspare_harness::node::Node::is_ready)).then_some(())?;
             all_active(cluster)
         });
