@@ -10,8 +10,22 @@ image:
   repository: hotspare
   # Empty: the chart's appVersion.
   tag: ""
+  # sha256:HEX. Pins the image, whatever the tag is.
+  digest: ""
   pullPolicy: IfNotPresent
+  # The same as imagePullSecrets. Both lists count.
   pullSecrets: []
+
+# Such as [{name: registry}].
+imagePullSecrets: []
+
+# The Service for HTTP clients. networkPolicy.clients must allow the clients too.
+service:
+  type: ClusterIP
+  port: 7401
+  labels: {}
+  annotations: {}
+  # Also: nodePort, clusterIP, loadBalancerIP, loadBalancerClass, loadBalancerSourceRanges, externalTrafficPolicy, sessionAffinity.
 
 # Names of the objects. Choose them before the first installation: other names are other nodes, with empty volumes.
 # In the place of "hotspare" in RELEASE-hotspare.
@@ -35,6 +49,7 @@ config:
       bootstrap.servers: kafka:9092
   input:
     topic: readings
+  # A list defines several windows, and replaces both defaults. Sessions and calendar windows ignore the default size.
   window:
     size: 1h
     grace: 5m
@@ -64,10 +79,13 @@ secrets:
 # Longest time between SIGTERM and SIGKILL: above config.node.shutdown_timeout + shutdown_linger (25s + 5s).
 terminationGracePeriodSeconds: 45
 
-# The memory limit is the request. There is no CPU limit: throttling looks like missed heartbeats.
+# requests and limits have the form of Kubernetes; cpu and memory are the default requests. The memory limit defaults to the request.
+# Avoid a CPU limit: throttling looks like missed heartbeats.
 resources:
   cpu: 500m
   memory: 1Gi
+  requests: {}
+  limits: {}
 
 persistence:
   size: 10Gi
@@ -94,7 +112,8 @@ networkPolicy:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
-  # Where Kafka is: all its listeners' ports, and NetworkPolicy peers (empty: anywhere).
+  # Where Kafka is: NetworkPolicy peers (empty: anywhere), and the brokers' ports. The ports of bootstrap.servers and of a token server
+  # are always open.
   kafka:
     ports: [9092]
     to: []

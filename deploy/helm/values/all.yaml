@@ -5,6 +5,12 @@ image:
   tag: 1.2.3
   pullSecrets:
     - name: registry
+imagePullSecrets:
+  - name: mirror
+service: {type: NodePort, nodePort: 30401, annotations: {team: plant}, externalTrafficPolicy: Local}
+resources:
+  requests: {cpu: 1, memory: 2Gi}
+  limits: {ephemeral-storage: 1Gi}
 fullnameOverride: hotspare
 commonLabels: {app.kubernetes.io/part-of: plant}
 commonAnnotations: {owner: plant}
@@ -24,7 +30,7 @@ config:
       socket.keepalive.enable: true
   input:
     topic: readings
-    missing: [-999, -99.5]
+    missing: [-999, -99.5, 1.0e+20]
     value:
       - name: temperature
         pointer: /t

@@ -78,6 +78,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            # For the commands of `kubectl exec`.
+            - name: HOTSPARE_CONFIG
+              value: /etc/hotspare/config/hotspare.toml
           ports:
             - name: peers
               containerPort: 7400
@@ -104,10 +107,10 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           resources:
+            limits:
+              memory: 1Gi
             requests:
               cpu: 500m
-              memory: 1Gi
-            limits:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
@@ -169,6 +172,7 @@ metadata:
     app.kubernetes.io/part-of: hotspare
     app.kubernetes.io/version: 0.2.0
 spec:
+  type: ClusterIP
   selector:
     app.kubernetes.io/instance: hotspare
     app.kubernetes.io/name: hotspare

@@ -63,10 +63,30 @@ annotations:
 {{- toYaml $context }}
 {{- end }}
 
+{{- /* The port of an HTTP or HTTPS URL. */}}
+{{- define "hotspare.urlPort" -}}
+{{ regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" | default (eq (urlParse .).scheme "https" | ternary "443" "80") }}
+{{- end }}
+
+{{- /* A container's resources. As in Kubernetes, a limit without a request is also the request. */}}
+{{- define "hotspare.resources" -}}
+{{- $limits := .limits | default dict }}
+{{- $requests := merge dict (.requests | default dict) (pick $limits "cpu" "memory") (pick . "cpu" "memory") }}
+{{- dict "requests" $requests "limits" (merge dict $limits (pick $requests "memory")) | toYaml }}
+{{- end }}
+
 {{- /* Rules of a NetworkPolicy: the way to Kafka and to names. */}}
 {{- define "hotspare.kafkaAndNames" -}}
+{{- $ports := toStrings .Values.networkPolicy.kafka.ports }}
+{{- $properties := dig "kafka" "properties" dict .Values.config }}
+{{- range get $properties "bootstrap.servers" | toString | nospace | splitList "," | compact }}
+{{- $ports = append $ports (regexFind ":[0-9]+$" . | trimPrefix ":" | default "9092") }}
+{{- end }}
+{{- with get $properties "sasl.oauthbearer.token.endpoint.url" | toString | regexFind "^https?://.*" }}
+{{- $ports = append $ports (include "hotspare.urlPort" .) }}
+{{- end -}}
 - ports:
-    {{- range .Values.networkPolicy.kafka.ports }}
+    {{- range uniq $ports }}
     - protocol: TCP
       port: {{ . }}
     {{- end }}
@@ -84,8 +104,14 @@ annotations:
     {{- end }}
 {{- end }}
 
+{{- /* `helm upgrade --reuse-values` passes no values for service if the installed chart had none. */}}
+{{- define "hotspare.servicePort" -}}
+{{ (.Values.service).port | default 7401 }}
+{{- end }}
+
 {{- define "hotspare.image" -}}
 {{ with .Values.image.registry }}{{ trimSuffix "/" . }}/{{ end }}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- with .Values.image.digest }}@{{ . }}{{ end }}
 {{- end }}
 
 {{- /* What all pods have in common: nodes, the test and drills. */}}
@@ -95,7 +121,7 @@ automountServiceAccountToken: false
 {{- with include "hotspare.serviceAccount" . }}
 serviceAccountName: {{ . }}
 {{- end }}
-{{- with .Values.image.pullSecrets }}
+{{- with concat (.Values.imagePullSecrets | default list) (.Values.image.pullSecrets | default list) | uniq }}
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -129,8 +155,8 @@ Takes root, and token: a Secret's name and key. */}}
 { {{- range $at, $key := keys . | sortAlpha }}{{ if $at }},{{ end }} {{ $key | toJson }} = {{ include "hotspare.toml" (get $ $key) }}{{ end }} }
 {{- else if kindIs "slice" . -}}
 [{{ range $at, $one := . }}{{ if $at }}, {{ end }}{{ include "hotspare.toml" $one }}{{ end }}]
-{{- else if and (kindIs "float64" .) (eq (floor .) .) -}}
-{{ . | int64 }}
+{{- else if and (kindIs "float64" .) (or (gt . 9e18) (lt . -9e18)) -}}
+{{ printf "%g" . }}
 {{- else -}}
 {{ . | toJson }}
 {{- end -}}
@@ -189,12 +215,19 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 {{- end }}
 {{- with $tls }}{{ $_ := set $chart "tls" . }}{{ end }}
 {{- $config = mergeOverwrite $config $chart }}
-{{- range $section, $keys := $config }}
-[{{ $section }}]
-{{- range $key, $value := $keys }}
-{{ $key }} = {{ include "hotspare.toml" $value }}
+{{- /* Helm merges the default size into windows that have no size. */}}
+{{- if and (kindIs "map" $config.window) (has $config.window.kind (list "session" "calendar")) }}
+{{- $_ := unset $config.window "size" }}
 {{- end }}
+{{- range $section, $tables := $config }}
+{{- $isList := kindIs "slice" $tables }}
+{{- range $isList | ternary $tables (list $tables) }}
+{{ printf ($isList | ternary "[[%s]]" "[%s]") $section }}
+{{- range $key, $value := . }}{{ if not (kindIs "invalid" $value) }}
+{{ $key }} = {{ include "hotspare.toml" $value }}
+{{- end }}{{ end }}
 {{ end }}
+{{- end }}
 {{- end }}
 
 {{- /* "25s" in milliseconds. */}}

@@ -80,11 +80,7 @@ spec:
                 {{- toYaml . | nindent 16 }}
                 {{- end }}
               resources:
-                requests:
-                  cpu: {{ .resources.cpu }}
-                  memory: {{ .resources.memory }}
-                limits:
-                  memory: {{ .resources.memory }}
+                {{- include "hotspare.resources" .resources | nindent 16 }}
               securityContext:
                 {{- include "hotspare.context" $.Values.containerSecurityContext | nindent 16 }}
               volumeMounts:

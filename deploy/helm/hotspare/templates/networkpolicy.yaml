@@ -55,7 +55,7 @@ spec:
     {{- with dig "traces" "endpoint" "" .Values.config }}
     - ports:
         - protocol: TCP
-          port: {{ regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" | default (eq (urlParse .).scheme "https" | ternary "443" "80") }}
+          port: {{ include "hotspare.urlPort" . }}
       {{- with $.Values.networkPolicy.traces }}
       to:
         {{- toYaml . | nindent 8 }}

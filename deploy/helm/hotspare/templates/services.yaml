@@ -13,15 +13,22 @@ spec:
       port: 7400
       targetPort: peers
 ---
+{{- $service := .Values.service | default dict }}
 # HTTP for clients: any ready pod answers, with the age of what it says.
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "hotspare.metadata" (dict "root" .) | nindent 2 }}
+  {{- include "hotspare.metadata" (dict "root" . "labels" $service.labels "annotations" $service.annotations) | nindent 2 }}
 spec:
+  {{- with omit $service "port" "nodePort" "labels" "annotations" }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
   selector:
     {{- include "hotspare.selector" . | nindent 4 }}
   ports:
     - name: http
-      port: 7401
+      port: {{ include "hotspare.servicePort" . }}
       targetPort: http
+      {{- with $service.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}

@@ -78,8 +78,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
-            {{- if .Values.secrets.http }}
             # For the commands of `kubectl exec`.
+            - name: HOTSPARE_CONFIG
+              value: /etc/hotspare/config/hotspare.toml
+            {{- if .Values.secrets.http }}
             - name: HOTSPARE_SERVER
               value: https://localhost:7401
             - name: HOTSPARE_CA
@@ -114,11 +116,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           resources:
-            requests:
-              cpu: {{ .Values.resources.cpu }}
-              memory: {{ .Values.resources.memory }}
-            limits:
-              memory: {{ .Values.resources.memory }}
+            {{- include "hotspare.resources" .Values.resources | nindent 12 }}
           securityContext:
             {{- include "hotspare.context" .Values.containerSecurityContext | nindent 12 }}
           volumeMounts:

@@ -12,7 +12,7 @@ spec:
     - name: status
       image: {{ include "hotspare.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      args: ["status", "--check", "--server", "{{ include "hotspare.scheme" . }}://{{ include "hotspare.name" . }}:7401"]
+      args: ["status", "--check", "--server", "{{ include "hotspare.scheme" . }}://{{ include "hotspare.name" . }}:{{ include "hotspare.servicePort" . }}"]
       {{- with $client.env }}
       env:
         {{- toYaml . | nindent 8 }}

@@ -1,0 +1,62 @@
+"""Renders the chart with every example of the docs, and has the program check each result. Usage: examples.py PROGRAM"""
+
+import json
+import re
+import subprocess
+import sys
+import tempfile
+import textwrap
+import tomllib
+from pathlib import Path
+
+import yaml
+
+CHART = Path("deploy/helm/hotspare")
+# The other sections of TOML examples hold addresses and paths, which the chart sets.
+SECTIONS = ("input", "window", "output", "kafka", "topics")
+
+
+def examples():
+    """Yields the location and the chart values of each example."""
+    known = yaml.safe_load((CHART / "values.yaml").read_text()).keys()
+    for file in sorted(Path("deploy/helm/values").glob("*.yaml")):
+        yield file, yaml.safe_load(file.read_text())
+    for page in [Path("README.md"), *sorted(Path("docs").rglob("*.md"))]:
+        text = page.read_text()
+        for block in re.finditer(r"```(toml|yaml)\n(.*?)```", text, re.DOTALL):
+            location, source = f"{page}:{len(text[: block.end(1)].splitlines())}", textwrap.dedent(block[2])
+            if block[1] == "yaml":
+                if (values := yaml.safe_load(source)).keys() & known:
+                    yield location, values
+            elif config := {name: table for name, table in tomllib.loads(source).items() if name in SECTIONS}:
+                yield location, {"config": config}
+    for window in ({"kind": "session", "gap": "5m"}, {"kind": "calendar", "unit": "month"}):
+        yield window["kind"], {"config": {"window": window}}
+
+
+def contains(whole, part):
+    if isinstance(part, dict):
+        return all(key in whole and contains(whole[key], value) for key, value in part.items())
+    return whole == part
+
+
+def problem(program, values):
+    command = ["helm", "template", "hotspare", CHART, "--kube-version=1.34.0", "-f-", "-stemplates/configmap.yaml"]
+    helm = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
+    if helm.returncode:
+        return helm.stderr
+    files = yaml.safe_load(helm.stdout)["data"]
+    if not contains(tomllib.loads(files["hotspare.toml"]), values.get("config", {})):
+        return f"the chart changed a value:\n{files['hotspare.toml']}"
+    with tempfile.TemporaryDirectory() as folder:
+        for name, text in files.items():
+            Path(folder, name).write_text(text)
+        command = [program, "config", "check", f"--config={folder}/hotspare.toml", "--set=node.slot=hotspare-0"]
+        check = subprocess.run(command, capture_output=True, text=True, check=False)
+    return check.stdout + check.stderr if check.returncode else None
+
+
+if __name__ == "__main__":
+    results = [(location, problem(sys.argv[1], values)) for location, values in examples()]
+    print(f"{len(results)} examples")
+    sys.exit("\n".join(f"{location}: {text}" for location, text in results if text) or None)
