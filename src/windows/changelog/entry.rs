@@ -27,6 +27,8 @@ pub enum EntryKey<'a> {
     /// A log-time fact that applies just before this input offset.
     LogTime(Offset),
     Identity(SeriesKey<'a>, Identity),
+    /// A schema from the registry, with its encoded id.
+    Schema(&'a [u8]),
     /// A key whose first byte, the entry kind, is unknown to this release.
     Unknown,
 }
@@ -49,6 +51,7 @@ impl<'a> EntryKey<'a> {
             EntryKey::Series(key) => series::write_series_key(out, *key),
             EntryKey::LogTime(before) => series::write_fact_key(out, *before),
             EntryKey::Identity(key, identity) => series::write_identity_key(out, *key, identity),
+            EntryKey::Schema(id) => out.extend([kind::SCHEMA].iter().chain(*id)),
             EntryKey::Unknown => {}
         }
     }
@@ -64,6 +67,7 @@ impl<'a> EntryKey<'a> {
             (&kind::IDENTITY, rest) => {
                 series::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
             }
+            (&kind::SCHEMA, id) => Some(EntryKey::Schema(id)),
             _ => Some(EntryKey::Unknown),
         }
     }

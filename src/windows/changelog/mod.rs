@@ -8,6 +8,7 @@
 //! | 3 log time | input offset | the log time reached just before that offset |
 //! | 4 identity | device, metric, 16-byte deduplication key | the log time at which the reading was counted |
 //! | 5 reseed | empty | empty; marks an unfinished reseed and is not part of the state |
+//! | 16 schema | the id in the schema registry | input offset of its first use, texts (`store/schemas.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -42,6 +43,7 @@ pub mod kind {
     pub const IDENTITY: u8 = 4;
     /// Marks an unfinished reseed.
     pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
+    pub const SCHEMA: u8 = 16;
 }
 
 /// The version byte of window and series values that do not fit format version 1.

@@ -90,6 +90,9 @@ impl Engine {
         for (before, old_ms) in &self.open.facts {
             writer.change_time(&EntryKey::LogTime(*before), *old_ms, self.facts.get(before).copied());
         }
+        for (id, old, current) in self.schemas.changes() {
+            writer.change(&EntryKey::Schema(id), old, current);
+        }
         (writer.digest, writer.entries, staged)
     }
 
@@ -159,6 +162,7 @@ impl Engine {
     }
 
     fn commit_staged(&mut self, staged: StagedSeries, digest: u128, entries: u64) {
+        self.schemas.commit();
         for (id, identity, _) in self.open.identities.drain(..) {
             let since_ms = self.identities.since_ms(id, &identity);
             self.identities.finalize(id, identity, since_ms);

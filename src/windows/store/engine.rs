@@ -12,6 +12,7 @@ use super::identities::Identities;
 use super::ids::{SeriesId, WindowId};
 use super::open_batch::OpenBatch;
 use super::restore_buffer::RestoreBuffer;
+use super::schema_table::SchemaTable;
 use super::series::{Series, Window, WindowState};
 use super::series_table::SeriesTable;
 use super::timers::Timers;
@@ -28,6 +29,7 @@ pub(super) struct Engine {
     pub(super) state: SeriesTable,
     /// Log-time facts: each maps an input offset to the log time that was reached just before it.
     pub(super) facts: BTreeMap<Offset, i64>,
+    pub(super) schemas: SchemaTable,
     pub(super) identities: Identities,
     pub(super) timers: Timers,
     pub(super) totals: Totals,
@@ -124,6 +126,7 @@ impl Engine {
             partition,
             state: SeriesTable::new(semantics.series_since_ms(), backing),
             facts: BTreeMap::new(),
+            schemas: SchemaTable::default(),
             identities: Identities::default(),
             timers: Timers::default(),
             totals: Totals::default(),
@@ -152,7 +155,7 @@ impl Engine {
 
     pub(super) fn bytes(&self) -> u64 {
         let facts = self.facts.len() * 2 * size_of::<(Offset, i64)>();
-        let bytes = self.state.bytes() + self.identities.bytes() + self.timers.bytes() + facts;
+        let bytes = self.state.bytes() + self.identities.bytes() + self.timers.bytes() + self.schemas.bytes() + facts;
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 

@@ -18,6 +18,8 @@ mod open_batch;
 mod query;
 mod restore;
 mod restore_buffer;
+mod schema_table;
+mod schemas;
 mod series;
 mod series_table;
 mod state_machine;
@@ -243,6 +245,7 @@ impl Store {
 
     /// Restores the exact state of the last commit. This is safe after a panic in [`Store::apply`].
     pub fn undo(&mut self) {
+        self.undo_schemas();
         self.engine.undo();
     }
 
@@ -262,6 +265,7 @@ impl Store {
                 Ok(RestoreOutcome::Progress(Box::new(progress)))
             }
             EntryKey::Window(window) => self.apply_window(&window, key, value),
+            EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
             // next progress record will reveal the mismatch.
             _ if !self.semantics.has_series_entries() => Ok(RestoreOutcome::Unknown),
@@ -433,6 +437,7 @@ impl Store {
                 emit(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
             }
         });
+        self.engine.schemas.iter().for_each(|(id, value)| emit(&EntryKey::Schema(id), value));
         for (before, log_time_ms) in self.log_time_facts() {
             emit(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
         }

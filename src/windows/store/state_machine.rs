@@ -155,6 +155,7 @@ impl StateMachine for Store {
             EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
             EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
             EntryKey::LogTime(before) => return Some(format!("log-time fact before input offset {before}")),
+            EntryKey::Schema(_) => return Some("schema".to_owned()),
             EntryKey::Progress | EntryKey::Unknown => return None,
         };
         Some(format!("{kind} of device {device:?}, metric {metric:?}"))
