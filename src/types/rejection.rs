@@ -1,0 +1,33 @@
+//! What an operator can do about readings that do not count.
+
+/// The repair for a reason that this version does not know, such as one that a newer node reports.
+pub const GENERIC_REPAIR: &str = "read the details with hotspare dead-letters";
+
+/// The repair for a dead letter's reason: `late`, or the name of a rejection reason.
+#[must_use]
+pub fn repair(reason: &str) -> &'static str {
+    match reason {
+        "late" => "raise window.grace (and window.idle_close, if it is set), or send each device's readings in time order",
+        "schema_registry_framing" => "the values are in the Schema Registry wire format; set input.format to match them",
+        "bad_json" => "send valid JSON, or set input.format to the format of the records",
+        "bad_senml" => "send valid SenML packs, or set input.format to the format of the records",
+        "bad_influx" => "send valid line protocol, or set input.format to the format of the records",
+        "no_records" => "point input.records to the array of readings",
+        "too_many_readings" => "send smaller records, or raise input.limits.max_readings_per_record",
+        "no_device" => "set input.device.pointer or input.device.from to where the records have the device name",
+        "bad_device" => "point input.device.pointer to a string or a number, or correct input.device.encoding",
+        "device_too_long" | "metric_too_long" => "send shorter names, or raise input.limits.max_device_id",
+        "no_time" => "point input.time.pointer to the time of the reading, or set input.time.from = \"record\"",
+        "no_zone" => "set input.time.zone to the time zone of the devices",
+        "bad_time" => "point input.time.pointer to an ISO 8601 time or a Unix time, and check input.time.unit",
+        "before_min_time" => {
+            "check input.time.unit and the device clocks; for old data, raise input.limits.max_past or lower input.limits.min_time"
+        }
+        "future" => "check input.time.unit, input.time.zone and the device clocks, or raise input.limits.max_future",
+        "no_value" => "point input.value.pointer to the measured value",
+        "not_numeric" => "point input.value.pointer to a number, or set input.booleans or input.missing_text",
+        "not_finite" => "correct the device, or list its text for \"no measurement\" in input.missing_text",
+        "internal_error" => "this is a bug in hotspare; report it with the record from the dead-letter topic",
+        _ => GENERIC_REPAIR,
+    }
+}
