@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use hotspare_api::Exit;
 use hotspare_types::text_file::read_bytes;
-use hotspare_windows::infer::propose;
+use hotspare_windows::infer::{Sample, propose};
 
 use crate::failure::{CommandResult, Failure};
 
@@ -23,7 +23,8 @@ pub(crate) struct InitArgs {
 pub(crate) fn run(args: &InitArgs, out: &mut dyn Write) -> CommandResult {
     let path = args.from.display();
     let bytes = read_bytes(&args.from).map_err(|error| Failure::other(format!("cannot read {path}: {error}")))?;
-    let text = propose(&bytes, &args.topic).map_err(|error| Failure::other(format!("{path}: {error}")))?;
+    let text =
+        propose(&Sample::read(&bytes), &args.topic).map_err(|error| Failure::other(format!("{path}: {error}")))?;
     out.write_all(text.as_bytes())?;
     Ok(Exit::Done)
 }

@@ -1,9 +1,13 @@
 //! `hotspare config init`: what it proposes for samples whose meaning is known.
 
-use hotspare_windows::infer::{ProposeError, propose};
+use hotspare_windows::infer::{self, ProposeError};
 use hotspare_windows::settings::Semantics;
 
 use crate::{beside, cases};
+
+fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
+    infer::propose(&infer::Sample::read(file), topic)
+}
 
 fn proposed(sample: &str) -> String {
     let text = propose(sample.as_bytes(), "iot").unwrap_or_else(|error| panic!("{error}\n{sample}"));

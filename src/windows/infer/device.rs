@@ -280,8 +280,8 @@ fn of_header(sample: &Sample) -> Option<Device> {
     Some(Device { encoding, distinct, ..Device::at(&format!("header:{name}"), None, comment) })
 }
 
-fn header<'r>(record: &'r SampleRecord, name: &str) -> Option<&'r str> {
-    record.headers.iter().rev().find(|(header, _)| header == name)?.1.as_deref()
+fn header(record: &SampleRecord, name: &str) -> Option<String> {
+    Some(String::from_utf8_lossy(record.at(0).header(name)?).into_owned())
 }
 
 /// Uses the record key if most records have one. If the key is a path, selects the most informative segment.

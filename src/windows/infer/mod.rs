@@ -17,15 +17,13 @@ mod writer;
 mod zone;
 
 use json::{Proposal, RecordCounts};
-pub(crate) use sample::Sample;
+pub use sample::{Sample, SampleRecord};
 use serde_json::Value;
 use structure::{Decoding, Document, View};
 use trial::Outcomes;
 
 use crate::formats::influx_to_json;
 
-/// If the file is one JSON array with more elements than this, each element is a record.
-const ARRAY_OF_ONE_RECORD_MAX: usize = 100;
 /// The number of records on which each alternative `[input]` section is tested.
 const TRIED_MAX: usize = 500;
 
@@ -59,22 +57,20 @@ enum ParsedSample {
     Influx { lines: Vec<Value>, bad: usize },
 }
 
-/// Proposes an `[input]` section for `topic`, as commented TOML. The file holds records in the format of `hotspare
-/// try`, one payload per line, or one JSON document.
-pub fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
-    let sample = Sample::read(file, |elements| elements <= ARRAY_OF_ONE_RECORD_MAX);
-    let (toml, is_record_time) = match detect_format(&sample)? {
+/// Proposes an `[input]` section for `topic`, as commented TOML.
+pub fn propose(sample: &Sample, topic: &str) -> Result<String, ProposeError> {
+    let (toml, is_record_time) = match detect_format(sample)? {
         ParsedSample::Json { documents, records } => {
-            let best = best(topic, &sample, records, documents)?;
+            let best = best(topic, sample, records, documents)?;
             (best.text, best.is_record_time)
         }
         ParsedSample::Senml { documents, records } => {
             (senml::propose(topic, records, &senml::Packs::of(&documents)), false)
         }
-        ParsedSample::Influx { lines, bad } => (influx::propose(topic, bad, &sample, &lines), false),
+        ParsedSample::Influx { lines, bad } => (influx::propose(topic, bad, sample, &lines), false),
     };
-    let outcomes = Outcomes::of(&toml, &sample, is_record_time, usize::MAX)?;
-    Ok(trial::header(&sample, &outcomes) + &toml)
+    let outcomes = Outcomes::of(&toml, sample, is_record_time, usize::MAX)?;
+    Ok(trial::header(sample, &outcomes) + &toml)
 }
 
 /// Tries each choice of `decode` and `records`, and returns the proposal that yields the most readings.

@@ -9,21 +9,21 @@ use crate::formats::InputRecord;
 use crate::payload_file;
 use crate::record_file::{FileRecord, Line};
 
-#[derive(Debug)]
-pub(crate) struct Sample {
-    pub(crate) records: Vec<SampleRecord>,
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    pub records: Vec<SampleRecord>,
     /// A description of the detected file layout.
-    pub(crate) how: &'static str,
+    pub how: &'static str,
     /// Whether the file has timestamps, keys and headers, not payloads only.
-    pub(super) has_metadata: bool,
+    pub has_metadata: bool,
 }
 
-#[derive(Debug)]
-pub(crate) struct SampleRecord {
-    pub(super) timestamp_ms: i64,
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) headers: Vec<(String, Option<String>)>,
-    pub(super) value: Option<Vec<u8>>,
+#[derive(Clone, Debug, Default)]
+pub struct SampleRecord {
+    pub timestamp_ms: i64,
+    pub key: Option<Vec<u8>>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub value: Option<Vec<u8>>,
 }
 
 impl SampleRecord {
@@ -33,24 +33,25 @@ impl SampleRecord {
 
     fn of(record: FileRecord<'_>) -> Self {
         let FileRecord { timestamp_ms, key, value, headers, .. } = record;
+        let headers = headers.into_iter().map(|(name, value)| (name, value.map(String::into_bytes))).collect();
         Self { timestamp_ms, key: key.map(Into::into), headers, value: value.map(Into::into) }
     }
 
-    pub(crate) fn at(&self, offset: i64) -> InputRecord<'_> {
+    pub fn at(&self, offset: i64) -> InputRecord<'_> {
         let headers = self.headers.iter();
         InputRecord {
             offset: Offset(offset),
             timestamp_ms: self.timestamp_ms,
             key: self.key.as_deref(),
             value: self.value.as_deref(),
-            headers: headers.map(|(name, text)| (name.into(), text.as_deref().map(str::as_bytes))).collect(),
+            headers: headers.map(|(name, text)| (name.into(), text.as_deref())).collect(),
         }
     }
 }
 
 impl Sample {
-    /// If the file is one JSON array, `is_one_record` decides from its length whether it is a single record.
-    pub(crate) fn read(bytes: &[u8], is_one_record: impl Fn(usize) -> bool) -> Self {
+    pub fn read(bytes: &[u8]) -> Self {
+        let is_one_record = |elements| elements <= 100;
         // Tolerate invalid UTF-8: kcat prints raw header bytes, and Azure headers are binary.
         let text = String::from_utf8_lossy(bytes);
         let text_lines = text.as_bytes().split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
