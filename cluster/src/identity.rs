@@ -34,6 +34,15 @@ pub struct Identity {
     pub format_level: u32,
 }
 
+impl Identity {
+    /// Reads the identity in a data folder, if it has a readable one. The node may be running.
+    #[must_use]
+    pub fn read(folder: &Path) -> Option<Self> {
+        let path = folder.join("identity");
+        decode(&fs::read(&path).ok()?, &path).ok()
+    }
+}
+
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {

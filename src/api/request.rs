@@ -75,7 +75,7 @@ pub(crate) fn inline_schema<T: JsonSchema>() -> Value {
 pub struct Route {
     pub path: &'static str,
     pub role: TokenRole,
-    pub(crate) needs_reason: bool,
+    pub needs_reason: bool,
     pub(crate) schema: fn() -> Value,
     pub(crate) body_schema: fn() -> Value,
     decode: fn(Value, &View) -> Result<OperationKind, String>,

@@ -4,8 +4,11 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use hotspare_api::client::ClientArgs;
-use hotspare_api::operations;
+use hotspare_api::{Exit, operations};
+use hotspare_config::Config;
+use hotspare_validation::librdkafka;
 
+use crate::failure::Failure;
 use crate::operate::OperationArgs;
 use crate::state::StateCommand;
 
@@ -25,6 +28,12 @@ pub(crate) struct ConfigArguments {
     /// Override a setting of the file and the environment, for example `failover.suspect_after=400ms`.
     #[arg(long = "set", value_name = "KEY=VALUE", global = true)]
     pub sets: Vec<String>,
+}
+
+impl ConfigArguments {
+    pub(crate) fn load(&self) -> Result<Config, Failure> {
+        librdkafka::load_config(&self.config, &self.sets).map_err(|errors| Failure::new(Exit::Usage, errors))
+    }
 }
 
 #[derive(Subcommand)]

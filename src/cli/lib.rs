@@ -8,11 +8,13 @@ mod demo;
 mod drill;
 mod failure;
 mod generate;
+mod help;
 mod history;
 mod kafka;
 mod members;
 mod operate;
 mod outputs;
+mod parser;
 mod printable;
 mod recover;
 mod state;
@@ -27,14 +29,12 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _};
 use hotspare_api::Exit;
-use hotspare_config::Config;
 use hotspare_types::FORMAT_LEVEL;
-use hotspare_validation::{librdkafka, sample};
+use hotspare_validation::sample;
 use tokio::runtime::Runtime;
 
-use crate::arguments::{Arguments, Command, ConfigArguments, ConfigCommand};
+use crate::arguments::{Command, ConfigCommand};
 use crate::failure::{CommandResult, Failure};
 use crate::printable::Printable;
 use crate::state::StateCommand;
@@ -44,23 +44,23 @@ use crate::state::StateCommand;
 pub fn main(commit: &'static str) -> ExitCode {
     hotspare_node::http::COMMIT.get_or_init(|| commit);
     let version = format!("{} (commit {commit}, format level {FORMAT_LEVEL})", env!("CARGO_PKG_VERSION"));
-    let parser = Arguments::command().version(&*version.leak());
-    let arguments = Arguments::from_arg_matches(&parser.clone().get_matches()).unwrap_or_else(|error| error.exit());
+    let parser = parser::parser().version(&*version.leak());
     let (out, err) = (&mut Printable(io::stdout()), &mut Printable(io::stderr()));
-    let exit = run(arguments.command, parser, out, err).unwrap_or_else(|failure| failure.print(out, err));
+    let result = parser::parse(parser.clone()).and_then(|arguments| run(arguments.command, parser, out, err));
+    let exit = result.unwrap_or_else(|failure| failure.print(out, err));
     ExitCode::from(exit as u8)
 }
 
 fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     match command {
         // Return only an exit code, because the node has already logged any error.
-        Command::Node(config) => Ok(hotspare_node::run_process(load(&config)?).map_or(Exit::Error, |()| Exit::Done)),
+        Command::Node(config) => Ok(hotspare_node::run_process(config.load()?).map_or(Exit::Error, |()| Exit::Done)),
         Command::Try { config, explain, records } => try_sample(&config, &records, explain, err),
         Command::Config { command } => match command {
             ConfigCommand::Init(args) => config_init::run(&args, &mut io::stdout()),
-            ConfigCommand::Check { config, command } => config_check::run(&command, &load(&config)?, out),
-            ConfigCommand::Diff(config) => config_diff::run(&load(&config)?, out),
-            ConfigCommand::Apply { config, common } => config_diff::apply(&load(&config)?, &common, out, err),
+            ConfigCommand::Check { config, command } => config_check::run(&command, &config.load()?, out),
+            ConfigCommand::Diff(config) => config_diff::run(&config.load()?, out),
+            ConfigCommand::Apply { config, common } => config_diff::apply(&config.load()?, &common, out, err),
         },
         Command::Windows(args) => windows::run(&args, out, err),
         Command::Status(args) => status::run(&args, out, err),
@@ -70,17 +70,17 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
         Command::Operate(command) => operate::run(&command, out, err),
         Command::Join { request, client } => operate::join(request, &client, out),
         Command::CanStop { slots, client } => operate::can_stop(&slots, &client, out),
-        Command::AdoptPartitions { config, common } => topics::adopt(&load(&config)?, &common, out, err),
-        Command::Topics { config, command } => topics::run(&command, &load(&config)?, out, &confirm),
-        Command::Outputs { config, command } => outputs::run(command, &load(&config)?, out, err),
+        Command::AdoptPartitions { config, common } => topics::adopt(&config.load()?, &common, out, err),
+        Command::Topics { config, command } => topics::run(&command, &config.load()?, out, &confirm),
+        Command::Outputs { config, command } => outputs::run(command, &config.load()?, out, err),
         Command::State { config, command } => match command {
             StateCommand::Inspect { path } => state::inspect(&path, out),
-            StateCommand::Kafka(command) => state::run(&command, &load(&config)?, out, confirm),
+            StateCommand::Kafka(command) => state::run(&command, &config.load()?, out, confirm),
         },
-        Command::UnsafeRecover { config, command } => block_on(recover::run(command, &load(&config)?, out)),
+        Command::UnsafeRecover { config, command } => block_on(recover::run(command, &config.load()?, out)),
         Command::Verify(args) => block_on(verify::run(&args, out, err)),
         Command::Demo(args) => block_on(demo::run(&args, out, err)),
-        Command::Drill { config, command } => block_on(drill::run(&command, load(&config)?, out, err)),
+        Command::Drill { config, command } => block_on(drill::run(&command, config.load()?, out, err)),
         Command::Generate(args) => block_on(generate::run(&args, out, err)),
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut parser, "hotspare", &mut io::stdout());
@@ -99,10 +99,6 @@ fn try_sample(config: &Path, records: &Path, explain: bool, err: &mut dyn Write)
         writeln!(err, "{note}")?;
     }
     Ok(Exit::Done)
-}
-
-fn load(args: &ConfigArguments) -> Result<Config, Failure> {
-    librdkafka::load_config(&args.config, &args.sets).map_err(|errors| Failure::new(Exit::Usage, errors))
 }
 
 fn block_on(command: impl Future<Output = Result<Exit, impl Into<Failure>>>) -> CommandResult {

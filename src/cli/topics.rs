@@ -17,7 +17,7 @@ use crate::table::{Align, table};
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum TopicsCommand {
-    /// Check the settings of all topics. Exits with 3 if a node would refuse them.
+    /// Check the settings of all topics, and the owner of the changelog. Exits with 3 if a node would refuse them.
     Check,
     /// Create the missing changelog, output and dead-letter topics. Never creates the input topic.
     Create {
@@ -81,7 +81,11 @@ pub(crate) fn run(
 ) -> CommandResult {
     match command {
         TopicsCommand::Check => {
-            let ready = ensure(config, false)?;
+            let mut ready = ensure(config, false)?;
+            match maintenance::owner::check(config) {
+                Ok(problem) => ready.problems.extend(problem),
+                Err(error) => writeln!(out, "warning: cannot tell which cluster the changelog belongs to: {error}")?,
+            }
             Ok(report(config, &ready.found, &ready.problems, out)?)
         }
         TopicsCommand::Create { dry_run } => run_create(config, *dry_run, out),

@@ -16,7 +16,7 @@ mod settings_page;
 mod tests;
 
 use std::ops::Deref;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use error::{ConfigError, ConfigErrors, Origin};
@@ -48,6 +48,7 @@ const WITHOUT_EFFECT: [&str; 6] = [
 /// A validated configuration with derived defaults filled in. Dereferences to its [`Sections`].
 #[derive(Clone, Debug)]
 pub struct Config {
+    path: Option<PathBuf>,
     sections: Sections,
     semantics: Arc<Semantics>,
     effective_settings: Vec<EffectiveSetting>,
@@ -82,6 +83,18 @@ impl Config {
     #[must_use]
     pub fn with_semantics(&self, semantics: Arc<Semantics>) -> Self {
         Self { semantics, ..self.clone() }
+    }
+
+    /// What a command in a message must end with to use the same file: ` --config FILE`, quoted for a shell, or nothing.
+    #[must_use]
+    pub fn flag(&self) -> String {
+        match self.path.as_deref().map(Path::to_string_lossy).filter(|path| path != DEFAULT_PATH) {
+            None => String::new(),
+            Some(path) if path.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) => {
+                format!(" --config {path}")
+            }
+            Some(path) => format!(" --config '{}'", path.replace('\'', r"'\''")),
+        }
     }
 
     /// The `transactional.id` of a partition's active: `<cluster>-<partition>`.
@@ -168,7 +181,7 @@ pub fn load_with_validator(
                 origin: Origin::Default,
                 key: String::new(),
                 message: format!(
-                    "cannot read \"{}\": {error}. Name the file with --config, or make it readable for this user",
+                    "cannot read \"{}\": {error}. Name the file with --config or HOTSPARE_CONFIG, or make it readable for this user",
                     path.display()
                 ),
             }],
@@ -227,7 +240,8 @@ fn load_text(
     match semantics {
         Ok(semantics) if errors.is_empty() => {
             let settings = list_settings(&sections, &sources);
-            Ok(Config { sections, semantics: Arc::new(semantics), effective_settings: settings })
+            let path = path.map(Path::to_owned);
+            Ok(Config { path, sections, semantics: Arc::new(semantics), effective_settings: settings })
         }
         _ => Err(errors),
     }

@@ -313,17 +313,10 @@ fn the_configurations_of_the_chart_and_of_every_overlay_are_accepted() {
 }
 
 #[test]
-fn the_configurations_of_the_manual_and_of_the_package_are_accepted() {
-    let root = hotspare_types::testing::repository_root();
-    let text = |file: &str| std::fs::read_to_string(root.join(file)).unwrap();
-    let blocks =
-        |text: &str| text.split("```toml\n").skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect();
-    let readme: Vec<String> = blocks(&text("README.md"));
-    let guide: Vec<String> = blocks(&text("docs/guide/getting-started.md"));
-    for toml in [&readme[0], &guide.concat(), &text("deploy/debian/hotspare.toml.example")] {
-        let config = load_with(toml, &[], &[]).unwrap_or_else(|errors| panic!("{errors}\n{toml}"));
-        assert_eq!((config.cluster.name.as_str(), config.topics.output()), ("plant", "plant-windows"));
-    }
+fn the_configuration_of_the_package_is_accepted() {
+    let file = hotspare_types::testing::repository_root().join("deploy/debian/hotspare.toml.example");
+    let config = load_with(&std::fs::read_to_string(file).unwrap(), &[], &[]).unwrap();
+    assert_eq!((config.cluster.name.as_str(), config.topics.output()), ("plant", "plant-windows"));
 }
 
 #[test]

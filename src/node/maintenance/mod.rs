@@ -2,6 +2,7 @@
 
 pub mod amend;
 pub mod failover_time;
+pub mod owner;
 pub mod recover;
 pub mod repair;
 pub mod settings;

@@ -20,14 +20,15 @@ pub fn plan(config: &Config, report: &TopicsReport, name: &str) -> Result<(Role,
         return refuse(format!("\"{name}\" is the input topic, which hotspare never alters"));
     }
     if !report.found.topics.contains_key(name) {
-        return refuse(format!("{role} \"{name}\" does not exist. Repair: hotspare topics create"));
+        return refuse(format!("{role} \"{name}\" does not exist. Repair: hotspare topics create{}", config.flag()));
     }
     let plan = plan_repair(name, &report.problems);
     if let Some((count, _)) = plan.partitions
         && is_written(config, count)?
     {
         return refuse(format!(
-            "a cluster uses the {count} partitions of \"{name}\". Repair: hotspare adopt-partitions"
+            "a cluster uses the {count} partitions of \"{name}\". Repair: hotspare adopt-partitions{}",
+            config.flag()
         ));
     }
     Ok((role, plan))

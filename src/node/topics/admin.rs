@@ -186,6 +186,6 @@ pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, Top
         has_new_topics = all_exist(&found);
         all_wanted = wanted(config, input_partitions(&found));
     }
-    let problems = problems(&all_wanted, &found);
+    let problems = problems(config, &all_wanted, &found);
     Ok(TopicsReport { found, created, has_new_topics, problems })
 }

@@ -24,7 +24,9 @@ impl TopicsError {
                 timeout_ms: config.kafka.operation_timeout.as_ms(),
                 reason,
             },
-            LogError::Configuration(text) => Self::Refused(text),
+            LogError::Configuration(text) => {
+                Self::Refused(text.replace("-server BROKER", &format!("-server {}", config.kafka.servers())))
+            }
             other => Self::Refused(other.to_string()),
         }
     }

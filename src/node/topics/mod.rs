@@ -112,7 +112,7 @@ pub struct TopicSpec {
 pub struct TopicProblem {
     pub role: Role,
     pub topic: String,
-    /// Kafka's name of the setting, or `exists`, `partitions`, `replication.factor`.
+    /// Kafka's name of the setting, or `exists`, `owner`, `partitions`, `replication.factor`.
     pub setting: &'static str,
     /// The value that the setting has in Kafka.
     pub value: String,
@@ -128,6 +128,7 @@ impl fmt::Display for TopicProblem {
         let TopicProblem { role, topic, setting, value, wanted, rule, repair, .. } = self;
         match *setting {
             "exists" => write!(f, "{role} \"{topic}\" does not exist. Repair: {repair}"),
+            "owner" => write!(f, "{role} \"{topic}\" belongs to {value}. Repair: {repair}"),
             "partitions" => {
                 write!(f, "{role} \"{topic}\" has {value} partitions; it must have {wanted}. Repair: {repair}")
             }
@@ -207,23 +208,27 @@ fn plain_settings(topics: &TopicsSection) -> Vec<SettingSpec> {
 
 /// Compares the existing topics with their specifications. Skips settings that the broker does not report.
 #[must_use]
-pub fn problems(wanted: &[TopicSpec], found: &ClusterDescription) -> Vec<TopicProblem> {
+pub fn problems(config: &Config, wanted: &[TopicSpec], found: &ClusterDescription) -> Vec<TopicProblem> {
     let mut problems = Vec::new();
     for wanted in wanted {
         match found.topics.get(&wanted.name) {
-            None => problems.push(missing(wanted)),
-            Some(topic) => check(wanted, topic, &mut problems),
+            None => problems.push(missing(config, wanted)),
+            Some(topic) => check(config, wanted, topic, &mut problems),
         }
     }
     problems
 }
 
-fn missing(wanted: &TopicSpec) -> TopicProblem {
+fn missing(config: &Config, wanted: &TopicSpec) -> TopicProblem {
     let repair = match wanted.role {
         Role::Input => {
-            format!("correct input.topic, or kafka-topics.sh --create --topic {} --partitions COUNT", wanted.name)
+            format!(
+                "correct input.topic, or kafka-topics.sh --bootstrap-server {} --create --topic {} --partitions 4",
+                config.kafka.servers(),
+                wanted.name
+            )
         }
-        _ => "hotspare topics create".to_owned(),
+        _ => format!("hotspare topics create{}", config.flag()),
     };
     TopicProblem {
         role: wanted.role,
@@ -237,9 +242,9 @@ fn missing(wanted: &TopicSpec) -> TopicProblem {
     }
 }
 
-fn check(wanted: &TopicSpec, topic: &TopicDescription, problems: &mut Vec<TopicProblem>) {
-    let repair = format!("hotspare topics repair {}", wanted.name);
-    problems.extend(check_partitions(wanted, topic, &repair));
+fn check(config: &Config, wanted: &TopicSpec, topic: &TopicDescription, problems: &mut Vec<TopicProblem>) {
+    let repair = format!("hotspare topics repair {}{}", wanted.name, config.flag());
+    problems.extend(check_partitions(config, wanted, topic, &repair));
     let problem = |setting, rule, severity, value: &str, wanted_value: &str, repair: String| TopicProblem {
         role: wanted.role,
         topic: wanted.name.clone(),
@@ -262,11 +267,11 @@ fn check(wanted: &TopicSpec, topic: &TopicDescription, problems: &mut Vec<TopicP
             problems.push(problem(name, *rule, *severity, found, value, repair.clone()));
         }
     }
-    problems.extend(check_timestamps(wanted, topic));
+    problems.extend(check_timestamps(config, wanted, topic));
 }
 
 /// If windows close by log time, one far-future record would close them all, so the broker must limit timestamps.
-fn check_timestamps(wanted: &TopicSpec, topic: &TopicDescription) -> Option<TopicProblem> {
+fn check_timestamps(config: &Config, wanted: &TopicSpec, topic: &TopicDescription) -> Option<TopicProblem> {
     if !wanted.timestamps_bounded || has_bounded_timestamps(topic) {
         return None;
     }
@@ -280,8 +285,10 @@ fn check_timestamps(wanted: &TopicSpec, topic: &TopicDescription) -> Option<Topi
         rule: Comparison::Equal,
         severity: Severity::Fatal,
         repair: format!(
-            "kafka-configs.sh --alter --topic {} --add-config message.timestamp.type=LogAppendTime, or \
-             message.timestamp.after.max.ms={TIMESTAMP_AHEAD_MAX_MS}, or set window.idle_close and window.retention to \"off\"",
+            "set window.idle_close and window.retention to \"off\", or bound the timestamps (before Kafka 3.6 with \
+             message.timestamp.type=LogAppendTime): kafka-configs.sh --bootstrap-server {} --alter --topic {} \
+             --add-config message.timestamp.after.max.ms={TIMESTAMP_AHEAD_MAX_MS}",
+            config.kafka.servers(),
             wanted.name
         ),
     })
@@ -289,14 +296,20 @@ fn check_timestamps(wanted: &TopicSpec, topic: &TopicDescription) -> Option<Topi
 
 /// Only the changelog must have as many partitions as the input, because changelog partition p holds the state of input
 /// partition p.
-fn check_partitions(wanted: &TopicSpec, topic: &TopicDescription, repair: &str) -> Option<TopicProblem> {
+fn check_partitions(
+    config: &Config,
+    wanted: &TopicSpec,
+    topic: &TopicDescription,
+    repair: &str,
+) -> Option<TopicProblem> {
     let partitions = wanted.partitions.filter(|_| wanted.role == Role::Changelog)?;
     if partitions == topic.partitions {
         return None;
     }
     let too_many = "choose another topic with topics.changelog; its state is rebuilt from the input's retained records";
     // Growing a changelog that is in use would only hide that the new input partitions are not consumed.
-    let too_few = format!("{repair}, if nothing was written to it yet; else hotspare adopt-partitions");
+    let too_few =
+        format!("{repair}, if nothing was written to it yet; else hotspare adopt-partitions{}", config.flag());
     Some(TopicProblem {
         role: wanted.role,
         topic: wanted.name.clone(),

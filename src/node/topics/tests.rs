@@ -30,7 +30,7 @@ fn found_as_wanted(config: &Config) -> ClusterDescription {
 fn problems_after(config: &Config, change: impl FnOnce(&mut ClusterDescription)) -> Vec<TopicProblem> {
     let mut found = found_as_wanted(config);
     change(&mut found);
-    problems(&wanted(config, found.topics.get("iot").map(|topic| topic.partitions)), &found)
+    problems(config, &wanted(config, found.topics.get("iot").map(|topic| topic.partitions)), &found)
 }
 
 fn set(found: &mut ClusterDescription, topic: &str, name: &str, value: &str) {
@@ -140,8 +140,8 @@ fn a_missing_topic_is_named_with_how_to_get_it() {
     assert_eq!(
         texts(&problems),
         [
-            "fatal: input topic \"iot\" does not exist. Repair: correct input.topic, or kafka-topics.sh --create --topic iot \
-             --partitions COUNT",
+            "fatal: input topic \"iot\" does not exist. Repair: correct input.topic, or kafka-topics.sh \
+             --bootstrap-server 127.0.0.1:1 --create --topic iot --partitions 4",
             "fatal: changelog topic \"plant-changelog\" does not exist. Repair: hotspare topics create",
             "fatal: dead-letter topic \"plant-dead-letters\" does not exist. Repair: hotspare topics create",
         ]

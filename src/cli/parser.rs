@@ -1,0 +1,85 @@
+//! Parses the command line, with the rules that all commands share.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _, value_parser};
+use hotspare_api::operations::ROUTES;
+use hotspare_config::{Config, DEFAULT_PATH};
+
+use crate::arguments::{Arguments, ConfigArguments};
+use crate::failure::Failure;
+use crate::help;
+
+/// The configuration file if none is named and [`DEFAULT_PATH`] does not exist.
+const LOCAL_PATH: &str = "hotspare.toml";
+
+pub(crate) fn parser() -> Command {
+    let config = Arg::new("config").long("config").global(true).value_parser(value_parser!(PathBuf));
+    let root = Arguments::command().arg(config.help("The configuration file. It also sets the default of --server"));
+    let is_local = !Path::new(DEFAULT_PATH).exists() && Path::new(LOCAL_PATH).exists();
+    let root = change_argument(root, "config", &|config| {
+        let has_default = !config.get_default_values().is_empty();
+        let config = config.env("HOTSPARE_CONFIG").value_name("FILE");
+        if has_default && is_local { config.default_value(LOCAL_PATH) } else { config }
+    });
+    help::with_groups_and_examples(root.mut_subcommands(require_reason))
+}
+
+/// Makes `--reason` mandatory if the server refuses the operation without one.
+fn require_reason(command: Command) -> Command {
+    if !ROUTES.iter().any(|route| route.needs_reason && route.name() == command.get_name()) {
+        return command;
+    }
+    change_argument(command, "reason", &|reason| {
+        let help = "Reason to record in the history. Required, except with --dry-run";
+        reason.required_unless_present("dry_run").hide_default_value(true).help(help)
+    })
+}
+
+/// Changes the argument with this id in a command and all its subcommands.
+fn change_argument(command: Command, id: &str, change: &dyn Fn(Arg) -> Arg) -> Command {
+    command
+        .mut_args(|argument| if argument.get_id() == id { change(argument) } else { argument })
+        .mut_subcommands(|command| change_argument(command, id, change))
+}
+
+/// Parses the arguments of this process. Exits if they are invalid.
+pub(crate) fn parse(parser: Command) -> Result<Arguments, Failure> {
+    let mut matches = parser.clone().get_matches();
+    if let Some(config) = config_for_server(&matches) {
+        let server: &str = server_of(&config.load()?).leak();
+        matches = change_argument(parser, "servers", &|servers| servers.default_value(server)).get_matches();
+    }
+    Ok(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()))
+}
+
+/// The configuration, if the command needs a node and the user has named a file but no server.
+fn config_for_server(mut matches: &ArgMatches) -> Option<ConfigArguments> {
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let is_default = |id| matches.value_source(id) == Some(ValueSource::DefaultValue);
+    if !matches.try_contains_id("servers").unwrap_or(false) || !is_default("servers") || is_default("config") {
+        return None;
+    }
+    let sets = matches.try_get_many::<String>("sets").ok().flatten().into_iter().flatten().cloned().collect();
+    Some(ConfigArguments { config: matches.get_one::<PathBuf>("config")?.clone(), sets })
+}
+
+/// The URL of the node that runs with this configuration on this machine.
+fn server_of(config: &Config) -> String {
+    let is_plain = config.tls.http_cert.as_os_str().is_empty();
+    // Certificates usually have the name "localhost" rather than an address.
+    let (scheme, local) = if is_plain { ("http", "127.0.0.1") } else { ("https", "localhost") };
+    match config.http.listen.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_unspecified() || (address.ip().is_loopback() && !is_plain) => {
+            format!("{scheme}://{local}:{}", address.port())
+        }
+        _ => format!("{scheme}://{}", config.http.listen),
+    }
+}
+
+#[cfg(test)]
+mod tests;
