@@ -56,6 +56,9 @@ config:
   # peers.plaintext: without it, `helm install` makes certificates for TLS between the nodes. true: plaintext, as the NetworkPolicy
   # below lets in none but the pods of this release. false: a release in plaintext changes to TLS, in two upgrades.
 
+# Avro and Protobuf schemas that config.input names, as {FILE: TEXT}. The files lie beside hotspare.toml.
+schemaFiles: {}
+
 secrets:
   # Secret with the key "tokens": lines `name role token`. Empty: nobody may switch over, drain or pause.
   tokens: ""
@@ -69,6 +72,8 @@ secrets:
     key: token
   # Secret whose keys are files in /etc/hotspare/kafka, for `{file: /etc/hotspare/kafka/KEY}` in config.kafka. Empty: none.
   kafka: ""
+  # Secret whose keys are files in /etc/hotspare/registry, for config.schema_registry. Empty: none.
+  registry: ""
   # Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for TLS between the nodes. The certificate has the DNS name
   # POD.RELEASE-peers of each pod (no wildcard), for servers and for clients. Empty: see config.peers.plaintext.
   peers: ""
@@ -119,6 +124,8 @@ networkPolicy:
     to: []
   # Where the collector of config.traces.endpoint is: NetworkPolicy peers (empty: anywhere). Its port is that of the address.
   traces: []
+  # The same for config.schema_registry.url.
+  registry: []
   # Ports of the pods that answer DNS. OpenShift: 5353.
   dnsPorts: [53]
 

@@ -24,9 +24,7 @@ impl TopicsError {
                 timeout_ms: config.kafka.operation_timeout.as_ms(),
                 reason,
             },
-            LogError::Configuration(text) => {
-                Self::Refused(text.replace("-server BROKER", &format!("-server {}", config.kafka.servers())))
-            }
+            LogError::Configuration(text) => Self::Refused(text),
             other => Self::Refused(other.to_string()),
         }
     }

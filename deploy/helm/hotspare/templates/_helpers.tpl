@@ -260,8 +260,11 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 {{- if le (mul 1000 (int64 .Values.terminationGracePeriodSeconds)) $needed }}
 {{- fail (printf "terminationGracePeriodSeconds is %d, which does not exceed config.node.shutdown_timeout (%s) + shutdown_linger (%s): pods would be killed in the middle of the handover. Repair: at least %d, or shorter times" (int .Values.terminationGracePeriodSeconds) $timeout $linger (add1 (div $needed 1000))) }}
 {{- end }}
-{{- if and (not .Values.secrets.kafka) (contains "/etc/hotspare/kafka/" (toJson $config)) (not (contains "\"/etc/hotspare/kafka" (toJson .Values.extraVolumeMounts))) }}
-{{- fail "config.kafka names files in /etc/hotspare/kafka, but secrets.kafka is empty. Repair: kubectl create secret generic hotspare-kafka --from-file=..., and secrets.kafka: hotspare-kafka" }}
+{{- range list "kafka" "registry" }}
+{{- $folder := printf "/etc/hotspare/%s" . }}
+{{- if and (not (get $.Values.secrets .)) (contains (printf "%s/" $folder) (toJson $config)) (not (contains (printf "\"%s" $folder) (toJson $.Values.extraVolumeMounts))) }}
+{{- fail (printf "config names files in %[1]s, but secrets.%[2]s is empty. Repair: kubectl create secret generic hotspare-%[2]s --from-file=..., and secrets.%[2]s: hotspare-%[2]s" $folder .) }}
+{{- end }}
 {{- end }}
 {{- if and (not .Values.secrets.tokens) (or (eq (dig "auth" "read" "open" $config) "token") (eq (dig "auth" "metrics" "open" $config) "token")) }}
 {{- fail "config.auth asks for tokens, but secrets.tokens is empty, so nobody could read. Repair: kubectl create secret generic hotspare-tokens --from-file=tokens, and secrets.tokens: hotspare-tokens" }}

@@ -5,3 +5,6 @@ metadata:
 data:
   hotspare.toml: |
     {{- include "hotspare.config" . | trim | nindent 4 }}
+  {{- with .Values.schemaFiles }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}

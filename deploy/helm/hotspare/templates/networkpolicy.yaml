@@ -52,14 +52,16 @@ spec:
         - protocol: TCP
           port: 7400
     {{- include "hotspare.kafkaAndNames" . | nindent 4 }}
-    {{- with dig "traces" "endpoint" "" .Values.config }}
+    {{- range $server, $urls := dict "traces" (dig "traces" "endpoint" "" .Values.config) "registry" (dig "schema_registry" "url" "" .Values.config) }}
+    {{- range nospace $urls | splitList "," | compact }}
     - ports:
         - protocol: TCP
           port: {{ include "hotspare.urlPort" . }}
-      {{- with $.Values.networkPolicy.traces }}
+      {{- with get $.Values.networkPolicy $server }}
       to:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- end }}
     {{- end }}
 {{- if .Values.drillJob.enabled }}
 ---

@@ -1,6 +1,6 @@
 {{- include "hotspare.check" . }}
 {{- /* Each Secret's folder in /etc/hotspare. */}}
-{{- $folders := dict "tokens" "auth" "kafka" "kafka" "peers" "peers" "http" "http" }}
+{{- $folders := dict "tokens" "auth" "kafka" "kafka" "registry" "registry" "peers" "peers" "http" "http" }}
 {{- $secrets := set (deepCopy .Values.secrets) "peers" (include "hotspare.peers" . | fromYaml).secret }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -26,6 +26,9 @@ spec:
         {{- include "hotspare.labels" (dict "root" . "labels" .Values.podLabels) | nindent 8 }}
       annotations:
         checksum/config: {{ include "hotspare.config" . | sha256sum }}
+        {{- with .Values.schemaFiles }}
+        checksum/schemas: {{ toJson . | sha256sum }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
