@@ -10,7 +10,10 @@ use crate::chart_schema::sections_schema;
 
 const HEAD: &str = "# Settings
 
-The configuration is one TOML file, `/etc/hotspare/hotspare.toml` unless `--config` is given. The key `window.size` is `size` in the
+The configuration is one TOML file. Every command takes its path from `--config` or `HOTSPARE_CONFIG`; `--server` then defaults to the file's
+`http.listen`. Otherwise the file is `/etc/hotspare/hotspare.toml` or, if that does not exist, `hotspare.toml` in the current folder.
+
+The key `window.size` is `size` in the
 table `[window]`. An environment variable overrides the file: `HOTSPARE_WINDOW__SIZE=1m`. `--set window.size=1m` overrides both.
 A changed setting takes effect when the node restarts.
 

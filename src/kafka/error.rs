@@ -1,6 +1,7 @@
 //! The one place that classifies broker and connection errors.
 
 use std::io;
+use std::sync::OnceLock;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
@@ -214,6 +215,9 @@ pub fn forbidden(what: &'static str, of: &str, code: i32) -> Option<LogError> {
     Some(RequestError::Refused { what, of: of.to_owned(), error }.into())
 }
 
+/// The bootstrap servers and, if known, the user name of this process. They complete the command that grants a missing ACL.
+pub static LOGIN: OnceLock<(String, Option<String>)> = OnceLock::new();
+
 /// The command that grants the missing ACL.
 fn repair(what: &str, of: &str, error: ResponseError) -> String {
     let grant = match error {
@@ -239,7 +243,9 @@ fn repair(what: &str, of: &str, error: ResponseError) -> String {
         ResponseError::ClusterAuthorizationFailed => "--operation IdempotentWrite --cluster".to_owned(),
         _ => return String::new(),
     };
-    format!(". Repair: kafka-acls.sh --bootstrap-server BROKER --add --allow-principal User:NAME {grant}")
+    let servers = LOGIN.get().map_or("BROKER", |(servers, _)| servers);
+    let user = LOGIN.get().and_then(|(_, user)| user.as_deref()).unwrap_or("NAME");
+    format!(". Repair: kafka-acls.sh --bootstrap-server {servers} --add --allow-principal User:{user} {grant}")
 }
 
 #[cfg(test)]

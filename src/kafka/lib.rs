@@ -20,7 +20,7 @@ pub use admin::{Admin, ClusterDescription, NewTopic, TopicDescription};
 pub use auth::oauth::token;
 pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
-pub use error::{CommitError, LogError, forbidden};
+pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{Chunk, CommitResult, Event, FenceResult, Log, LogEntry, LogIdentity, Reader, Topics, Writer};
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{Message, OwnedRecord, Producer, Record, Topic, TopicNames};

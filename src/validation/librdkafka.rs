@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::Path;
 
-use hotspare_config::{Config, ConfigErrors};
+use hotspare_config::{Config, ConfigErrors, Property};
 use hotspare_kafka::Properties;
 use rdkafka::ClientContext;
 use rdkafka::client::OAuthToken;
@@ -40,7 +40,14 @@ pub(crate) fn client_config(properties: &Properties) -> ClientConfig {
 
 /// Loads a user's configuration with the process environment, and has librdkafka validate its Kafka properties.
 pub fn load_config(path: &Path, sets: &[String]) -> Result<Config, ConfigErrors> {
-    hotspare_config::load_with_validator(Some(path), std::env::vars(), sets, validate_property)
+    let config = hotspare_config::load_with_validator(Some(path), std::env::vars(), sets, validate_property)?;
+    // A user name from a file may be a secret.
+    let user = match config.kafka.properties.get("sasl.username") {
+        Some(Property::Text(user)) => Some(user.clone()),
+        _ => None,
+    };
+    hotspare_kafka::LOGIN.get_or_init(|| (config.kafka.servers(), user));
+    Ok(config)
 }
 
 /// librdkafka quotes invalid values, but never secrets: it accepts any string for those.

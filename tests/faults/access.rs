@@ -99,7 +99,8 @@ fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_
     let mut cluster = TestCluster::of(&broker, 1, 1).config(MESSY).config(&secured).prepare();
     cluster.nodes[0].start();
     let command = format!(
-        "kafka-acls.sh --bootstrap-server BROKER --add --allow-principal User:NAME --operation Describe --topic {}",
+        "kafka-acls.sh --bootstrap-server {} --add --allow-principal User:hotspare --operation Describe --topic {}",
+        broker.listener("LOGIN"),
         cluster.topic
     );
     cluster.wait_until("the missing right is named", WITHIN, |cluster| {
@@ -125,8 +126,7 @@ fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_
         command.args(["verify", "--set", &format!("kafka.properties.sasl.username={user}"), "--config"]);
         let output = command.arg(&cluster.nodes[0].config).output().expect("the command runs");
         let said = String::from_utf8(output.stderr).expect("text");
-        let wanted =
-            format!("kafka-acls.sh --bootstrap-server BROKER --add --allow-principal User:NAME --operation {right}");
+        let wanted = format!("--add --allow-principal User:{user} --operation {right}");
         assert!(output.status.code() == Some(5) && said.contains(&wanted), "{said}");
     }
     grant(&cluster, "hotspare", "check");
