@@ -243,6 +243,8 @@ impl Supervisor {
     fn restore_again(&mut self, partition: PartitionId) {
         let Some(held) = self.replicas.get_mut(&partition) else { return };
         held.state = State::Restoring;
+        // An empty partition chooses its rules by the format level, which may be as new as the assignment.
+        self.options.statuses.set_format_level(self.options.cluster.format_level());
         let wanted = Arc::clone(&held.wanted);
         let (restore, link, events) = (self.options.restore.clone(), self.standbys.link(), self.events.clone());
         thread::spawn(move || {

@@ -29,6 +29,8 @@ pub enum RestoreError {
     Log(#[from] LogError),
     #[error(transparent)]
     Folder(#[from] crate::checkpoint::CheckpointError),
+    #[error("{0}")]
+    Settings(String),
 }
 
 /// Restores the replicas of one node.
@@ -115,6 +117,10 @@ impl<M: StateMachine> Restorer<M> {
         let (log_start, log_end) = self.log.bounds(Topic::Changelog, partition)?;
         // The settings in the changelog take precedence over this node's configuration.
         let (newest, semantics) = &effective_settings::<M>(&*self.log, &self.semantics, partition)?;
+        let semantics = &match newest {
+            Some(_) => Arc::clone(semantics),
+            None => semantics.for_format_level(self.statuses.format_level()).map_err(RestoreError::Settings)?,
+        };
         let differences = semantics.differing_keys(&self.semantics);
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \

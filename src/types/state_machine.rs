@@ -119,6 +119,11 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
     /// The same settings without their history, for a new partition.
     fn for_new_state(&self) -> Option<Self>;
 
+    /// The settings with which an empty partition starts in a cluster of this format level. An error explains the refusal.
+    fn for_format_level(self: &Arc<Self>, _level: u32) -> Result<Arc<Self>, String> {
+        Ok(Arc::clone(self))
+    }
+
     /// The configuration keys whose values differ.
     fn differing_keys(&self, other: &Self) -> Vec<String>;
 

@@ -126,7 +126,7 @@ impl Default for InputSection {
 
 impl InputSection {
     /// The configured values, or the default value of the format if there are none.
-    pub(super) fn values(&self) -> Cow<'_, [ValueSection]> {
+    pub(crate) fn values(&self) -> Cow<'_, [ValueSection]> {
         let pointer = self.format.profile().value_pointer.map(str::to_owned);
         if pointer.is_none() || !self.value.is_empty() {
             return Cow::Borrowed(&self.value);

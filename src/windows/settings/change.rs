@@ -37,6 +37,13 @@ pub enum ReconfigureError {
     /// This release cannot compile the settings with the computation version and time zone data that the partition has recorded.
     #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
     Rules,
+    /// Older programs, which may still be in the cluster, cannot follow these settings.
+    #[error(
+        "rules version 2 is needed for {}, and the cluster still computes with version 1. Repair: start all nodes with this \
+         program, run hotspare upgrade finalize, and try again",
+        .0.join(", ")
+    )]
+    RulesVersion(Vec<String>),
 }
 
 fn describe_differences(differences: &[Difference]) -> String {
@@ -111,6 +118,7 @@ impl Semantics {
         if !refused.is_empty() {
             return Err(ReconfigureError::Settings(refused));
         }
+        wanted.check_rules_version(self.rules_version())?;
         let wanted = wanted.clone().with_rules(self.rules.with_new_zones(&wanted.rules));
         wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(ReconfigureError::Rules)
     }
@@ -170,7 +178,7 @@ mod tests {
             [&first, &second].iter().all(|before| read.descends_from(before.hash()))
                 && !first.descends_from(read.hash())
         );
-        assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).hash());
+        assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).settings_hash());
     }
 
     #[test]

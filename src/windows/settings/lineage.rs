@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::eras::EraTables;
 use super::window::{GraceEra, ZoneEra};
 use super::{Change, Predecessor, Semantics};
 
@@ -40,6 +41,8 @@ struct Summary {
     given_up_ms: i64,
     values_since_ms: BTreeMap<String, i64>,
     windows: Vec<WindowSummary>,
+    #[serde(default)]
+    eras: EraTables,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,6 +70,7 @@ impl Summary {
             given_up_ms: settings.expired_until_ms,
             values_since_ms: added.map(|(name, since_ms)| (name.to_owned(), *since_ms)).collect(),
             windows: windows.collect(),
+            eras: settings.eras.tables.clone(),
         })
     }
 
@@ -87,6 +91,7 @@ impl Summary {
             window.eras = summary.graces.into_iter().map(era).collect();
             window.set_zone_eras(summary.zones)?;
         }
+        settings.set_eras(self.eras)?;
         Some(settings)
     }
 }
@@ -142,6 +147,7 @@ impl Semantics {
         for (name, since_ms) in next.input.value_start_times() {
             *since_ms = known.get(name).map_or(newest_ms, |known| **known);
         }
+        next.set_eras(self.eras_before(&next, newest_ms))?;
         // Idle time counts from when `idle_close` or `retention` is turned on. Once series metadata is written to the changelog,
         // all later settings keep writing it.
         let is_first = next.has_expiry() && !self.has_expiry();

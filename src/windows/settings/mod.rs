@@ -2,7 +2,9 @@
 
 mod change;
 mod compile;
+mod eras;
 mod fingerprint;
+mod level_4;
 mod lineage;
 mod output;
 mod rules;
@@ -45,6 +47,7 @@ pub struct Semantics {
     /// The number of changes that led to these settings, including those that the history no longer lists.
     changes: usize,
     rules: rules::Rules,
+    eras: eras::Eras,
     /// The log time from which series can count as idle. Set by a settings change that turns expiry on, or whose predecessor
     /// already wrote series metadata to the changelog.
     series_since_ms: Option<i64>,

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Change, Semantics, zones};
+use super::{Change, ReconfigureError, Semantics, level_4, zones};
 use crate::window::Shape;
 
 /// The newest version of the computation. To correct a rule, raise this number and [`RULES_FORMAT_LEVEL`], and branch on
 /// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
-const RULES_VERSION: u32 = 1;
+const RULES_VERSION: u32 = 2;
 
 /// The cluster-wide format level required to switch to this release's computation version and time zone data. Releases that lack
 /// them cannot join at that level.
@@ -84,6 +84,31 @@ impl Semantics {
     #[must_use]
     pub fn rules_version(&self) -> u32 {
         self.rules.version
+    }
+
+    /// Returns these settings under another rules version, or `None` if that version does not have them. Only for settings
+    /// without a change history.
+    #[must_use]
+    pub fn with_rules_version(self, version: u32) -> Option<Self> {
+        self.check_rules_version(version).ok()?;
+        let rules = Rules { version, ..self.rules.clone() };
+        self.with_rules(rules)
+    }
+
+    /// Returns the settings with which an empty partition starts, so that every program of the cluster's format level can follow.
+    pub fn at_format_level(self: &Arc<Self>, level: u32) -> Result<Arc<Self>, ReconfigureError> {
+        if level >= RULES_FORMAT_LEVEL {
+            return Ok(Arc::clone(self));
+        }
+        self.check_rules_version(1)?;
+        let baseline = self.without_lineage().and_then(|settings| settings.with_rules(Rules::default()));
+        baseline.map(Arc::new).ok_or_else(|| ReconfigureError::RulesVersion(vec!["a new time zone".to_owned()]))
+    }
+
+    /// Refuses settings that are newer than this rules version.
+    pub(super) fn check_rules_version(&self, version: u32) -> Result<(), ReconfigureError> {
+        let unknown = if version == 1 { level_4::unknown_settings(self) } else { Vec::new() };
+        if unknown.is_empty() { Ok(()) } else { Err(ReconfigureError::RulesVersion(unknown)) }
     }
 
     /// Describes the current rules, such as `rules version 1, zone data 2027a`.

@@ -187,7 +187,10 @@ mod tests {
             assert_eq!((read.hash(), read.serialized()), (semantics.hash(), semantics.serialized()));
         }
         let short = Semantics::from_toml(SHORT).unwrap();
-        assert_eq!(short.serialized(), r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#);
+        assert_eq!(
+            short.with_rules_version(1).unwrap().serialized(),
+            r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#
+        );
         assert!(Semantics::from_serialized("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
     }
 

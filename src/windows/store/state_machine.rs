@@ -188,6 +188,10 @@ impl MachineSettings for Semantics {
         self.without_lineage()
     }
 
+    fn for_format_level(self: &Arc<Self>, level: u32) -> Result<Arc<Self>, String> {
+        self.at_format_level(level).map_err(|error| error.to_string())
+    }
+
     fn differing_keys(&self, other: &Self) -> Vec<String> {
         self.differences(other).into_iter().map(|difference| difference.key).collect()
     }

@@ -1,5 +1,6 @@
 //! Validates the configuration tables and compiles them into [`Semantics`].
 
+use super::eras::Eras;
 use super::output::OutputRules;
 use super::rules::Rules;
 use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, tables, window};
@@ -42,6 +43,7 @@ pub(super) fn compile(
                 predecessor: None,
                 changes: 0,
                 rules: Rules::default(),
+                eras: Eras::default(),
                 series_since_ms: None,
                 expired_until_ms: i64::MIN,
             };
