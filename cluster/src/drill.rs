@@ -10,6 +10,9 @@ use strum::IntoStaticStr;
 /// The longest lease of a drill. A drill ends if its runner does not renew the lease.
 pub const DRILL_MS_MAX: u64 = 15 * 60 * 1000;
 
+/// The format level from which a drill can name the nodes that it fails.
+pub(crate) const DRILL_TARGETS_SINCE: u32 = 5;
+
 /// The result of a drill scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
@@ -60,7 +63,7 @@ pub enum Fault {
 pub struct DrillTotals {
     /// The number of finished drills by `scenario/verdict`.
     pub ended: BTreeMap<String, u64>,
-    /// When each scenario ended last.
+    /// When each scenario last ran to its end. An inconclusive drill does not count.
     pub last: BTreeMap<String, WallTime>,
 }
 
@@ -74,7 +77,9 @@ impl DrillTotals {
     pub(crate) fn record(&mut self, verdicts: &BTreeMap<String, Verdict>, at: WallTime) {
         for (scenario, verdict) in verdicts {
             *self.ended.entry(format!("{scenario}/{}", verdict.name())).or_default() += 1;
-            self.last.insert(scenario.clone(), at);
+            if *verdict != Verdict::Unknown {
+                self.last.insert(scenario.clone(), at);
+            }
         }
     }
 }

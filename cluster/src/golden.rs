@@ -203,6 +203,7 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
         OperationKind::AdoptPartitions { count: 14 },
         OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
+        OperationKind::TargetDrill { drill: OperationId(812), slots: vec![slot()] },
         OperationKind::FinishDrill {
             drill: OperationId(812),
             verdicts: BTreeMap::from([("kill".into(), Verdict::Pass)]),

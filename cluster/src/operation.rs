@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
-use crate::drill::Verdict;
+use crate::drill::{DRILL_TARGETS_SINCE, Verdict};
 use crate::history::{NodeRef, Phases};
 
 /// Selects the partitions of an operation.
@@ -90,6 +90,10 @@ pub enum OperationKind {
         /// The duration of the lease, at most 15 minutes.
         for_ms: u64,
     },
+    /// Names the nodes that a running drill is about to fail, so that the history can mark their failovers. Creates no
+    /// operation of its own.
+    #[strum(serialize = "target")]
+    TargetDrill { drill: OperationId, slots: Vec<Slot> },
     /// Ends a drill. This updates the drill's operation instead of creating a new one.
     #[strum(serialize = "finish")]
     FinishDrill {
@@ -142,6 +146,7 @@ impl OperationKind {
     /// The format level that introduced this operation.
     pub(crate) fn format_level(&self) -> u32 {
         match self {
+            Self::TargetDrill { .. } => DRILL_TARGETS_SINCE,
             Self::Drill { .. }
             | Self::FinishDrill { .. }
             | Self::Configure { .. }

@@ -148,6 +148,12 @@ pub struct SettingsDoc {
     pub objective_ms: f64,
     /// `failover.objective_silent`, in milliseconds.
     pub objective_silent_ms: f64,
+    /// `active.commit_interval`, in milliseconds; null if not reported.
+    pub commit_interval_ms: Option<f64>,
+    /// `failover.stalled_after`, in milliseconds; null if not reported.
+    pub stalled_after_ms: Option<f64>,
+    /// `node.shutdown_timeout`, in milliseconds; null if not reported.
+    pub shutdown_timeout_ms: Option<f64>,
 }
 
 /// The typical time, in milliseconds, that replacing the active of the slowest partition would take now. A value is

@@ -19,6 +19,9 @@ pub const SETTINGS: SettingsDoc = SettingsDoc {
     heartbeat_interval_ms: 50.0,
     objective_ms: 250.0,
     objective_silent_ms: 600.0,
+    commit_interval_ms: Some(100.0),
+    stalled_after_ms: Some(5000.0),
+    shutdown_timeout_ms: Some(30_000.0),
 };
 
 /// 2026-03-01T14:00:00Z.

@@ -42,7 +42,7 @@ macro_rules! operations {
 
 operations! {
     commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, Replace, Remove;
-    others: Finalize, Configure, AdoptPartitions, StartDrill, FinishDrill;
+    others: Finalize, Configure, AdoptPartitions, StartDrill, TargetDrill, FinishDrill;
 }
 
 /// Finds an operation by its [`OperationKind::name`].
@@ -368,6 +368,29 @@ impl Request for StartDrill {
             return Err("\"scenarios\" must not be empty".to_owned());
         }
         Ok(OperationKind::Drill { scenarios: self.scenarios, for_ms: self.duration.as_ms() })
+    }
+}
+
+/// Name the nodes that a drill is about to fail. The history marks their failovers, and alerts leave those out.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TargetDrill {
+    pub drill: OperationId,
+    /// Replaces the nodes of the previous request.
+    #[serde(default)]
+    pub slots: Vec<Slot>,
+}
+
+impl TargetDrill {
+    /// The format level that the request needs.
+    pub const SINCE: u32 = 5;
+}
+
+impl Request for TargetDrill {
+    const PATH: &str = "/v1/drill/target";
+    const ROLE: TokenRole = TokenRole::Operate;
+
+    fn resolve(self, _: &View) -> Result<OperationKind, String> {
+        Ok(OperationKind::TargetDrill { drill: self.drill, slots: self.slots })
     }
 }
 

@@ -103,9 +103,7 @@ impl VerifyArgs {
                 dead_letters: has(Part::DeadLetters),
             },
             catch_up_timeout: CATCH_UP_TIMEOUT,
-            input_topic_id: String::new(),
-            changelog_topic_id: String::new(),
-            stop: Arc::default(),
+            ..Options::default()
         }
     }
 }

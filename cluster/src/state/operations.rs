@@ -25,6 +25,9 @@ pub(crate) struct Operations {
     newest: u64,
     /// Oldest first.
     kept: VecDeque<Operation>,
+    /// The nodes that the running drill is failing on purpose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    drill_targets: Vec<Slot>,
 }
 
 impl Operations {
@@ -127,6 +130,9 @@ impl State {
         if let OperationKind::FinishDrill { drill, verdicts, detail } = request.kind {
             return vec![self.finish_drill(drill, &verdicts, detail, at)];
         }
+        if let OperationKind::TargetDrill { drill, slots } = request.kind {
+            return vec![self.target_drill(drill, slots)];
+        }
         if let Some(known) = request.request_id.as_deref().and_then(|id| self.operations.find_by_request_id(id)) {
             let (id, same) = (known.id, known.kind == request.kind);
             if same {
@@ -199,7 +205,7 @@ impl State {
             OperationKind::Replace { slot } => self.replace(id, &slot, at),
             OperationKind::Finalize { level } => self.finalize(id, level, at),
             OperationKind::Drill { .. } => self.renew_drill(id, at),
-            OperationKind::FinishDrill { .. } => {}
+            OperationKind::TargetDrill { .. } | OperationKind::FinishDrill { .. } => {}
             // A recovery writes this operation directly into the state, so it never appears in the log.
             OperationKind::UnsafeRecover { .. } => {
                 self.end(id, OperationState::Failed, Some("only offline".to_owned()), at)
@@ -210,6 +216,19 @@ impl State {
 
     pub(crate) fn running_drill(&self) -> Option<&Operation> {
         self.operations.running().find(|operation| operation.is_running_drill())
+    }
+
+    /// Whether a running drill is failing this node on purpose.
+    pub(crate) fn is_drill_target(&self, slot: &Slot) -> bool {
+        self.operations.drill_targets.contains(slot) && self.running_drill().is_some()
+    }
+
+    fn target_drill(&mut self, id: OperationId, slots: Vec<Slot>) -> Effect {
+        if self.running_drill().is_none_or(|drill| drill.id != id) {
+            return Effect::Ignored("the drill is not running");
+        }
+        self.operations.drill_targets = slots;
+        Effect::Begun(id)
     }
 
     /// Extends the lease of a running drill by its requested duration.
@@ -232,6 +251,7 @@ impl State {
         let drill = self.operations.get(id).filter(|operation| matches!(operation.kind, OperationKind::Drill { .. }));
         let Some(drill) = drill else { return Effect::Ignored("no such drill") };
         if drill.is_running() {
+            self.operations.drill_targets.clear();
             self.history.totals.drills.record(verdicts, at);
             let is_pass = verdicts.values().all(|verdict| *verdict == Verdict::Pass);
             self.end(id, if is_pass { OperationState::Done } else { OperationState::Failed }, Some(detail), at);

@@ -18,6 +18,7 @@ mod reader;
 mod start;
 mod state;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,6 +68,9 @@ pub struct Options {
     pub since_ms: Option<i64>,
     /// Folder of saved partition states. The recomputation resumes from them, and a successful verification replaces them.
     pub states: Option<PathBuf>,
+    /// For each partition, an offset of the output topic from which all outputs are newer than the saved state. Without it, a
+    /// resumed run can report a foreign output only after the first recomputed one.
+    pub outputs_from: BTreeMap<PartitionId, Offset>,
     pub against: ComparedTopics,
     /// Id of the input topic; empty if it is not known.
     pub input_topic_id: String,

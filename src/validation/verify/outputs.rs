@@ -180,15 +180,17 @@ impl OutputCheck {
     }
 
     /// Reports published outputs that the recomputation did not produce. Ignores outputs at or after `covered_end`, which may
-    /// belong to a later commit. Unless `is_from_start`, also ignores outputs before the first expected one, which belong to
+    /// belong to a later commit. Also ignores outputs before both `judged_from` and the first expected one, which may belong to
     /// earlier commits.
-    pub(super) fn finish(self, is_from_start: bool, covered_end: i64, findings: &mut Findings) {
+    pub(super) fn finish(self, judged_from: Option<i64>, covered_end: i64, findings: &mut Findings) {
         let of = |what| move |seen: ObservedOutput| (seen.is_expected, seen.offset, what);
         let finals = self.finals.into_values().map(of("final"));
         let changes = self.changes.into_values().map(of("change"));
         let mut all: Vec<_> = finals.chain(changes).filter(|(_, offset, _)| *offset < covered_end).collect();
         all.sort_unstable_by_key(|(_, offset, _)| *offset);
-        let first = if is_from_start { Some(0) } else { all.iter().position(|(is_expected, ..)| *is_expected) };
+        let first = all
+            .iter()
+            .position(|(is_expected, offset, _)| *is_expected || judged_from.is_some_and(|from| *offset >= from));
         let judged = all.into_iter().skip(first.unwrap_or(usize::MAX));
         let unexpected = judged.filter(|(is_expected, ..)| !is_expected);
         for (_, offset, what) in unexpected {

@@ -182,7 +182,7 @@ impl<'a> Check<'a> {
         // If the recomputation stopped before the newest commit, or the active is still reprocessing input after a reseed,
         // unmatched outputs may be valid. An end offset of 0 ignores them.
         output_check.finish(
-            since_ms.is_none(),
+            since_ms.map_or(Some(0), |_| options.outputs_from.get(&partition).map(|offset| offset.0)),
             if reaches_newest && !is_replaying { covered_output_end.0 } else { 0 },
             &mut findings,
         );

@@ -87,7 +87,7 @@ fn compare(topic: &[Output]) -> Findings {
     for open in clean.run.store.open_windows() {
         outputs.expect_current(open.as_bytes(), &mut findings);
     }
-    outputs.finish(true, i64::MAX, &mut findings);
+    outputs.finish(Some(0), i64::MAX, &mut findings);
     findings
 }
 
@@ -194,7 +194,7 @@ fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
     let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
     outputs.read(0, None, Some(br#"{"device":"a","count":1,"final":true}"#), &mut findings);
     outputs.read(7, None, Some(br#"{"device":"b","count":1,"final":true}"#), &mut findings);
-    outputs.finish(true, 7, &mut findings);
+    outputs.finish(Some(0), 7, &mut findings);
     assert_eq!(counts(&findings), (0, 0, 1));
     assert_eq!(findings.examples.wrong[0].offset, Some(0));
 }
@@ -207,7 +207,7 @@ fn a_resumed_run_ignores_only_outputs_before_its_first_output() {
         outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
     }
     outputs.expect(b"k", output("b").as_bytes(), true, &mut findings);
-    outputs.finish(false, 9, &mut findings);
+    outputs.finish(None, 9, &mut findings);
     assert_eq!(counts(&findings), (0, 0, 1));
     assert_eq!(findings.examples.wrong[0].offset, Some(2));
 }

@@ -49,6 +49,10 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
             None => allowed(format!("every node supports format level {level}; older programs will no longer start")),
         },
         OperationKind::Drill { for_ms, .. } => drill(state, *for_ms),
+        OperationKind::TargetDrill { drill, slots } => {
+            slots.iter().try_for_each(|slot| find_node(state, slot).map(drop))?;
+            allowed(format!("failovers from these nodes belong to {drill}"))
+        }
         OperationKind::FinishDrill { drill, .. } => match state.operations.get(*drill) {
             Some(operation) if matches!(operation.kind, OperationKind::Drill { .. }) => {
                 allowed(format!("{drill} ends"))

@@ -386,6 +386,10 @@ fn a_drill_is_exclusive_until_its_lease_expires() {
     let again = Command::Begin { request: Box::new(drill("r1")), steps: Vec::new(), at: world.wall };
     assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Effect::Begun(id)]);
     assert_eq!(until(&world), world.wall.after(30_000));
+    let victim = world.state.nodes[&world.active(0)].slot.clone();
+    let request = Box::new(request(OperationKind::TargetDrill { drill: id, slots: vec![victim.clone()] }));
+    world.state.apply(91, Command::Begin { request, steps: Vec::new(), at: world.wall }, 10);
+    assert!(world.state.nodes.values().all(|node| world.state.is_drill_target(&node.slot) == (node.slot == victim)));
     // A failover during the drill is attributed to the drill.
     let active = world.active(0);
     world.die(active, Cause::ProcessDead);
@@ -400,7 +404,8 @@ fn a_drill_is_exclusive_until_its_lease_expires() {
     assert_eq!(operation.state, OperationState::Failed);
     assert!(operation.detail.as_deref().unwrap().starts_with("unknown"), "{operation:?}");
     let totals = &world.state.history.totals.drills;
-    assert_eq!((totals.ended["kill/unknown"], totals.last["kill"]), (1, world.wall));
+    assert_eq!((totals.ended["kill/unknown"], totals.last.get("kill")), (1, None), "only a finished drill counts");
+    assert!(!world.state.is_drill_target(&victim));
     assert!(world.state.running_drill().is_none());
 }
 
