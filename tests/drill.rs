@@ -11,12 +11,14 @@ use std::time::Duration;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
-use hotspare_harness::workload::MESSY;
+use hotspare_harness::workload::{MESSY, Workload};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// A generous timeout for busy machines.
 const WITHIN: Duration = Duration::from_secs(180);
+/// 2024-01-01T00:10:00Z.
+const BEGIN_MS: i64 = 1_704_067_800_000;
 const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 
 /// A running drill command and its progress output.
@@ -24,6 +26,8 @@ struct Drill {
     process: Child,
     stderr: Receiver<String>,
     all: Vec<String>,
+    /// The input that is produced while the test waits for the drill.
+    load: Option<Workload>,
 }
 
 impl Drill {
@@ -37,7 +41,7 @@ impl Drill {
         let (sender, printed) = channel();
         let lines = BufReader::new(process.stderr.take().expect("a pipe")).lines();
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Self { process, stderr: printed, all: Vec::new() }
+        Self { process, stderr: printed, all: Vec::new(), load: None }
     }
 
     fn text(&mut self) -> String {
@@ -59,6 +63,9 @@ impl Drill {
     fn end(mut self, cluster: &mut TestCluster<'_>) -> (i32, String) {
         let status = cluster.wait_until("the drill ends", WITHIN, |cluster| {
             supervise(cluster);
+            if let Some(load) = &mut self.load {
+                cluster.broker.produce(&cluster.topic, &load.chunk(40));
+            }
             self.process.try_wait().expect("a child")
         });
         let mut out = String::new();
@@ -76,18 +83,31 @@ fn supervise(cluster: &mut TestCluster<'_>) {
     });
 }
 
-fn start_cluster() -> TestCluster<'static> {
+/// Starts a cluster with the default `emit`, and waits until it has open windows and is fit for a drill.
+fn start_cluster(overrides: &str) -> TestCluster<'static> {
     let folder = tempfile::tempdir().expect("a folder").keep();
     std::fs::write(folder.join("tokens"), format!("alice operate {TOKEN}\n")).expect("a file");
-    // The probe is the only input. The objectives are generous, so that a busy machine cannot fail the test.
+    // The objectives are generous, so that a busy machine cannot fail the test.
     let settings = format!(
         "[auth]\ntokens_file = {:?}\n[drill]\nenabled = true\nprobe = true\n[replication]\nstandbys = 2\n[failover]\nobjective = \"60s\"\n\
          objective_silent = \"60s\"\npromote_timeout = \"60s\"",
         folder.join("tokens")
     );
-    let cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(&settings).start();
+    let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(&settings).config(overrides);
+    if overrides.contains("calendar") {
+        cluster = cluster.without("window", "size");
+    }
+    let mut cluster = cluster.start();
     std::fs::write(cluster.dir().join("token"), TOKEN).expect("a file");
+    cluster.broker.produce(&cluster.topic, &Workload::starting_at(1, 2, BEGIN_MS).chunk(100));
+    cluster.wait_consumed();
+    wait_fit(&mut cluster);
     cluster
+}
+
+/// Sums a count over the partitions of a drill's verification.
+fn verified(report: &Value, count: &str) -> u64 {
+    report["verify"]["partitions"].as_array().expect("parts").iter().filter_map(|part| part[count].as_u64()).sum()
 }
 
 fn wait_fit(cluster: &mut TestCluster<'_>) {
@@ -104,9 +124,11 @@ fn report(folder: &Path) -> Value {
 }
 
 #[test]
-fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind() {
-    let mut cluster = start_cluster();
-    wait_fit(&mut cluster);
+fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
+    let mut cluster = start_cluster("window.size = \"1h\"");
+    let topics = [cluster.topic.clone(), cluster.output_topic(), cluster.dead_letter_topic()];
+    let lengths = || topics.each_ref().map(|topic| Broker::shared().read_committed(topic).len());
+    let before = lengths();
     let out = cluster.dir().join("drill");
     let out_text = out.display().to_string();
     let mut drill =
@@ -126,17 +148,13 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
         );
         let events = result["samples"][0]["events"].as_array().expect("events");
         assert!(events.iter().all(|event| event["operation"] == found["drill"]), "{events:?}");
+        assert!(events.iter().any(|event| event["drill"] == true), "{events:?}");
         // The successor died too, and a third promotion followed.
         let failed = events.iter().filter(|event| event["result"] != "success").count();
         assert!(failed > 0 || *scenario != "kill-successor", "{events:?}");
     }
-    let records: u64 = found["verify"]["partitions"]
-        .as_array()
-        .expect("parts")
-        .iter()
-        .filter_map(|part| part["records"].as_u64())
-        .sum();
-    assert!(records > 0, "{}", found["verify"]);
+    assert_eq!((verified(&found, "records"), verified(&found, "windows_open")), (0, 14));
+    assert_eq!(lengths(), before, "drill.probe has no effect");
     let junit = std::fs::read_to_string(out.join("junit.xml")).expect("a file");
     assert!(junit.contains("tests=\"3\" failures=\"0\" errors=\"0\""), "{junit}");
     cluster.wait_until("each node counts the drill", WITHIN, |cluster| {
@@ -146,26 +164,60 @@ fn a_drill_fails_nodes_on_purpose_judges_the_outputs_and_leaves_nothing_behind()
         cluster.nodes.iter().all(|node| count(node) == Some(1.0)).then_some(())
     });
 
-    // A wrong output fails the drill.
+    for name in ["drill_failovers_total", "drill_failover_duration_seconds_count", "drill_false_failovers_total"] {
+        cluster.wait_until(name, WITHIN, |cluster| {
+            cluster.nodes[0].metric(&format!("hotspare_{name}"), "reason=\"silent\"")
+        });
+    }
+
+    // A forged output fails the drill, although no window closes.
     wait_fit(&mut cluster);
     let baseline = out.join("report.json").display().to_string();
-    let arguments = ["switchover", "--repeat", "3", "--out", &out_text, "--baseline", &baseline];
+    let arguments = ["switchover", "--out", &out_text, "--baseline", &baseline];
     let mut drill = Drill::start(&cluster, &arguments);
-    drill.wait_for(&mut cluster, "switchover 1 of 3");
-    let output = cluster.broker.read_committed(&cluster.output_topic()).pop().expect("an output");
-    let wrong = output.text().replace("\"device\":\"", "\"device\":\"nobody-");
-    cluster.broker.produce(&cluster.output_topic(), &[Rec::new(output.partition, "nobody", wrong)]);
+    drill.wait_for(&mut cluster, "begins");
+    let forged = r#"{"device":"nobody","metric":"value","partition":0,"window_start_ms":0,"window_end_ms":3600000,"count":1,"final":true}"#;
+    cluster.broker.produce(&cluster.output_topic(), &[Rec::new(0, "nobody", forged)]);
     let (code, printed) = drill.end(&mut cluster);
-    assert!(code == 6 && printed.contains("1 wrong"), "{code} {printed}");
+    assert!(code == 6 && printed.contains("1 wrong") && printed.contains("no such output"), "{code} {printed}");
     assert_eq!(report(&out)["verdict"], "fail");
+}
+
+#[test]
+fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
+    let mut cluster = start_cluster("");
+    let out = cluster.dir().join("drill");
+    let out_text = out.display().to_string();
+    let mut drill = Drill::start(&cluster, &["kill", "--out", &out_text]);
+    drill.load = Some(Workload::starting_at(2, 2, BEGIN_MS + 60_000));
+    let (code, printed) = drill.end(&mut cluster);
+    assert!(code == 0 && verified(&report(&out), "windows_final") > 0, "{code} {printed}");
 
     // An interrupted drill is inconclusive and does not block the next drill.
     wait_fit(&mut cluster);
-    let mut drill = Drill::start(&cluster, &["drain", "--repeat", "100"]);
+    let mut drill = Drill::start(&cluster, &["drain", "stop", "--repeat", "100", "--out", &out_text]);
     drill.wait_for(&mut cluster, "drain 1 of 100");
     let pid = i32::try_from(drill.process.id()).expect("a small number");
     kill_process(Pid::from_raw(pid).expect("not 0"), Signal::INT).expect("it runs");
     let (code, printed) = drill.end(&mut cluster);
     assert!(code == 7 && printed.contains("interrupted"), "{code} {printed}");
+    let junit = std::fs::read_to_string(out.join("junit.xml")).expect("a file");
+    assert!(junit.contains("tests=\"2\" failures=\"0\" errors=\"2\""), "{junit}");
     wait_fit(&mut cluster);
+    let has_run = |scenario| cluster.nodes[0].metric("hotspare_drill_last_timestamp_seconds", scenario).is_some();
+    assert_eq!(["scenario=\"kill\"", "scenario=\"drain\""].map(has_run), [true, false]);
+}
+
+#[test]
+fn a_drill_on_monthly_windows_fails_slow_detection_by_the_objective_of_the_cluster() {
+    let mut cluster = start_cluster(
+        "window = { kind = \"calendar\", unit = \"month\" }\n\
+         failover = { suspect_after = \"2s\", objective = \"250ms\", objective_silent = \"600ms\" }",
+    );
+    let (code, printed) =
+        Drill::start(&cluster, &["kill", "--dry-run", "--set", "cluster.name=other"]).end(&mut cluster);
+    assert!(code == 3 && printed.contains("pass the configuration of a node"), "{code} {printed}");
+    let (code, printed) =
+        Drill::start(&cluster, &["freeze", "--set", "failover.objective_silent=60s"]).end(&mut cluster);
+    assert!(code == 6 && printed.contains("freeze: 0 of 1 within 600 ms"), "{code} {printed}");
 }

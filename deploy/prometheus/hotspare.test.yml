@@ -658,6 +658,12 @@ tests:
       - {series: 'hotspare_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="0.6"}', values: '0x420'}
       - {series: 'hotspare_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="2.5"}', values: '0+0x4 1+0x414'}
       - {series: 'hotspare_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="+Inf"}', values: '0+0x4 1+0x414'}
+      - {series: 'hotspare_drill_failovers_total{cluster="a",slot="s1",kind="failover",reason="silent",result="success"}', values: '_x5 1+0x414'}
+      - {series: 'hotspare_drill_failovers_total{cluster="a",slot="s1",kind="failover",reason="silent",result="failed"}', values: '_x5 1+0x414'}
+      - {series: 'hotspare_drill_false_failovers_total{cluster="a",slot="s1",reason="silent"}', values: '_x5 1+0x414'}
+      - {series: 'hotspare_drill_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="0.6"}', values: '_x5 0x414'}
+      - {series: 'hotspare_drill_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="2.5"}', values: '_x5 1+0x414'}
+      - {series: 'hotspare_drill_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="+Inf"}', values: '_x5 1+0x414'}
       - {series: 'hotspare_raft_leader_changes_total{cluster="a",slot="s1"}', values: '0+0x4 4+0x414'}
       - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '1+0x4 0+0x4 1+0x410'}
       - {series: 'hotspare_raft_has_leader{cluster="b",slot="s1"}', values: '1x420'}
@@ -675,17 +681,26 @@ tests:
     promql_expr_test:
       - {expr: 'max by (cluster, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h6m]))', eval_time: 3950s, exp_samples: [{labels: '{alertname="HotspareNoActive",cluster="a"}', value: 1}, {labels: '{alertname="HotspareUnplannedFailover",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFalseFailover",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFailoverSlow",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFailoverFailed",cluster="b"}', value: 1}, {labels: '{alertname="HotspareRaftLeaderChanges",cluster="b"}', value: 1}]}
       - {expr: 'ALERTS{cluster="a",alertstate="firing"}', eval_time: 4010s, exp_samples: [{labels: 'ALERTS{alertname="HotspareUnplannedFailover",alertstate="firing",cluster="a",reason="silent",severity="info"}', value: 1}]}
-  - name: 'HotspareDrillOverdue fires 35 days after the last drill of any scenario, and not for clusters without drills'
+  - name: 'A failover that the drill did not cause fires during the drill'
     interval: 10s
     input_series:
-      - {series: 'hotspare_drill_last_timestamp_seconds{cluster="a",slot="s1",scenario="kill"}', values: '-3023900+0x20'}
+      - {series: 'hotspare_drill_running{cluster="a",slot="s1"}', values: '1x9'}
+      - {series: 'hotspare_failovers_total{cluster="a",slot="s1",kind="failover",reason="silent",result="success"}', values: '0 0 1 1 1 2x4'}
+      - {series: 'hotspare_drill_failovers_total{cluster="a",slot="s1",kind="failover",reason="silent",result="success"}', values: '_ _ 1x7'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40s}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 60s, exp_samples: [{labels: '{alertname="HotspareUnplannedFailover"}', value: 1}]}
+  - name: 'HotspareDrillOverdue fires 35 days after the last finished drill of any scenario, and not for clusters without drills'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_drill_last_timestamp_seconds{cluster="a",slot="s1",scenario="kill"}', values: '-3023900+0x14 150+0x5'}
       - {series: 'hotspare_drill_last_timestamp_seconds{cluster="a",slot="s1",scenario="freeze"}', values: '-9999999+0x20'}
       - {series: 'hotspare_drill_running{cluster="a",slot="s1"}', values: '0+0x11 1+0x8'}
       - {series: 'hotspare_drill_running{cluster="b",slot="s1"}', values: '0+0x20'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing"}', eval_time: 90s}
-      - {expr: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing"}', eval_time: 110s, exp_samples: [{labels: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing",cluster="a",severity="info"}', value: 1}]}
-      - {expr: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing"}', eval_time: 120s}
+      - {expr: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing"}', eval_time: 140s, exp_samples: [{labels: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing",cluster="a",severity="info"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareDrillOverdue",alertstate="firing"}', eval_time: 150s}
   - name: 'HotspareDrillFailed fires at the first failure, whose counter was not there before, and not for what passed or failed long ago'
     interval: 10s
     input_series:

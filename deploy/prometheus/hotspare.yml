@@ -49,8 +49,23 @@ groups:
   - name: hotspare-alerts
     interval: 10s
     rules:
-      # Time since a drill ran; there is none before the first drill. Alerts about events that each drill causes leave out drills: for as
-      # long as the events count, and a minute more. Alerts about outages do not.
+      # The alerts about failovers leave out those that the history marks as a drill's. Alerts about outages do not.
+      - record: slot_kind_reason_result:hotspare_failovers:without_drills
+        expr: |
+          hotspare_failovers_total - hotspare_drill_failovers_total or hotspare_failovers_total
+      - record: slot_reason:hotspare_false_failovers:without_drills
+        expr: |
+          hotspare_false_failovers_total - hotspare_drill_false_failovers_total or hotspare_false_failovers_total
+      - record: slot_reason_le:hotspare_failover_duration_seconds_bucket:without_drills
+        expr: |
+          hotspare_failover_duration_seconds_bucket - hotspare_drill_failover_duration_seconds_bucket
+          or hotspare_failover_duration_seconds_bucket{kind="failover"}
+      - record: cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills
+        expr: |
+          histogram_quantile(1, max by (cluster, reason, le) (
+            increase(slot_reason_le:hotspare_failover_duration_seconds_bucket:without_drills[15m])
+          ))
+      # Time since a drill ran; there is none before the first drill.
       - record: cluster:hotspare_drill_age_seconds:min
         expr: |
           time() - max by (cluster) (hotspare_drill_last_timestamp_seconds or timestamp(hotspare_drill_running == 1))
@@ -99,16 +114,14 @@ groups:
           runbook_url: http://localhost:7401/runbooks#hotspareredundancyreduced
       - alert: HotspareUnplannedFailover
         expr: |
-          max by (cluster, reason) (increase(hotspare_failovers_total{kind="failover",reason!="operator"}[10m])) > 0
-            unless on (cluster) cluster:hotspare_drill_age_seconds:min < 660
+          max by (cluster, reason) (increase(slot_kind_reason_result:hotspare_failovers:without_drills{kind="failover",reason!="operator"}[10m])) > 0
         labels: {severity: info}
         annotations:
           summary: An active of {{ $labels.cluster }} failed and was replaced ({{ $labels.reason }}).
           runbook_url: http://localhost:7401/runbooks#hotspareunplannedfailover
       - alert: HotspareFalseFailover
         expr: |
-          max by (cluster, reason) (increase(hotspare_false_failovers_total[1h])) > 0
-            unless on (cluster) cluster:hotspare_drill_age_seconds:min < 3660
+          max by (cluster, reason) (increase(slot_reason:hotspare_false_failovers:without_drills[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: 'A failover was needless: the deposed process was alive.'
@@ -116,12 +129,11 @@ groups:
       - alert: HotspareFailoverSlow
         expr: |
           (
-            cluster_reason:hotspare_failover_duration_seconds:max15m{reason="process_dead"}
+            cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills{reason="process_dead"}
               - on (cluster) group_left cluster_failure:hotspare_failover_objective_seconds:max{failure="killed"} > 0
-            or cluster_reason:hotspare_failover_duration_seconds:max15m{reason!="process_dead"}
+            or cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills{reason!="process_dead"}
               - on (cluster) group_left cluster_failure:hotspare_failover_objective_seconds:max{failure="silent"} > 0
           )
-            unless on (cluster) cluster:hotspare_drill_age_seconds:min < 960
         labels: {severity: warning}
         annotations:
           summary: A failover took longer than its objective.
@@ -129,8 +141,7 @@ groups:
       # Nodes that all stop at once find no successors.
       - alert: HotspareFailoverFailed
         expr: |
-          max by (cluster, reason) (increase(hotspare_failovers_total{result="failed",reason!="shutdown"}[10m])) > 0
-            unless on (cluster) cluster:hotspare_drill_age_seconds:min < 660
+          max by (cluster, reason) (increase(slot_kind_reason_result:hotspare_failovers:without_drills{result="failed",reason!="shutdown"}[10m])) > 0
         labels: {severity: critical}
         annotations:
           summary: A promotion ended without a commit.
@@ -323,7 +334,7 @@ groups:
           runbook_url: http://localhost:7401/runbooks#hotsparepausedtoolong
       - alert: HotspareDrillOverdue
         expr: |
-          cluster:hotspare_drill_age_seconds:min / 86400 > 35
+          (time() - max by (cluster) (hotspare_drill_last_timestamp_seconds)) / 86400 > 35
         labels: {severity: info}
         annotations:
           summary: 'The last drill of {{ $labels.cluster }} was {{ $value | printf "%.0f" }} days ago.'

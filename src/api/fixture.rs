@@ -203,6 +203,7 @@ pub fn events() -> Vec<HistoryEvent> {
         false_positive: false,
         withheld: None,
         operation: None,
+        drill: false,
         paused: false,
         error: None,
         note: None,

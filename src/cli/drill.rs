@@ -16,7 +16,7 @@ use hotspare_types::PartitionId;
 use hotspare_types::units::Timespan;
 use hotspare_validation::drill;
 use hotspare_validation::drill::{Baseline, DrillError, Options, Report, Scenario};
-use hotspare_validation::outage::OutputReader;
+use hotspare_validation::outage::OutageReader;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -52,7 +52,7 @@ pub(crate) struct RunArgs {
     /// Reason to record in the history.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reason: String,
-    /// Abort if output does not resume within this time.
+    /// Abort if no successor commits within this time, or within the objective if that is longer.
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     pub abort_after: Timespan,
     /// Abort if a terminated node does not restart within this time.
@@ -80,7 +80,7 @@ pub(crate) async fn run(
 }
 
 fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
-    let reader = match OutputReader::start(config) {
+    let reader = match OutageReader::of_outputs(config) {
         Ok(reader) => reader,
         Err(error) => {
             writeln!(err, "cannot read the output: {error}")?;
@@ -125,7 +125,7 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
     let (sender, mut progress) = tokio::sync::mpsc::unbounded_channel();
     let mut work = tokio::task::spawn_blocking(move || {
         if dry_run {
-            return drill::dry_run(&client, &options).map(|_| None);
+            return drill::dry_run(&config, &client, &options).map(|_| None);
         }
         drill::run(&config, &client, &options, &mut |line| drop(sender.send(line))).map(Some)
     });
@@ -147,7 +147,7 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
             Ok(match &error {
                 DrillError::Refused(_) => Exit::Refused,
                 DrillError::Client(error) => error.exit(),
-                DrillError::Output(_) => Exit::Unreachable,
+                DrillError::Kafka(_) => Exit::Unreachable,
                 _ => Exit::Error,
             })
         }

@@ -121,10 +121,11 @@ fn line(text: &mut String, event: &HistoryEvent) {
     let (kind, result) = (json_name(event.kind), json_name(event.result));
     let from = event.from.as_ref().map_or("none", |from| &from.slot.0);
     let total = event.total_ms.map_or_else(|| "?".to_owned(), |ms| format!("{ms:.1}ms"));
+    let drill = if event.drill { "  drill" } else { "" };
     let false_positive = if event.false_positive { "  false positive" } else { "" };
     writeln!(
         text,
-        "{:>5}  {}  {kind:<10}  partition {}  epoch {}  {from} → {}  {}  {result}  {total}{false_positive}",
+        "{:>5}  {}  {kind:<10}  partition {}  epoch {}  {from} → {}  {}  {result}  {total}{drill}{false_positive}",
         event.seq,
         event.at,
         event.partition,

@@ -260,6 +260,9 @@ pub struct HistoryEvent {
     /// The operation that caused the event, or the drill that was running.
     #[serde(default)]
     pub operation: Option<OperationId>,
+    /// Whether a drill caused the event: the previous active was the drill's target.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drill: bool,
     /// Whether automatic changes were paused for the partition. A pause does not block operator requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,

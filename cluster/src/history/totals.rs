@@ -6,7 +6,7 @@ use hotspare_types::WallTime;
 use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 use serde::{Deserialize, Serialize};
 
-use super::event::{EventResult, HistoryEvent, Phases};
+use super::event::{EventKind, EventResult, HistoryEvent, Phases};
 use crate::drill::DrillTotals;
 
 /// Replicated statistics of history events. The map keys use the events' names for kinds, reasons and phases.
@@ -25,6 +25,30 @@ pub struct Totals {
     /// Results of drills.
     #[serde(default, skip_serializing_if = "DrillTotals::is_empty")]
     pub drills: DrillTotals,
+    /// The share of drills in the failover statistics. Absent until a drill has caused a failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill_failovers: Option<DrillFailovers>,
+}
+
+/// Statistics of the failovers that drills caused. Alerts subtract them from the statistics of all failovers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DrillFailovers {
+    /// The number of finished failovers by `kind/reason/result`.
+    pub ended: BTreeMap<String, u64>,
+    /// Like [`Totals::durations`].
+    pub durations: BTreeMap<String, Histogram>,
+    /// Like [`Totals::false_failovers`].
+    pub false_failovers: BTreeMap<String, u64>,
+}
+
+impl DrillFailovers {
+    fn record(&mut self, event: &HistoryEvent) {
+        let key = format!("{}/{}", event.kind.name(), event.reason.name());
+        *self.ended.entry(format!("{key}/{}", event.result.name())).or_default() += 1;
+        if let (EventResult::Success, Some(total_ms)) = (event.result, event.total_ms) {
+            self.durations.entry(key).or_default().observe(TOTAL_BOUNDS_S, total_ms / 1000.0);
+        }
+    }
 }
 
 /// When the newest successful promotion of an event kind was decided, and how long it took.
@@ -53,8 +77,20 @@ pub fn phases_by_name(phases: &Phases) -> [(&'static str, f64); 9] {
 }
 
 impl Totals {
-    /// Records the durations of a finished event if it succeeded.
+    pub(crate) fn record_false_failover(&mut self, event: &HistoryEvent) {
+        let count =
+            |counts: &mut BTreeMap<String, u64>| *counts.entry(event.reason.name().to_owned()).or_default() += 1;
+        count(&mut self.false_failovers);
+        if event.drill {
+            count(&mut self.drill_failovers.get_or_insert_default().false_failovers);
+        }
+    }
+
+    /// Records a finished event. Only a successful event has durations.
     pub(crate) fn record(&mut self, event: &HistoryEvent) {
+        if event.drill && event.kind == EventKind::Failover {
+            self.drill_failovers.get_or_insert_default().record(event);
+        }
         if event.result != EventResult::Success {
             return;
         }

@@ -89,6 +89,7 @@ pub(super) fn record(
         false_positive: false,
         withheld: Some(withheld.reason.as_ref().to_owned()),
         operation: trigger.intent.operation,
+        drill: false,
         paused: false,
         error: None,
         note: None,

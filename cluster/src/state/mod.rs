@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::assignment::{Assignment, Order};
 use crate::compat;
+use crate::drill::DRILL_TARGETS_SINCE;
 use crate::history::{EventKind, EventResult, History, HistoryEvent, NodeRef, Phases, Reason, is_automatic};
 use crate::operation::{Drain, Pause};
 use crate::report::{PromotionOutcome, PromotionResult};
@@ -297,6 +298,7 @@ impl State {
         let paused = self.paused(Some(order.partition), order.at).is_some();
         let from_incarnation = if entry.active.is_some() { entry.active_incarnation } else { 0 };
         let from = entry.active.map(|node| self.node_ref(node));
+        let drill = from.as_ref().is_some_and(|from| self.is_drill_target(&from.slot));
         self.end_pending(order.partition, order.expected, order.reason);
         self.steps_ordered(&order);
         let event = HistoryEvent {
@@ -321,6 +323,7 @@ impl State {
             false_positive: false,
             withheld: None,
             operation: order.operation.or_else(|| self.running_drill().map(|drill| drill.id)),
+            drill,
             paused,
             error: None,
             note: None,
@@ -329,8 +332,8 @@ impl State {
             invariants::uphold(event.respects_pause(), Some(order.partition));
         }
         let seq = self.history.push(event, events_max);
-        // Failovers during a drill do not count towards the anti-flap backoff.
-        let drilled = self.running_drill().is_some();
+        // A drill's failovers do not count towards the anti-flap backoff. At lower format levels they cannot be told from others.
+        let drilled = drill || (!self.has_format_level(DRILL_TARGETS_SINCE) && self.running_drill().is_some());
         let Some(entry) = self.partitions.get_mut(&order.partition) else {
             return Vec::new();
         };
@@ -477,7 +480,7 @@ impl State {
         for event in self.history.events.iter_mut().filter(|event| falsely.contains(&event.seq)) {
             event.false_positive = true;
             found += 1;
-            *self.history.totals.false_failovers.entry(event.reason.name().to_owned()).or_default() += 1;
+            self.history.totals.record_false_failover(event);
         }
         self.history.false_positives += found;
         if found == 0 { vec![Effect::Ignored("no such event")] } else { Vec::new() }

@@ -39,6 +39,7 @@ fn event() -> HistoryEvent {
         false_positive: false,
         withheld: None,
         operation: None,
+        drill: false,
         paused: false,
         error: None,
         note: None,

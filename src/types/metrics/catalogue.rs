@@ -124,7 +124,10 @@ catalogue! {
     PAUSE_END = "pause_end_timestamp_seconds", Gauge, History, [], "When the last current pause ends.";
     DRILL_RUNNING = "drill_running", Gauge, History, [], "1 while hotspare drill fails nodes on purpose.";
     DRILLS = "drills_total", Counter, History, ["scenario": ANY, "verdict": ["pass", "fail", "unknown"]], "Completed drills.";
-    DRILL_LAST = "drill_last_timestamp_seconds", Gauge, History, ["scenario": ANY], "When the last drill of this scenario ended.";
+    DRILL_LAST = "drill_last_timestamp_seconds", Gauge, History, ["scenario": ANY], "When the last drill of this scenario ended with the verdict pass or fail.";
+    DRILL_FAILOVERS = "drill_failovers_total", Counter, History, ["kind": ANY, "reason": ANY, "result": ANY], "The part of hotspare_failovers_total that counts the failovers of drills.";
+    DRILL_FAILOVER_DURATION = "drill_failover_duration_seconds", Histogram(TOTAL_BOUNDS_S), History, ["kind": ANY, "reason": ANY], "The part of hotspare_failover_duration_seconds that times the failovers of drills.";
+    DRILL_FALSE_FAILOVERS = "drill_false_failovers_total", Counter, History, ["reason": ANY], "The part of hotspare_false_failovers_total that drills caused.";
     NODE_DRAINING = "node_draining", Gauge, Node, [], "1 while this node is being drained.";
     NODE_NOFAILOVER = "node_nofailover", Gauge, Node, [], "1 if this node is configured never to take over.";
     REPLICA_ROLE = "replica_role", GaugeSum, Node, ["partition": ANY, "role": ["active", "standby", "restoring", "promoting", "fenced", "divergent"]], "1 for the role that the replica has.";

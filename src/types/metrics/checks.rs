@@ -36,6 +36,11 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "a_pause_counts_until_its_end_also_that_of_one_partition",
     ),
     (
+        "drill_failovers_total drill_failover_duration_seconds drill_false_failovers_total",
+        "tests/drill.rs",
+        "a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace",
+    ),
+    (
         "drill_running drills_total drill_last_timestamp_seconds failover_objective_seconds",
         "src/node/http/metrics/tests.rs",
         "drills_are_counted_by_scenario_and_verdict_and_objectives_are_those_of_the_settings",

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use hotspare_types::Slot;
+use hotspare_types::{PartitionId, Slot};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
@@ -18,8 +18,15 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(180);
 
 impl Drill<'_, DemoCluster<'_>> {
+    /// Waits for a new output from every partition.
     pub(super) fn expect_outputs(&mut self) -> Result<(), DrillError> {
-        let Some(partition) = self.wait_for_outputs(None, OUTPUT_TIMEOUT)? else { return Ok(()) };
+        let partitions = (0..self.reader.partitions).map(PartitionId);
+        let mut silent: Vec<_> = partitions.map(|id| (id, self.reader.tracker().arrivals(id))).collect();
+        self.wait(OUTPUT_TIMEOUT, |drill| {
+            silent.retain(|(id, count)| drill.reader.tracker().arrivals(*id) == *count);
+            Ok(silent.is_empty())
+        })?;
+        let Some((partition, _)) = silent.first() else { return Ok(()) };
         Err(DrillError::Failed(format!("partition {partition} produced no output within {OUTPUT_TIMEOUT:?}")))
     }
 

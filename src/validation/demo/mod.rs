@@ -24,7 +24,7 @@ use crate::drill::engine::{Drill, poll};
 use crate::generate::feed::spawn_feed;
 use crate::generate::replay::{Mapping, Pace, Readings, Replay, ReplayError};
 use crate::local::{LocalNode, Port, start_prometheus};
-use crate::outage::OutputReader;
+use crate::outage::OutageReader;
 use crate::verify;
 
 const SAMPLE: &str = include_str!("../../../tests/data/iot-telemetry/raw_data_large.json");
@@ -79,7 +79,7 @@ fn run_cluster(options: &Options) -> Result<Report, DemoError> {
         Some(file) => Readings::load(std::slice::from_ref(file), &Mapping::default())?,
         None => Readings::parse(SAMPLE, &Mapping::default())?,
     };
-    let plan = LoadPlan::new(readings.len(), readings.span_ms(), options.rate);
+    let plan = LoadPlan::new(readings.len(), readings.devices(), readings.span_ms(), options.rate);
     let mut cluster = DemoCluster::prepare(options, plan.window())?;
     let config = hotspare_config::load(Some(&cluster.local.nodes[0].config), std::iter::empty(), &[]);
     let config = config.map_err(|errors| io::Error::other(errors.to_string()))?;
@@ -114,13 +114,13 @@ fn run_drill(
     }
     let mut client = ClusterClient::new(&client_args(&cluster.local.nodes));
     let status = client.status()?;
-    let mut drill = Drill::new(cluster, client, OutputReader::start(config)?, status, &options.stop);
+    let mut drill = Drill::new(cluster, client, OutageReader::of_outputs(config)?, status, &options.stop);
     drill.wait_recovered()?;
     drill.target.screen.event("all nodes are ready, all partitions have an active and warm standbys");
 
     let replay = Replay::new(readings, Pace::Rate(options.rate), plan.copies, true);
     drill.target.load = Some(spawn_feed(replay, config)?);
-    drill.target.screen.event(format!("load: {} records a second by about {} devices", options.rate, plan.devices()));
+    drill.target.screen.event(format!("load: {} records a second by {} devices", options.rate, plan.devices));
     drill.expect_outputs()?;
     let kills = drill.kill_nodes()?;
     // Restart the broker last, so that its cold JVM does not lengthen the measured outages.
@@ -159,6 +159,7 @@ mod tests {
 
     #[test]
     fn the_built_in_sample_can_be_replayed() {
-        assert_eq!(Readings::parse(SAMPLE, &Mapping::default()).unwrap().len(), 9995);
+        let readings = Readings::parse(SAMPLE, &Mapping::default()).unwrap();
+        assert_eq!((readings.len(), readings.devices()), (9995, 3));
     }
 }

@@ -75,21 +75,18 @@ impl Options {
 pub(super) struct LoadPlan {
     /// The number of devices that replay each reading.
     pub(super) copies: u32,
+    /// The number of simulated devices: `copies` for each device of the sample.
+    pub(super) devices: usize,
     /// The speed of event time as a multiple of real time.
     pub(super) speed: f64,
 }
 
 impl LoadPlan {
-    pub(super) fn new(readings: usize, span_ms: i64, rate: f64) -> Self {
+    pub(super) fn new(readings: usize, sample_devices: usize, span_ms: i64, rate: f64) -> Self {
         const PREFERRED_SPEED: f64 = 30.0;
         let sample_rate = readings as f64 * 1000.0 / (span_ms.max(1) as f64);
         let copies = (rate / (sample_rate * PREFERRED_SPEED)).clamp(20.0, 200.0).round();
-        Self { copies: copies as u32, speed: rate / (sample_rate * copies) }
-    }
-
-    /// The number of simulated devices, assuming that the sample has three devices like the built-in one.
-    pub(super) fn devices(self) -> u32 {
-        self.copies * 3
+        Self { copies: copies as u32, devices: copies as usize * sample_devices, speed: rate / (sample_rate * copies) }
     }
 
     /// A window size with which each series closes a window every few seconds.
@@ -108,7 +105,8 @@ mod tests {
 
     #[test]
     fn the_rate_is_reached_with_many_devices_and_then_with_faster_time() {
-        let plans = [10.0, 2000.0, 50_000.0].map(|rate| LoadPlan::new(5000, 10_000_000, rate));
+        let plans = [10.0, 2000.0, 50_000.0].map(|rate| LoadPlan::new(5000, 7, 10_000_000, rate));
+        assert_eq!(plans[0].devices, 140);
         let plans = plans.map(|plan| (plan.copies, plan.speed.round(), plan.window()));
         assert_eq!(plans, [(20, 1.0, "1m"), (133, 30.0, "1m"), (200, 500.0, "10m")]);
     }

@@ -142,7 +142,7 @@ impl Report {
             "nodes": options.nodes, "partitions": options.partitions, "standbys": options.standbys,
             "kill_every_s": options.kill_every.as_secs_f64(), "seed": options.seed, "command": options.command(),
             "rate": options.rate, "readings_per_record": 2,
-            "devices": plan.devices(), "event_time_speed": plan.speed, "window": plan.window(),
+            "devices": plan.devices, "event_time_speed": plan.speed, "window": plan.window(),
             "security": options.security(), "sasl_mechanism": options.kafka_property("sasl.mechanism"),
         });
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The steps of every drill: wait for a healthy cluster, apply a fault, measure the output and wait for recovery.
+//! The steps of every drill: wait for a healthy cluster, apply a fault, measure the outage and wait for recovery.
 //!
 //! `hotspare drill` runs them on a remote cluster, and `hotspare demo` on its own child processes.
 
@@ -15,12 +15,12 @@ use serde::Deserialize;
 use super::DrillError;
 use super::client::ClusterClient;
 use super::report::{Sample, ms};
-use crate::outage::OutputReader;
+use crate::outage::OutageReader;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The outage or longest output gap of each partition, in milliseconds.
+/// The outage or longest silence of each partition, in milliseconds.
 pub(crate) type Times = BTreeMap<PartitionId, f64>;
 
 /// The cluster under test.
@@ -61,6 +61,11 @@ impl Victim {
         let orphan = self.epochs.iter().find(|(partition, epoch)| !is_active_after(status, **partition, **epoch));
         orphan.map(|(partition, _)| *partition)
     }
+
+    pub(super) fn not_replaced(&self, partition: PartitionId, timeout: Duration) -> DrillError {
+        let (slot, seconds) = (&self.slot, timeout.as_secs());
+        DrillError::Failed(format!("no successor took over partition {partition} from {slot} within {seconds} s"))
+    }
 }
 
 pub(super) fn partition_of(status: &StatusDoc, partition: PartitionId) -> Option<&PartitionDoc> {
@@ -91,7 +96,7 @@ pub(crate) fn poll(
 
 pub(crate) struct Drill<'a, T> {
     pub(crate) target: &'a mut T,
-    pub(crate) reader: OutputReader,
+    pub(crate) reader: OutageReader,
     /// The newest status that any node returned.
     pub(crate) status: StatusDoc,
     pub(super) client: ClusterClient,
@@ -103,7 +108,7 @@ impl<'a, T: Target> Drill<'a, T> {
     pub(crate) fn new(
         target: &'a mut T,
         client: ClusterClient,
-        reader: OutputReader,
+        reader: OutageReader,
         status: StatusDoc,
         stop: &'a AtomicBool,
     ) -> Self {
@@ -144,21 +149,6 @@ impl<'a, T: Target> Drill<'a, T> {
         let response = self.client.status();
         self.refreshed_at = Instant::now();
         response.map(|status| self.status = status).is_ok()
-    }
-
-    /// Waits for a new output from one partition or from all. On timeout, returns a partition that stayed silent.
-    pub(crate) fn wait_for_outputs(
-        &mut self,
-        only: Option<PartitionId>,
-        timeout: Duration,
-    ) -> Result<Option<PartitionId>, DrillError> {
-        let partitions = (0..self.reader.partitions).map(PartitionId).filter(|id| only.is_none_or(|only| only == *id));
-        let mut silent: Vec<_> = partitions.map(|id| (id, self.reader.tracker().outputs(id))).collect();
-        self.wait(timeout, |drill| {
-            silent.retain(|(id, count)| drill.reader.tracker().outputs(*id) == *count);
-            Ok(silent.is_empty())
-        })?;
-        Ok(silent.first().map(|(id, _)| *id))
     }
 
     /// Waits until the cluster has been healthy for [`Target::STABLE_FOR`].
@@ -207,7 +197,7 @@ impl<'a, T: Target> Drill<'a, T> {
         Ok((sample, recovery))
     }
 
-    fn newest_events(&mut self, limit: u32) -> Result<Vec<HistoryEvent>, DrillError> {
+    pub(super) fn newest_events(&mut self, limit: u32) -> Result<Vec<HistoryEvent>, DrillError> {
         #[derive(Deserialize)]
         struct History {
             events: Vec<HistoryEvent>,
@@ -215,9 +205,9 @@ impl<'a, T: Target> Drill<'a, T> {
         Ok(self.client.get::<History>(&format!("/v1/history?limit={limit}"))?.events)
     }
 
-    /// Measures the outage of each of the victim's partitions: the time from the fault to the successor's first output.
+    /// Measures the outage of each of the victim's partitions: the time from the fault to the successor's first commit or output.
     ///
-    /// After `timeout`, a partition without a successor fails the drill. A partition whose successor published nothing is
+    /// After `timeout`, a partition without a successor fails the drill. A partition whose successor the reader did not see is
     /// omitted.
     pub(crate) fn measure_outages(&mut self, victim: &Victim, timeout: Duration) -> Result<Times, DrillError> {
         let (start, before, mut times) = (Instant::now(), self.status.clone(), Times::new());
@@ -232,11 +222,7 @@ impl<'a, T: Target> Drill<'a, T> {
             }
             drill.target.check_failover(&before, &drill.status)?;
             match (start.elapsed() >= timeout, victim.orphaned_partition(&drill.status)) {
-                (true, Some(partition)) => Err(DrillError::Failed(format!(
-                    "partition {partition} has no active {} s after the fault on {}",
-                    timeout.as_secs(),
-                    victim.slot
-                ))),
+                (true, Some(partition)) => Err(victim.not_replaced(partition, timeout)),
                 (is_late, _) => Ok(is_late),
             }
         })?;

@@ -23,10 +23,25 @@ pub(super) struct Lease {
     renewal: Worker,
 }
 
+fn start_request(options: &Options) -> StartDrill {
+    let scenarios = options.scenarios.iter().map(|scenario| scenario.name().to_owned()).collect();
+    StartDrill { scenarios, duration: Timespan::from_ms(LEASE_MS) }
+}
+
 impl Lease {
+    /// Fails if the cluster would refuse the lease: drills are disabled, the token lacks the role, or another drill runs.
+    pub(super) fn check(args: &ClientArgs, options: &Options) -> Result<(), DrillError> {
+        let body = start_request(options).body(&options.reason, true);
+        ClusterClient::for_operations(args).post::<serde::de::IgnoredAny>(
+            StartDrill::PATH,
+            &body,
+            &new_request_id(),
+        )?;
+        Ok(())
+    }
+
     pub(super) fn acquire(args: &ClientArgs, options: &Options) -> Result<Self, DrillError> {
-        let scenarios = options.scenarios.iter().map(|scenario| scenario.name().to_owned()).collect();
-        let body = StartDrill { scenarios, duration: Timespan::from_ms(LEASE_MS) }.body(&options.reason, false);
+        let body = start_request(options).body(&options.reason, false);
         // Repeating the request with the same id renews the lease.
         let (id, mut client) = (new_request_id(), ClusterClient::for_operations(args));
         let mut request = move || client.post::<AcceptedResponse>(StartDrill::PATH, &body, &id);

@@ -1,4 +1,4 @@
-//! Drills inject faults into a running cluster, measure the effect on its output, and give a verdict.
+//! Drills inject faults into a running cluster, measure the outages, and give a verdict. A drill writes nothing to Kafka.
 //!
 //! A drill uses the same HTTP API as operators. Injected faults and the drill's lease expire, so a crashed drill needs
 //! no cleanup.
@@ -8,11 +8,11 @@ pub(crate) mod engine;
 mod lease;
 mod page;
 pub(crate) mod preflight;
-mod probe;
 mod remote;
 pub(crate) mod report;
 mod run;
 mod scenario;
+mod settings;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct Options {
     pub partition: Option<PartitionId>,
     /// Recorded in the cluster's history.
     pub reason: String,
-    /// How long to wait for output after a fault before aborting.
+    /// How long to wait for a successor after a fault before aborting.
     pub abort_after: Duration,
     /// How long to wait for a terminated node to restart.
     pub back_within: Duration,
@@ -54,12 +54,10 @@ pub enum DrillError {
     Refused(Vec<String>),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("cannot read the output: {0}")]
-    Output(#[from] LogError),
+    #[error("cannot read from Kafka: {0}")]
+    Kafka(#[from] LogError),
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    #[error("drill.probe: {0}")]
-    Probe(String),
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
     #[error("interrupted")]

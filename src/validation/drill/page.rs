@@ -3,7 +3,7 @@
 use hotspare_cluster::Verdict;
 use maud::{Markup, PreEscaped, html};
 
-use super::report::{Baseline, Report, Sample, ScenarioReport};
+use super::report::{Baseline, Report, Sample, ScenarioReport, compared};
 use super::scenario::{Measure, Scenario};
 use crate::html::{BLUE, GREEN, RED, bar_row, chart, document, header_cells, history};
 
@@ -55,7 +55,7 @@ impl Report {
     fn scenario_table(&self, baseline: Option<&Baseline>) -> Markup {
         let cell = |text: Option<String>| html! { td { (text.as_deref().unwrap_or("–")) } };
         html! {
-            h2 { "Time without outputs" }
+            h2 { "Time without commits" }
             table {
                 tr {
                     (header_cells(&["scenario", "N", "min", "median", "p95", "p99", "max", "promised", "verdict"]))
@@ -73,8 +73,8 @@ impl Report {
                 }
             }
             p {
-                "Failures are measured from the fault to the successor's first output at a read_committed reader. "
-                "Planned changes show the longest gap between outputs."
+                "Failures are measured from the fault to the successor's first commit at a read_committed reader. "
+                "Planned changes show the longest time without a commit while input waited, or the pause of the handover."
             }
         }
     }
@@ -114,8 +114,7 @@ impl Report {
             }
             p {
                 @if let Some(verify) = &self.verify {
-                    "The outputs of " (verify.partitions.iter().map(|part| part.records).sum::<u64>())
-                    " input records were recomputed: " (verify.counts()) ". "
+                    "Compared: " (compared(verify)) ": " (verify.counts()) ". "
                 }
                 (self.partitions) " partitions on " (nodes.join(", ")) ". Settings: " (settings.join(", ")) "."
             }

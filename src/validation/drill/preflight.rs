@@ -2,16 +2,28 @@
 
 use hotspare_api::document::{HealthState, StatusDoc};
 use hotspare_cluster::Liveness;
-use hotspare_types::PartitionId;
+use hotspare_types::{PartitionId, Problem};
 
 use super::Scenario;
+
+/// Problems of past or incoming data. They do not make a failover less safe, and no failover fixes them.
+const DATA_PROBLEMS: &[Problem] = &[Problem::OutputsLost, Problem::DevicesSplit];
+
+/// Describes the worst problem that matters for a failover.
+fn health_problem(status: &StatusDoc) -> Option<String> {
+    if status.findings.is_empty() {
+        return (status.health != HealthState::Ok).then(|| status.summary.clone());
+    }
+    let worst = status.findings.iter().find(|finding| finding.code.is_none_or(|code| !DATA_PROBLEMS.contains(&code)));
+    worst.map(|finding| finding.text.clone())
+}
 
 /// Returns the reasons why a drill must not start now.
 #[must_use]
 pub(super) fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: Option<PartitionId>) -> Vec<String> {
     let mut reasons = Vec::new();
-    if status.health != HealthState::Ok {
-        reasons.push(format!("the cluster is not healthy: {}", status.summary));
+    if let Some(problem) = health_problem(status) {
+        reasons.push(format!("the cluster is not healthy: {problem}"));
     }
     if let Some(pause) = &status.pause {
         reasons.push(format!(
@@ -80,7 +92,7 @@ impl Redundancy {
         if let Some(partition) = fewer {
             return Some(format!("partition {partition} has fewer standbys that could take over than before"));
         }
-        (status.health != HealthState::Ok).then(|| status.summary.clone())
+        health_problem(status)
     }
 }
 
@@ -90,6 +102,7 @@ pub(crate) fn live_slots(status: &StatusDoc) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_api::document::Finding;
     use hotspare_api::fixture;
     use hotspare_api::status::status;
     use hotspare_types::WallTime;
@@ -99,6 +112,7 @@ mod tests {
     fn healthy() -> StatusDoc {
         let mut status = status(&fixture::snapshot(fixture::healthy_view()));
         (status.health, status.tolerance) = (HealthState::Ok, Some(1));
+        status.findings.clear();
         status.partitions.iter_mut().for_each(|part| part.promotable = 1);
         status
     }
@@ -129,6 +143,17 @@ mod tests {
             objections(&healthy(), &[Scenario::Kill], Some(PartitionId(9)))[0].contains("no partition 9; there are 2")
         );
         assert!(objections(&healthy(), &[Scenario::KillSuccessor], None)[0].contains("two standbys"));
+    }
+
+    #[test]
+    fn lost_outputs_block_no_drill_and_hide_no_other_problem() {
+        let (mut status, health) = (healthy(), HealthState::Degraded);
+        let finding = |code| Finding { code: Some(code), health, text: format!("{code:?}"), runbook_url: None };
+        (status.health, status.findings) = (health, vec![finding(Problem::OutputsLost)]);
+        assert!(objections(&status, &[Scenario::Kill], None).is_empty());
+        assert_eq!(Redundancy::of(&status).missing(&status), None);
+        status.findings.push(finding(Problem::NodeDown));
+        assert_eq!(objections(&status, &[Scenario::Kill], None), ["the cluster is not healthy: NodeDown"]);
     }
 
     #[test]

@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use hotspare_api::document::StatusDoc;
-use hotspare_api::operations::{Drain, Inject, InjectResponse, Request, Selection, Switchover, Undrain};
-use hotspare_cluster::{Fault, Liveness, Operation};
-use hotspare_config::Config;
+use hotspare_api::operations::{Drain, Inject, InjectResponse, Request, Selection, Switchover, TargetDrill, Undrain};
+use hotspare_cluster::{EventKind, EventResult, Fault, HistoryEvent, Liveness, Operation};
 use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, Slot};
 
@@ -15,14 +14,16 @@ use super::lease::Lease;
 use super::preflight::{Redundancy, live_slots};
 use super::report::{Sample, ms};
 use super::scenario::Scenario;
+use super::settings::ClusterSettings;
 use super::{DrillError, Options};
 
 /// How long the replicas of a restarted node may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(240);
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Output gaps are measured until this long after a planned operation, such as a switchover, has completed.
+/// Silences are measured until this long after a planned operation, such as a switchover, has completed.
 const GAP_MARGIN: Duration = Duration::from_secs(1);
-const FREEZE_MS: u64 = 5000;
+/// How long a freeze or a cut outlasts the time that the cluster needs to notice it.
+const FAULT_MARGIN: Duration = Duration::from_secs(5);
 const PROMOTION_POINTS: [(PromotionPoint, &str); 4] = [
     (PromotionPoint::Ordered, "when it has the order"),
     (PromotionPoint::Fenced, "after the fence"),
@@ -31,7 +32,7 @@ const PROMOTION_POINTS: [(PromotionPoint, &str); 4] = [
 ];
 
 pub(super) struct RemoteCluster<'a> {
-    pub(super) config: &'a Config,
+    pub(super) settings: ClusterSettings,
     pub(super) options: &'a Options,
     pub(super) operations: ClusterClient,
     pub(super) lease: Lease,
@@ -118,23 +119,46 @@ impl Drill<'_, RemoteCluster<'_>> {
         let victim = &self.choose_victim(scenario, partition)?;
         let affected: &[PartitionId] = &victim.epochs.keys().copied().collect::<Vec<_>>();
         let (point, point_name) = PROMOTION_POINTS[turn as usize % PROMOTION_POINTS.len()];
-        let cut_ms = self.target.config.failover.stalled_after.as_ms() * 2 + FREEZE_MS;
+        let settings = self.target.settings;
+        let lasting_ms =
+            |detection: Duration| u64::try_from((detection + FAULT_MARGIN).as_millis()).unwrap_or(u64::MAX);
+        let timeout = self.target.options.abort_after.max(scenario.objective(&settings).unwrap_or_default());
+        self.name_targets(match scenario {
+            // The planner chooses the successor, so any node may be the second victim.
+            Scenario::KillSuccessor => self.status.nodes.iter().map(|node| node.slot.clone()).collect(),
+            _ => vec![victim.slot.clone()],
+        })?;
         let (mut sample, recovery) = self.sample(victim, |drill| match scenario {
-            Scenario::Kill | Scenario::KillLeader => drill.fail(victim, Fault::Exit),
-            Scenario::Freeze => drill.fail(victim, Fault::Freeze { for_ms: FREEZE_MS }),
-            Scenario::CutKafka => drill.fail(victim, Fault::CutKafka { for_ms: cut_ms }),
-            Scenario::Stop => drill.measure_gaps(affected, |drill| drill.terminate(&victim.slot)),
-            Scenario::Switchover => drill.measure_gaps(affected, |drill| drill.switchover(partition, None)),
-            Scenario::Drain => drill.measure_gaps(affected, |drill| drill.drain(&victim.slot)),
-            Scenario::KillSuccessor => drill.measure_gaps(affected, |drill| drill.kill_twice(victim, partition, point)),
+            Scenario::Kill | Scenario::KillLeader => drill.fail(victim, Fault::Exit, timeout),
+            Scenario::Freeze => {
+                drill.fail(victim, Fault::Freeze { for_ms: lasting_ms(settings.suspect_after) }, timeout)
+            }
+            Scenario::CutKafka => {
+                drill.fail(victim, Fault::CutKafka { for_ms: lasting_ms(settings.stalled_after * 2) }, timeout)
+            }
+            Scenario::Stop => drill.measure_gaps(victim, affected, |drill| drill.terminate(&victim.slot)),
+            Scenario::Switchover => drill.measure_gaps(victim, affected, |drill| drill.switchover(partition, None)),
+            Scenario::Drain => drill.measure_gaps(victim, affected, |drill| drill.drain(&victim.slot)),
+            Scenario::KillSuccessor => {
+                drill.measure_gaps(victim, affected, |drill| drill.kill_twice(victim, partition, point))
+            }
             Scenario::RestartAll => drill.restart_all(),
         })?;
+        let recovery = recovery.and_then(|()| self.name_targets(Vec::new()));
         match scenario {
             Scenario::KillSuccessor => sample.detail = format!("and its successor {point_name}"),
             Scenario::RestartAll => sample.slot = "all".to_owned(),
             _ => {}
         }
         Ok((sample, recovery))
+    }
+
+    /// Tells the cluster whose failovers are the drill's from now on.
+    fn name_targets(&mut self, slots: Vec<Slot>) -> Result<(), DrillError> {
+        if self.status.format_level >= TargetDrill::SINCE {
+            self.target.operations.submit(&TargetDrill { drill: self.target.lease.drill, slots }, "")?;
+        }
+        Ok(())
     }
 
     fn choose_victim(&mut self, scenario: Scenario, partition: PartitionId) -> Result<Victim, DrillError> {
@@ -153,24 +177,42 @@ impl Drill<'_, RemoteCluster<'_>> {
         Ok(victim)
     }
 
-    fn fail(&mut self, victim: &Victim, fault: Fault) -> Result<Times, DrillError> {
+    fn fail(&mut self, victim: &Victim, fault: Fault, timeout: Duration) -> Result<Times, DrillError> {
+        self.reader.tracker().begin(Instant::now());
         let at = self.target.inject(&victim.slot, fault)?;
-        std::thread::sleep(at.saturating_duration_since(Instant::now()));
-        self.reader.tracker().begin(at);
-        self.measure_outages(victim, self.target.options.abort_after)
+        self.reader.tracker().set_fault_time(at);
+        self.measure_outages(victim, timeout)
     }
 
-    /// Measures the longest output gap of each partition while `change` runs.
+    /// Measures the silence of each of `partitions` while `change` moves the victim's actives. Omits a partition whose successor
+    /// the reader did not see.
     fn measure_gaps(
         &mut self,
+        victim: &Victim,
         partitions: &[PartitionId],
         change: impl FnOnce(&mut Self) -> Result<(), DrillError>,
     ) -> Result<Times, DrillError> {
         self.reader.tracker().begin(Instant::now());
         change(self)?;
-        std::thread::sleep(GAP_MARGIN);
-        let gaps = self.reader.tracker().silences(Instant::now());
-        Ok(partitions.iter().filter_map(|id| Some((*id, ms(*gaps.get(id)?)))).collect())
+        let timeout = self.target.options.abort_after + self.target.options.back_within;
+        self.wait_for_status(timeout, |status| victim.orphaned_partition(status).is_none())?;
+        if let Some(partition) = victim.orphaned_partition(&self.status) {
+            return Err(victim.not_replaced(partition, timeout));
+        }
+        self.pause(GAP_MARGIN)?;
+        let mut events = Vec::new();
+        // The only node that the drill was given may be restarting.
+        self.wait(timeout, |drill| Ok(drill.refresh() && drill.newest_events(1000).map(|all| events = all).is_ok()))?;
+        let tracker = self.reader.tracker();
+        let silences = tracker.silences(Instant::now());
+        let seen = partitions.iter().filter(|id| !victim.epochs.contains_key(id) || tracker.outage(**id).is_some());
+        let longest = |id: &PartitionId| {
+            let pauses = tracker.takeovers(*id).iter().filter_map(|(epoch, gap)| {
+                pause_ms(events.iter().find(|event| (event.partition, event.epoch) == (*id, *epoch))?, *gap)
+            });
+            Some((*id, pauses.fold(ms(*silences.get(id)?), f64::max)))
+        };
+        Ok(seen.filter_map(longest).collect())
     }
 
     fn restart_all(&mut self) -> Result<Times, DrillError> {
@@ -178,8 +220,10 @@ impl Drill<'_, RemoteCluster<'_>> {
         let mut longest = Times::new();
         for node in self.status.nodes.clone() {
             self.wait_recovered()?;
+            self.name_targets(vec![node.slot.clone()])?;
+            let victim = Victim::new(&self.status, node.slot.clone());
             let restart = |drill: &mut Self| drill.terminate(&node.slot).and_then(|()| drill.wait_recovered());
-            for (partition, gap) in self.measure_gaps(&all, restart)? {
+            for (partition, gap) in self.measure_gaps(&victim, &all, restart)? {
                 longest.entry(partition).and_modify(|max| *max = max.max(gap)).or_insert(gap);
             }
         }
@@ -196,7 +240,7 @@ impl Drill<'_, RemoteCluster<'_>> {
                 .incarnation
         };
         let before = incarnation(&self.status);
-        let timeout = self.target.config.node.shutdown_timeout.get() + self.target.options.abort_after;
+        let timeout = self.target.settings.shutdown_timeout + self.target.options.abort_after;
         self.target.inject(slot, Fault::Terminate)?;
         if !self.wait_for_status(timeout, |status| incarnation(status) != before)? {
             return Err(DrillError::Failed(format!("{slot} is still running {} s after SIGTERM", timeout.as_secs())));
@@ -238,7 +282,8 @@ impl Drill<'_, RemoteCluster<'_>> {
         for node in self.status.nodes.iter().filter(|node| node.slot != victim.slot) {
             self.target.inject(&node.slot, Fault::ExitInPromotion { at, partition, epoch, within_ms })?;
         }
-        self.target.inject(&victim.slot, Fault::Exit)?;
+        let killed_at = self.target.inject(&victim.slot, Fault::Exit)?;
+        self.reader.tracker().set_fault_time(killed_at);
         // With two of three nodes down, Raft has no majority until one of them has restarted.
         let timeout = back_within.max(abort_after);
         if !self.wait_for_status(timeout, |status| is_active_after(status, partition, epoch))? {
@@ -248,4 +293,11 @@ impl Drill<'_, RemoteCluster<'_>> {
         }
         Ok(())
     }
+}
+
+/// How much of the gap before a successor's first commit was a pause. In a switchover the old active keeps working while its
+/// successor prepares. Without input that leaves no trace in Kafka, so the history says when the old active stopped.
+fn pause_ms(event: &HistoryEvent, gap: Duration) -> Option<f64> {
+    let is_unreported = (event.kind, event.result) == (EventKind::Switchover, EventResult::Pending);
+    (!is_unreported).then(|| event.pause_ms.map_or(ms(gap), |reported_ms| reported_ms.min(ms(gap))))
 }

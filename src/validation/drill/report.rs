@@ -21,9 +21,9 @@ pub struct Sample {
     /// The variant of the scenario, if it has several.
     pub detail: String,
     pub at: WallTime,
-    /// The outage or longest output gap of each affected partition.
+    /// The outage or longest silence of each affected partition.
     pub times_ms: BTreeMap<PartitionId, f64>,
-    /// The maximum of `times_ms`, or `None` if an affected partition produced no output.
+    /// The maximum of `times_ms`, or `None` if the successor of an affected partition was not seen.
     pub time_ms: Option<f64>,
     /// Time until the cluster regained its redundancy, or `None` if it did not.
     pub whole_ms: Option<f64>,
@@ -34,7 +34,7 @@ pub struct Sample {
 #[derive(Clone, Debug, Serialize)]
 pub struct ScenarioReport {
     pub scenario: Scenario,
-    /// Whether this scenario measures outages or output gaps.
+    /// Whether this scenario measures outages or silences.
     pub measure: Measure,
     pub objective_ms: Option<f64>,
     pub verdict: Verdict,
@@ -87,7 +87,7 @@ pub struct Report {
     /// The reason, if the drill was aborted.
     pub ended_early: Option<String>,
     pub scenarios: Vec<ScenarioReport>,
-    /// Verification of all outputs during the drill, or `None` if it did not run.
+    /// Verification of the state and of all outputs during the drill, or `None` if it did not run.
     pub verify: Option<verify::Report>,
     /// The command that repeats the drill.
     pub command: String,
@@ -105,9 +105,10 @@ impl ScenarioReport {
         let (summary, objective_ms) = (Summary::of(&times), objective.map(ms));
         let unseen = samples.len() - times.len();
         let (verdict, detail) = match (&summary, objective_ms) {
-            _ if unseen > 0 => {
-                (Verdict::Unknown, format!("the outputs after {unseen} of {} were not seen", samples.len()))
-            }
+            _ if unseen > 0 => (
+                Verdict::Unknown,
+                format!("the successor's first commit was not seen in {unseen} of {}", samples.len()),
+            ),
             _ if samples.len() < wanted as usize => {
                 (Verdict::Unknown, format!("only {} of {wanted} were done", samples.len()))
             }
@@ -138,8 +139,7 @@ impl Report {
     pub(super) fn judge(&mut self, has_failed: bool) {
         let data = match &self.verify {
             Some(report) if !report.is_clean() => {
-                let verify::Report { lost, duplicated, wrong, .. } = report;
-                Some((Verdict::Fail, format!("{lost} outputs lost, {duplicated} duplicated, {wrong} wrong")))
+                Some((Verdict::Fail, format!("outputs and open state: {}", report.counts())))
             }
             Some(verify::Report { unread: 0, .. }) => None,
             Some(report) => Some((Verdict::Unknown, format!("{} input records were not read yet", report.unread))),
@@ -189,11 +189,22 @@ impl Report {
                 result.verdict.name()
             )?;
         }
-        if let Some(verify::Report { lost, duplicated, wrong, .. }) = &self.verify {
-            writeln!(out, "outputs: {lost} lost, {duplicated} duplicated, {wrong} wrong")?;
+        if let Some(verify) = &self.verify {
+            writeln!(out, "compared: {}", compared(verify))?;
+            writeln!(out, "outputs: {}", verify.counts())?;
+            if !verify.is_clean() {
+                verify::show(verify, out)?;
+            }
         }
         writeln!(out, "verdict: {}: {}", self.verdict.name(), self.detail)
     }
+}
+
+/// Describes how much a verification covered.
+pub(super) fn compared(verify: &verify::Report) -> String {
+    let sum = |count: fn(&verify::PartitionReport) -> u64| verify.partitions.iter().map(count).sum::<u64>();
+    let (open, closed) = (sum(|part| part.windows_open), sum(|part| part.windows_final));
+    format!("{open} open and {closed} final windows, after {} new input records", sum(|part| part.records))
 }
 
 /// Orders verdicts from worst to best.
@@ -313,7 +324,10 @@ pub(super) mod tests {
         assert_eq!(pass.verdict, Verdict::Pass, "{}", pass.detail);
         assert!(!pass.junit().contains("message"));
         let fail = report(1);
-        assert_eq!((fail.verdict, fail.detail.as_str()), (Verdict::Fail, "1 outputs lost, 0 duplicated, 0 wrong"));
+        assert_eq!(
+            (fail.verdict, fail.detail.as_str()),
+            (Verdict::Fail, "outputs and open state: 1 lost, 0 duplicated, 0 wrong")
+        );
         assert!(fail.scenarios.iter().all(|result| result.verdict == Verdict::Fail));
         assert_eq!(fail.junit().matches("<failure").count(), 2);
         let mut early = report(0);

@@ -1,37 +1,57 @@
 //! Runs `hotspare drill run` from the preflight checks to the verdict.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_api::client::ClientArgs;
 use hotspare_api::document::StatusDoc;
-use hotspare_api::operations::FinishDrill;
+use hotspare_api::operations::{FinishDrill, TargetDrill};
 use hotspare_cluster::Verdict;
 use hotspare_config::Config;
+use hotspare_kafka::{KafkaLog, Topic, Topics as _};
+use hotspare_replica::last_commit::last_commit;
+use hotspare_types::PartitionId;
+use hotspare_windows::changelog::Counters;
 
 use super::client::ClusterClient;
 use super::engine::Drill;
 use super::lease::Lease;
 use super::preflight::{Redundancy, objections};
-use super::probe::Probe;
 use super::remote::RemoteCluster;
-use super::report::{Condition, Report, ScenarioReport, ms};
+use super::report::{Condition, Report, ScenarioReport};
+use super::settings::ClusterSettings;
 use super::{DrillError, Options};
-use crate::generate::feed::spawn_feed;
-use crate::outage::OutputReader;
+use crate::outage::OutageReader;
 use crate::verify;
 
-/// A partition without output for this long is too quiet to measure.
-const OUTPUT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much later a commit may become visible in the output topic than in the changelog.
+const MARKER_DELAY: Duration = Duration::from_millis(500);
 /// How long verification waits for the cluster to consume the remaining input.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs only the preflight checks, and returns the status that passed them.
-pub fn dry_run(args: &ClientArgs, options: &Options) -> Result<StatusDoc, DrillError> {
+pub fn dry_run(config: &Config, args: &ClientArgs, options: &Options) -> Result<StatusDoc, DrillError> {
     let status = ClusterClient::new(args).status()?;
-    let reasons = objections(&status, &options.scenarios, options.partition);
+    Lease::check(args, options)?;
+    let mut reasons = objections(&status, &options.scenarios, options.partition);
+    if reasons.is_empty() {
+        reasons.extend(topic_objection(config, &status)?);
+    }
     if reasons.is_empty() { Ok(status) } else { Err(DrillError::Refused(reasons)) }
+}
+
+/// Checks that the configuration leads to the topics of the cluster that responded.
+fn topic_objection(config: &Config, status: &StatusDoc) -> Result<Option<String>, DrillError> {
+    let (log, names) = (KafkaLog::new(config.kafka_options())?, config.topic_names());
+    let repair = format!("Repair: pass the configuration of a node of cluster \"{}\" with --config", status.cluster);
+    for topic in [Topic::Input, Topic::Changelog, Topic::Output, Topic::DeadLetters] {
+        if log.partitions(topic)?.is_none() {
+            return Ok(Some(format!("the {topic} topic \"{}\" does not exist. {repair}", names.of(topic))));
+        }
+    }
+    let is_own = last_commit::<Counters>(&log, PartitionId(0))?
+        .is_some_and(|last| last.origin.is_none_or(|origin| origin.cluster_mismatch(&status.cluster_id).is_none()));
+    Ok((!is_own).then(|| format!("this cluster does not write to \"{}\". {repair}", names.of(Topic::Changelog))))
 }
 
 /// Runs a drill and blocks until it ends. An error means that no fault was injected; later problems are in the report.
@@ -41,12 +61,16 @@ pub fn run(
     options: &Options,
     progress: &mut dyn FnMut(String),
 ) -> Result<Report, DrillError> {
-    let status = dry_run(args, options)?;
-    // Probe readings must match the cluster's current window settings, which may differ from the configuration file.
-    let config = &verify::effective_config(config)?;
-    let reader = OutputReader::start(config)?;
+    let status = dry_run(config, args, options)?;
+    let settings = ClusterSettings::new(&status.settings, config);
+    let log = KafkaLog::new(config.kafka_options())?;
+    let reader = OutageReader::of_commits(&log, u32::try_from(status.partitions.len()).unwrap_or(u32::MAX))?;
     let lease = Lease::acquire(args, options)?;
-    progress(format!("{} begins: {}", lease.drill, status.summary));
+    if status.format_level < TargetDrill::SINCE {
+        progress(
+            "alerts will report this drill's failovers, because hotspare upgrade finalize has not run yet".to_owned(),
+        );
+    }
     let nodes = status.nodes.iter().map(|node| (node.slot.0.clone(), node.version.clone().unwrap_or_default()));
     let mut report = Report {
         verdict: Verdict::Unknown,
@@ -57,7 +81,7 @@ pub fn run(
         version: env!("CARGO_PKG_VERSION"),
         nodes: nodes.collect(),
         partitions: status.partitions.len(),
-        settings_ms: settings(config),
+        settings_ms: settings.by_key(),
         before: Condition::of(&status),
         after: None,
         ended_early: None,
@@ -66,9 +90,9 @@ pub fn run(
         command: command(options),
     };
     let (operations, redundancy) = (ClusterClient::for_operations(args), Redundancy::of(&status));
-    let mut cluster = RemoteCluster { config, options, operations, lease, redundancy, drained: None };
+    let mut cluster = RemoteCluster { settings, options, operations, lease, redundancy, drained: None };
     let mut drill = Drill::new(&mut cluster, ClusterClient::new(args), reader, status, &options.stop);
-    let result = run_scenarios(&mut drill, &mut report, progress);
+    let result = run_scenarios(&mut drill, config, &log, &mut report, progress);
     if let Err(error) = &result {
         progress(format!("the drill ends early: {error}"));
         report.ended_early = Some(error.to_string());
@@ -76,6 +100,9 @@ pub fn run(
     }
     report.after = drill.client.status().ok().as_ref().map(Condition::of);
     report.judge(matches!(result, Err(DrillError::Failed(_))));
+    for &skipped in options.scenarios.iter().skip(report.scenarios.len()) {
+        report.scenarios.push(ScenarioReport::of(skipped, skipped.objective(&settings), options.repeat, Vec::new()));
+    }
     if let Err(error) = drill.target.operations.submit(&finish_request(options, &report), "") {
         progress(format!("cannot record the result in the cluster: {error}"));
     }
@@ -84,26 +111,24 @@ pub fn run(
 
 fn run_scenarios(
     drill: &mut Drill<'_, RemoteCluster<'_>>,
+    config: &Config,
+    log: &KafkaLog,
     report: &mut Report,
     progress: &mut dyn FnMut(String),
 ) -> Result<(), DrillError> {
-    let RemoteCluster { config, options, .. } = *drill.target;
-    let verification = verify::Options {
+    let RemoteCluster { settings, options, .. } = *drill.target;
+    let mut verification = verify::Options {
         states: Some(options.states.clone()),
         catch_up_timeout: CATCH_UP_TIMEOUT,
         stop: Arc::clone(&options.stop),
         ..verify::Options::default()
     };
     verify::save_states(config, &verification)?;
-    let probe = config.drill.probe.then(|| Probe::new(config, &report.drill.to_string(), drill.reader.partitions));
-    let probe = probe.transpose()?.map(|probe| spawn_feed(probe, config)).transpose()?;
-    if let Some(partition) = drill.wait_for_outputs(options.partition, OUTPUT_TIMEOUT)? {
-        return Err(DrillError::Inconclusive(format!(
-            "partition {partition} gave no output within {} s, so an outage cannot be measured. Set drill.probe = true to \
-             let the drill send its own readings",
-            OUTPUT_TIMEOUT.as_secs()
-        )));
+    drill.pause(MARKER_DELAY)?;
+    for partition in (0..drill.reader.partitions).map(PartitionId) {
+        verification.outputs_from.insert(partition, log.bounds(Topic::Output, partition)?.1);
     }
+    progress(format!("{} begins: {}", report.drill, drill.status.summary));
     for &scenario in &options.scenarios {
         let mut samples = Vec::new();
         let result = (0..options.repeat).try_for_each(|turn| {
@@ -113,12 +138,10 @@ fn run_scenarios(
             samples.push(sample);
             recovery
         });
-        report.scenarios.push(ScenarioReport::of(scenario, scenario.objective(config), options.repeat, samples));
+        report.scenarios.push(ScenarioReport::of(scenario, scenario.objective(&settings), options.repeat, samples));
         result?;
     }
-    drill.wait_recovered()?;
-    drop(probe);
-    progress("verifying all outputs since the start of the drill".to_owned());
+    progress("verifying the open windows, and all outputs since the start of the drill".to_owned());
     report.verify = Some(verify::run(config, &verification)?);
     Ok(())
 }
@@ -130,17 +153,6 @@ fn finish_request(options: &Options, report: &Report) -> FinishDrill {
     });
     let detail = format!("{}: {}", report.verdict.name(), report.detail).chars().take(1000).collect();
     FinishDrill { drill: report.drill, verdicts: verdicts.collect(), detail }
-}
-
-fn settings(config: &Config) -> BTreeMap<&'static str, f64> {
-    let failover = &config.failover;
-    BTreeMap::from([
-        ("active.commit_interval", ms(config.active.commit_interval.get())),
-        ("failover.suspect_after", ms(failover.suspect_after.get())),
-        ("failover.stalled_after", ms(failover.stalled_after.get())),
-        ("failover.objective", ms(failover.objective.get())),
-        ("failover.objective_silent", ms(failover.objective_silent.get())),
-    ])
 }
 
 fn command(options: &Options) -> String {

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use hotspare_config::Config;
 use serde::{Deserialize, Serialize};
+
+use super::settings::ClusterSettings;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
     /// Kill an active's process, like SIGKILL.
     Kill,
-    /// Freeze an active's process for 5 seconds, like SIGSTOP.
+    /// Freeze an active's process for about 5 seconds, like SIGSTOP.
     Freeze,
     /// Shut down an active's process gracefully, like SIGTERM.
     Stop,
@@ -31,9 +32,9 @@ pub enum Scenario {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
-    /// From the failure to the first output of the next active.
+    /// From the failure to the first commit of the next active.
     Outage,
-    /// The longest time without an output.
+    /// The longest time without a commit while input waits, or the pause of a handover if that is longer.
     Silence,
 }
 
@@ -61,20 +62,17 @@ impl Scenario {
         }
     }
 
-    /// The longest acceptable output gap. There is no objective when two nodes fail.
+    /// The longest acceptable outage or silence. There is no objective when two nodes fail.
     #[must_use]
-    pub fn objective(self, config: &Config) -> Option<Duration> {
-        let failover = &config.failover;
-        let (killed, silent) = (failover.objective.get(), failover.objective_silent.get());
+    pub(super) fn objective(self, settings: &ClusterSettings) -> Option<Duration> {
+        let (killed, silent) = (settings.objective, settings.objective_silent);
         match self {
             Self::Kill | Self::KillLeader => Some(killed),
             Self::Freeze => Some(silent),
             // The planner first waits `stalled_after` for Kafka to respond again.
-            Self::CutKafka => Some(failover.stalled_after.get() + silent),
+            Self::CutKafka => Some(settings.stalled_after + silent),
             // A planned move may add at most a failover's outage to the normal gap between commits.
-            Self::Stop | Self::Switchover | Self::Drain | Self::RestartAll => {
-                Some(config.active.commit_interval.get() + killed)
-            }
+            Self::Stop | Self::Switchover | Self::Drain | Self::RestartAll => Some(settings.commit_interval + killed),
             Self::KillSuccessor => None,
         }
     }

@@ -105,6 +105,11 @@ impl Readings {
         self.0.is_empty()
     }
 
+    /// The number of distinct devices.
+    pub(crate) fn devices(&self) -> usize {
+        self.0.iter().map(|reading| &reading.name).collect::<std::collections::BTreeSet<_>>().len()
+    }
+
     /// The time between the earliest and the latest reading.
     #[must_use]
     pub fn span_ms(&self) -> i64 {

@@ -1,12 +1,12 @@
-//! Derives outages and output gaps from arrival times. The caller supplies the clock.
+//! Derives outages and gaps from arrival times. The caller supplies the clock.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::Producer;
-use hotspare_types::PartitionId;
+use hotspare_types::{Epoch, Offset, PartitionId};
 
-/// Tracks the output arrivals of each partition since a fault or an operation.
+/// Tracks the commits or the outputs of each partition since a fault or an operation.
 #[derive(Debug, Default)]
 pub struct OutageTracker {
     partitions: BTreeMap<PartitionId, Arrivals>,
@@ -14,61 +14,103 @@ pub struct OutageTracker {
     begin: Option<Instant>,
 }
 
+/// Identifies the tenure that wrote a record. Outputs name no epoch, but each tenure has its own producer epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Writer {
+    Producer(Producer),
+    Epoch(Epoch),
+}
+
 #[derive(Debug, Default)]
 struct Arrivals {
-    outputs: u64,
-    last: Option<Instant>,
-    /// The producer of the newest output. Each tenure of an active has its own producer epoch.
-    writer: Producer,
-    writer_before: Producer,
-    /// The longest gap between outputs in the current measurement.
+    count: u64,
+    last: Option<(Instant, Writer)>,
+    /// The offset after the newest input record, and after the newest committed one.
+    input_end: Offset,
+    committed_end: Offset,
+    /// Since when the next arrival has been due. No commit is due while no input waits.
+    due_since: Option<Instant>,
+    /// The longest wait for a due arrival in the current measurement.
     silence: Duration,
-    /// When the first output of a new producer arrived in the current measurement.
+    /// When a new writer first arrived in the current measurement.
     successor: Option<Instant>,
+    takeovers: Vec<(Epoch, Duration)>,
 }
 
 impl OutageTracker {
-    pub fn record(&mut self, partition: PartitionId, now: Instant, writer: Producer) {
+    /// Records an output. The next output is due at once.
+    pub(super) fn output(&mut self, partition: PartitionId, now: Instant, producer: Producer) {
+        self.partitions.entry(partition).or_default().arrive(now, Writer::Producer(producer), true);
+    }
+
+    /// Records an input record, which makes a commit due unless the commit arrived first.
+    pub(super) fn input(&mut self, partition: PartitionId, now: Instant, offset: Offset) {
         let arrivals = self.partitions.entry(partition).or_default();
-        arrivals.outputs += 1;
-        arrivals.silence = arrivals.silence.max(arrivals.silent_for(now));
-        (arrivals.last, arrivals.writer) = (Some(now), writer);
-        if self.begin.is_some() && arrivals.successor.is_none() && writer != arrivals.writer_before {
-            arrivals.successor = Some(now);
+        arrivals.input_end = Offset(offset.0 + 1);
+        if offset >= arrivals.committed_end {
+            arrivals.due_since.get_or_insert(now);
         }
+    }
+
+    /// Records a progress record.
+    pub(super) fn commit(&mut self, partition: PartitionId, now: Instant, epoch: Epoch, next_input: Offset) {
+        let arrivals = self.partitions.entry(partition).or_default();
+        if let (Some(begin), Some((last, writer))) = (self.begin, arrivals.last)
+            && writer != Writer::Epoch(epoch)
+        {
+            arrivals.takeovers.push((epoch, now.saturating_duration_since(last.max(begin))));
+        }
+        arrivals.committed_end = next_input;
+        arrivals.arrive(now, Writer::Epoch(epoch), arrivals.input_end > next_input);
     }
 
     /// Starts a new measurement of outages and gaps.
     pub fn begin(&mut self, at: Instant) {
         self.begin = Some(at);
         for arrivals in self.partitions.values_mut() {
-            (arrivals.silence, arrivals.successor, arrivals.writer_before) = (Duration::ZERO, None, arrivals.writer);
+            (arrivals.silence, arrivals.successor, arrivals.takeovers) = (Duration::ZERO, None, Vec::new());
         }
     }
 
-    /// The time from the start of the measurement to the successor's first output, if that has arrived.
-    #[must_use]
-    pub fn outage(&self, partition: PartitionId) -> Option<Duration> {
+    /// Moves the start of the measurement to the time of the fault, and keeps what has arrived meanwhile.
+    pub(crate) fn set_fault_time(&mut self, at: Instant) {
+        self.begin = Some(at);
+    }
+
+    /// The time from the start of the measurement to the first arrival from a successor.
+    pub(crate) fn outage(&self, partition: PartitionId) -> Option<Duration> {
         Some(self.partitions.get(&partition)?.successor?.saturating_duration_since(self.begin?))
     }
 
-    /// The longest output gap of each partition in the current measurement.
-    #[must_use]
-    pub fn silences(&self, now: Instant) -> BTreeMap<PartitionId, Duration> {
-        let silence = |arrivals: &Arrivals| arrivals.silence.max(arrivals.silent_for(now));
-        self.partitions.iter().map(|(partition, arrivals)| (*partition, silence(arrivals))).collect()
+    /// Each new epoch of the measurement, with the time without a commit before it. That time is an upper bound of the pause.
+    pub(crate) fn takeovers(&self, partition: PartitionId) -> &[(Epoch, Duration)] {
+        self.partitions.get(&partition).map_or(&[], |arrivals| &arrivals.takeovers)
     }
 
-    /// The total number of outputs received from a partition.
+    /// The longest wait of each partition for a due commit or output in the current measurement.
     #[must_use]
-    pub fn outputs(&self, partition: PartitionId) -> u64 {
-        self.partitions.get(&partition).map_or(0, |arrivals| arrivals.outputs)
+    pub fn silences(&self, now: Instant) -> BTreeMap<PartitionId, Duration> {
+        self.partitions.iter().map(|(partition, arrivals)| (*partition, arrivals.longest_silence(now))).collect()
+    }
+
+    /// The total number of commits or outputs received from a partition.
+    pub(crate) fn arrivals(&self, partition: PartitionId) -> u64 {
+        self.partitions.get(&partition).map_or(0, |arrivals| arrivals.count)
     }
 }
 
 impl Arrivals {
-    fn silent_for(&self, now: Instant) -> Duration {
-        self.last.map_or(Duration::ZERO, |last| now.saturating_duration_since(last))
+    fn arrive(&mut self, now: Instant, writer: Writer, is_next_due: bool) {
+        self.count += 1;
+        self.silence = self.longest_silence(now);
+        self.due_since = is_next_due.then_some(now);
+        if self.last.replace((now, writer)).is_some_and(|(_, before)| before != writer) {
+            self.successor.get_or_insert(now);
+        }
+    }
+
+    fn longest_silence(&self, now: Instant) -> Duration {
+        self.due_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since)).max(self.silence)
     }
 }
 
@@ -87,19 +129,39 @@ mod tests {
     fn an_outage_ends_with_the_first_output_of_another_writer() {
         let (mut tracker, begin) = (OutageTracker::default(), Instant::now());
         let (old, new) = (Producer { id: 7, epoch: 3 }, Producer { id: 7, epoch: 4 });
-        tracker.record(P, begin, old);
-        tracker.record(Q, begin, old);
+        tracker.output(P, begin, old);
+        tracker.output(Q, begin, old);
         tracker.begin(begin + ms(10));
         // The old active wrote this output before it died.
-        tracker.record(P, begin + ms(12), old);
+        tracker.output(P, begin + ms(12), old);
         assert_eq!(tracker.outage(P), None);
-        tracker.record(P, begin + ms(72), new);
-        tracker.record(P, begin + ms(90), new);
+        tracker.output(P, begin + ms(72), new);
+        tracker.output(P, begin + ms(90), new);
         assert_eq!((tracker.outage(P), tracker.outage(Q)), (Some(ms(62)), None));
         assert_eq!(tracker.silences(begin + ms(100)), BTreeMap::from([(P, ms(60)), (Q, ms(100))]));
-        assert_eq!(tracker.outputs(P), 4);
+        assert_eq!(tracker.arrivals(P), 4);
         tracker.begin(begin + ms(200));
-        tracker.record(P, begin + ms(201), new);
+        tracker.output(P, begin + ms(201), new);
         assert_eq!(tracker.outage(P), None, "nobody else has it now");
+    }
+
+    #[test]
+    fn only_waiting_input_makes_a_gap_between_commits_a_silence() {
+        let (mut tracker, begin) = (OutageTracker::default(), Instant::now());
+        let at = |after_ms| begin + ms(after_ms);
+        tracker.commit(P, begin, Epoch(1), Offset(5));
+        tracker.begin(at(9000));
+        tracker.commit(P, at(9140), Epoch(2), Offset(6));
+        // The response to the fault and the input record both arrive after the commit.
+        tracker.set_fault_time(at(9100));
+        tracker.input(P, at(9141), Offset(5));
+        assert_eq!((tracker.outage(P), tracker.takeovers(P)), (Some(ms(40)), &[(Epoch(2), ms(140))][..]));
+        assert_eq!(tracker.silences(at(20_000))[&P], ms(0));
+        tracker.input(P, at(20_000), Offset(6));
+        tracker.input(P, at(20_010), Offset(7));
+        tracker.commit(P, at(20_030), Epoch(2), Offset(7));
+        assert_eq!(tracker.silences(at(20_040))[&P], ms(30));
+        tracker.commit(P, at(20_530), Epoch(2), Offset(8));
+        assert_eq!(tracker.silences(at(60_000))[&P], ms(500));
     }
 }

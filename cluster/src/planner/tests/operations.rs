@@ -509,3 +509,19 @@ fn adopted_partitions_get_an_active_and_standbys_and_the_others_stay() {
         assert!(entry.active.is_some() && entry.standbys.len() == 1 && entry.assignment().adopted, "{entry:?}");
     }
 }
+
+#[test]
+fn only_the_failovers_of_a_drills_target_are_marked() {
+    for is_target in [true, false] {
+        let mut world = World::settled(3, 1, 2);
+        let (id, active) = (world.submit(drill("r1")).unwrap(), world.active(0));
+        let targets = world.state.nodes.iter().filter(|(node, _)| (**node == active) == is_target);
+        let slots = targets.map(|(_, node)| node.slot.clone()).collect();
+        world.submit(request(OperationKind::TargetDrill { drill: id, slots })).unwrap();
+        world.die(active, Cause::ProcessDead);
+        let plan = world.plan();
+        world.commit(plan);
+        assert_eq!(world.state.history.events.back().unwrap().drill, is_target);
+        assert_eq!(world.state.partitions[&PartitionId(0)].failovers.is_empty(), is_target, "anti-flap");
+    }
+}

@@ -153,6 +153,11 @@ pub(super) fn history(page: &mut Page, view: &View) {
     page.fill(&all::DRILL_LAST, |series| {
         totals.drills.last.iter().for_each(|(scenario, at)| series.add(&[scenario], seconds(at.0)));
     });
+    if let Some(drilled) = &totals.drill_failovers {
+        counted(page, &all::DRILL_FAILOVERS, &drilled.ended);
+        counted(page, &all::DRILL_FALSE_FAILOVERS, &drilled.false_failovers);
+        histograms(page, &all::DRILL_FAILOVER_DURATION, Vec::new(), &drilled.durations);
+    }
     counted(page, &all::FALSE_FAILOVERS, &totals.false_failovers);
     counted(page, &all::FAILOVERS_WITHHELD, &totals.withheld);
     let pairs = kinds_and_reasons().map(|pair| pair.to_vec());

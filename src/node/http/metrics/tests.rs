@@ -5,8 +5,9 @@ use hotspare_api::status::status;
 use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Totals, View};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
-    ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, FENCED,
-    HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
+    ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END,
+    FAILOVER_REASONS, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, RESTORE_SECONDS,
+    TOPIC_SETTING_WRONG,
 };
 use hotspare_types::metrics::{
     Histogram, Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
@@ -87,6 +88,14 @@ fn see_everything(scene: &mut Scene) {
     scene.view.partitions[0].pause = Some(pause(NOW.0 + 60_000));
     scene.view.recent_incidents = incidents();
     drill(&mut scene.view);
+    let drilled = scene.view.totals.drill_failovers.get_or_insert_default();
+    for reason in FAILOVER_REASONS {
+        drilled
+            .ended
+            .extend(["success", "failed", "superseded"].map(|result| (format!("failover/{reason}/{result}"), 1)));
+        drilled.durations.entry(format!("failover/{reason}")).or_default();
+        drilled.false_failovers.insert(reason.to_owned(), 1);
+    }
     scene.meters.count(&HTTP_REQUESTS, &["/metrics", "200"]);
     scene.meters.time(&HTTP_REQUEST_SECONDS, &["/metrics", "200"], Duration::from_millis(1));
     scene.replicas.entry(PartitionId(0)).and_modify(|status| {

@@ -28,7 +28,7 @@ const PERCENTILES = /** @type {[string, number, number][]} */ ([
 export function found(state, filter) {
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   const text = (/** @type {Change} */ change) =>
-    `${change.kind} ${change.cause} ${cause(change)} ${change.result} ${change.from?.slot ?? ""} ${change.to.slot} ${change.by ?? ""} ${change.false_positive ? "false" : ""}`.toLowerCase();
+    `${change.kind} ${change.cause} ${cause(change)} ${change.result} ${change.from?.slot ?? ""} ${change.to.slot} ${change.by ?? ""} ${change.false_positive ? "false" : ""} ${change.drill ? "drill" : ""}`.toLowerCase();
   const is = (/** @type {Change} */ change) => (/** @type {string} */ word) =>
     /^\d+$/.test(word) ? change.partition === Number(word) : text(change).includes(word);
   return [...state.changes.values()].filter((change) => words.every(is(change))).sort((a, b) => b.seq - a.seq);
@@ -95,7 +95,7 @@ export function history(state, filter, choose, changed) {
         whole(change.partition),
         shown(change.from?.slot) || "–",
         shown(change.to.slot),
-        cause(change),
+        [cause(change), change.drill === true && h("small", null, "drill")],
         [words(change.result), change.false_positive && h("small", null, "not necessary")],
         change.total_ms === null ? "–" : took(change.total_ms),
         h(
