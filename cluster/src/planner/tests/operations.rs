@@ -386,7 +386,7 @@ fn a_drill_is_exclusive_until_its_lease_expires() {
     let again = Command::Begin { request: Box::new(drill("r1")), steps: Vec::new(), at: world.wall };
     assert_eq!(world.state.apply(90, again, 10), vec![crate::state::Effect::Begun(id)]);
     assert_eq!(until(&world), world.wall.after(30_000));
-    let victim = world.state.nodes[&world.active(0)].slot.clone();
+    let victim = world.state.nodes[&NodeId(world.active(0))].slot.clone();
     let request = Box::new(request(OperationKind::TargetDrill { drill: id, slots: vec![victim.clone()] }));
     world.state.apply(91, Command::Begin { request, steps: Vec::new(), at: world.wall }, 10);
     assert!(world.state.nodes.values().all(|node| world.state.is_drill_target(&node.slot) == (node.slot == victim)));
@@ -515,7 +515,7 @@ fn only_the_failovers_of_a_drills_target_are_marked() {
     for is_target in [true, false] {
         let mut world = World::settled(3, 1, 2);
         let (id, active) = (world.submit(drill("r1")).unwrap(), world.active(0));
-        let targets = world.state.nodes.iter().filter(|(node, _)| (**node == active) == is_target);
+        let targets = world.state.nodes.iter().filter(|(node, _)| (node.0 == active) == is_target);
         let slots = targets.map(|(_, node)| node.slot.clone()).collect();
         world.submit(request(OperationKind::TargetDrill { drill: id, slots })).unwrap();
         world.die(active, Cause::ProcessDead);
