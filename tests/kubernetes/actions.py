@@ -15,6 +15,7 @@ from release import (
     SELECTOR,
     UP,
     WORK,
+    Load,
     Release,
     active,
     address,
@@ -232,6 +233,13 @@ def drill(_) -> None:
     check("verdict: pass" in log, f"the drill did not pass:\n{log}")
 
 
+def drill_quiet_and_busy(_: object) -> None:
+    drill(None)
+    wait_whole()
+    with Load():
+        drill(None)
+
+
 def gone(_) -> None:
     """All pods stay away until an alert says so."""
     kubectl("scale", "statefulset/hotspare", "--replicas=0")
@@ -284,6 +292,7 @@ class Action:
     title: str
     act: object
     values: dict = field(default_factory=dict)  # what must be installed before it, over USUAL
+    is_own_cluster: bool = False  # replaces the usual cluster, so it must come last; its output is not timed
 
 
 QUICK = {"config.planner.rebalance_after": "5s"}
@@ -294,6 +303,13 @@ DRILL = {
     "drillJob.scenarios": ["kill", "stop", "drain"],
     "drillJob.repeat": 4,
     "secrets.operator.name": "hotspare-operator",
+}
+# The ordinary cluster: hourly windows and final outputs, so the output topic stays silent.
+HOURLY = DRILL | {
+    "config.cluster.name": "k8s-hourly",
+    "config.window.size": "1h",
+    "drillJob.scenarios": ["kill", "freeze", "switchover"],
+    "drillJob.repeat": 1,
 }
 # In this order. The first two come before any other, for acts that the version before does not know would hold it up.
 ACTIONS = {
@@ -315,8 +331,8 @@ ACTIONS = {
     "kafka-frozen": Action("Kafka frozen until an alert fires: all pods stay ready", kafka_frozen),
     "gone": Action("scale 3→0 until an alert fires, and back", gone),
     "reinstall": Action("`helm uninstall` and install: all nodes end, volumes and ids stay", reinstall),
-    # The last, for some alerts leave out what happens soon after a drill.
     "drill": Action("the chart's drill: kill, stop and drain, four times each", drill, DRILL),
+    "drill-hourly": Action("the chart's drill on hourly windows, quiet and busy", drill_quiet_and_busy, HOURLY, is_own_cluster=True),
 }
 # One undoes the other, so they take turns.
 PAIRS = [("upgrade", "downgrade"), ("scale-up", "scale-down")]

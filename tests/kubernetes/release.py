@@ -177,7 +177,7 @@ def prepare(values):
     (WORK / "token").write_text(TOKEN)
     secret("hotspare-tokens", f"tokens={WORK / 'tokens'}")
     files = WORK / "files"
-    files.mkdir()
+    files.mkdir(exist_ok=True)
     (files / "password").write_text(KAFKA["sasl.password"])
     (files / "ca.pem").write_text(Path(KAFKA["ssl.ca.location"]).read_text())
     secret("hotspare-kafka", files)

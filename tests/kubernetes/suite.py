@@ -53,6 +53,15 @@ def one(reader, name, begun):
     return result
 
 
+def on_own_cluster(name: str, begun: list[tuple[str, str]]) -> None:
+    """Runs an action whose windows differ from the usual ones, on new volumes and topics."""
+    action = ACTIONS[name]
+    begun.append((time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime()), name))
+    if Release.values != USUAL | action.values:
+        release.prepare(USUAL | action.values)
+    action.act(None)
+
+
 HEADS = ["action", "N", "pause min", "median", "max", "moves of a partition", "failovers", "lost", "doubled", "wrong"]
 
 
@@ -132,7 +141,10 @@ def main():
         for name in order:
             say(name)
             try:
-                results.append(one(reader, name, begun))
+                if ACTIONS[name].is_own_cluster:
+                    on_own_cluster(name, begun)
+                else:
+                    results.append(one(reader, name, begun))
             except (RuntimeError, ValueError, LookupError, OSError, subprocess.SubprocessError) as error:
                 failed.append(name)
                 say(f"FAILED: {name}: {error}")
