@@ -12,6 +12,7 @@ pub mod prefetch;
 mod problem;
 mod recent_max;
 pub mod record;
+pub mod rejection;
 mod report;
 pub mod state_machine;
 pub mod table;
