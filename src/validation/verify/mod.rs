@@ -265,12 +265,6 @@ fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: Partiti
     Ok(config.with_semantics(settings))
 }
 
-/// Returns `config` with the settings that the cluster currently uses. Blocks.
-pub fn effective_config(config: &Config) -> Result<Config, VerifyError> {
-    let (log, _) = observe(config, &Options::default())?;
-    with_changelog_settings(config, &log, PartitionId(0))
-}
-
 fn partitions(config: &Config, log: &dyn Topics, options: &Options) -> Result<Vec<PartitionId>, VerifyError> {
     let count = log
         .partitions(Topic::Input)
