@@ -12,14 +12,30 @@ use crate::fingerprint::Canonical;
 
 pub(super) const FIELDS: &[&str] = &["increase"];
 
-/// `[output.increase]`: how much a counter, such as an energy meter, has grown. The counter may reset to 0.
+/// `[output.increase]`: how much a counter, such as an energy meter, has grown. Restarts, dips and glitches are recognized.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct IncreaseSection {
-    /// A larger step between two readings is treated as a meter replacement and ignored. If absent: every step counts.
+    /// A larger step between two readings is treated as a meter replacement and ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     max_step: Option<f64>,
+    /// The most that the counter can grow in `max_rate_per`. This limit grows with the time between two readings, so
+    /// consumption during an outage counts. With `max_step` too, a step counts if either setting allows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_rate: Option<f64>,
+    /// The duration that `max_rate` refers to. If absent: `1h`, so that `max_rate` is in kW for a meter in kWh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_rate_per: Option<String>,
+    /// The value at which the counter shows 0 again, such as 65536 for a counter of 16 bits, after `scale`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wrap_at: Option<f64>,
+    /// Set it for a meter that also runs backwards. A fall is then a negative step, never a restart.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    both_ways: bool,
+    /// Adds the field `restarts`: how often the counter began again at 0.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    restarts: bool,
     /// The metrics that get this aggregate. If absent: all.
     #[serde(skip_serializing_if = "Option::is_none")]
     metrics: Option<Vec<String>>,
@@ -28,30 +44,66 @@ pub struct IncreaseSection {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     step_max: Option<f64>,
+    rate_max: Option<f64>,
+    rate_per_ms: i64,
+    pub(super) wrap_at: Option<f64>,
+    pub(super) both_ways: bool,
+    pub(super) has_restarts: bool,
+}
+
+impl Settings {
+    pub(super) fn has_limit(&self) -> bool {
+        self.step_max.is_some() || self.rate_max.is_some()
+    }
+
+    /// The most that the counter can move in this many steps and this time.
+    pub(super) fn limit(&self, steps: f64, elapsed_ms: f64) -> Option<f64> {
+        let by_rate = self.rate_max.map(|rate| rate * elapsed_ms / self.rate_per_ms as f64);
+        self.step_max.map(|step| step * steps).into_iter().chain(by_rate).reduce(f64::max)
+    }
 }
 
 impl IncreaseSection {
     pub(crate) fn compile(&self, errors: &mut Errors) -> Option<PerMetric<Settings>> {
-        if let Some(step) = self.max_step.filter(|step| !(step.is_finite() && *step > 0.0)) {
-            errors.add("output.increase.max_step", format!("{step} must be a number above 0"));
-            return None;
+        for (key, number) in [("max_step", self.max_step), ("max_rate", self.max_rate), ("wrap_at", self.wrap_at)] {
+            if let Some(number) = number.filter(|number| !(number.is_finite() && *number > 0.0)) {
+                errors.add(&format!("output.increase.{key}"), format!("{number} must be a number above 0"));
+            }
         }
-        Some(PerMetric { settings: Settings { step_max: self.max_step }, metrics: self.metrics.clone() })
+        let per_key = "output.increase.max_rate_per";
+        errors.out_of_place(per_key, self.max_rate_per.is_some() && self.max_rate.is_none(), "use with max_rate");
+        let settings = Settings {
+            step_max: self.max_step,
+            rate_max: self.max_rate,
+            rate_per_ms: errors.length_ms(per_key, self.max_rate_per.as_deref().unwrap_or("1h"))?,
+            wrap_at: self.wrap_at,
+            both_ways: self.both_ways,
+            has_restarts: self.restarts,
+        };
+        Some(PerMetric { settings, metrics: self.metrics.clone() })
     }
 }
 
 impl PerMetric<Settings> {
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
-        self.fingerprint_as(canonical, "output.increase", &self.settings.step_max.unwrap_or(0.0).to_be_bytes());
+        let Settings { step_max, rate_max, rate_per_ms, wrap_at, both_ways, has_restarts } = self.settings;
+        let bits = |number: Option<f64>| number.map_or(0, |number| number.to_bits().cast_signed());
+        self.fingerprint_as(canonical, "output.increase", &step_max.unwrap_or(0.0).to_be_bytes());
+        canonical.number("output.increase.max_rate", bits(rate_max), 0);
+        canonical.number("output.increase.max_rate_per", rate_per_ms, 3_600_000);
+        canonical.number("output.increase.wrap_at", bits(wrap_at), 0);
+        canonical.number("output.increase.both_ways", both_ways.into(), 0);
+        canonical.number("output.increase.restarts", has_restarts.into(), 0);
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Increase(ExactSum);
+pub(super) struct Increase(pub(super) ExactSum);
 
 impl Fold for Increase {
     type Settings = Settings;
 
+    /// Rules version 1: every fall is a restart. The `meter` module has the rules of version 2.
     fn step(&mut self, from: Point, to: Option<Point>, _: Bounds, settings: Settings) {
         let Some(to) = to else { return };
         let has_reset = to.value < from.value;

@@ -1,13 +1,16 @@
 //! The aggregates of a window. Each has one module with its settings, validation, state, codec and output fields.
 //!
 //! To add an aggregate, write its module, register it in this file, and give it a key in `settings/output.rs`.
-//! Its state implements [`Part`], or [`Fold`] if it needs the readings in time order. Existing encodings must not change.
+//! Its state implements [`Part`], or is part of [`Totals`] if it needs the readings in time order. Existing encodings must not change.
 
 mod basic;
+pub(crate) mod circular_mean;
 mod exact_sum;
 pub(crate) mod fields;
 pub(crate) mod increase;
 mod labels;
+mod meter;
+mod ordered;
 mod part;
 mod per_metric;
 pub(crate) mod percentiles;
@@ -16,8 +19,11 @@ mod timeline;
 pub(crate) mod variance;
 
 pub(crate) use basic::{Basic, EncodedBasic};
-use fields::{FieldSink, OwnedName};
+use circular_mean::AngleUnit;
+use fields::{FieldSink, OwnedName, Value, name};
 use hotspare_types::bytes::Reader;
+pub(crate) use meter::{Meter, StepEvent};
+pub(crate) use ordered::{LOOKAHEAD, OrderedSettings, OrderedTotals, Totals};
 use part::Part;
 pub(crate) use part::Sample;
 use per_metric::PerMetric;
@@ -31,6 +37,7 @@ pub(crate) struct Aggregates {
     pub(crate) time_weighted_mean: Option<PerMetric<time_weighted_mean::Settings>>,
     pub(crate) increase: Option<PerMetric<increase::Settings>>,
     pub(crate) percentiles: Option<PerMetric<percentiles::Settings>>,
+    pub(crate) circular_mean: Option<PerMetric<AngleUnit>>,
     pub(crate) labels: Vec<OwnedName>,
 }
 
@@ -49,19 +56,48 @@ impl Aggregates {
 
     /// Returns which optional aggregate states the windows of a metric must keep.
     pub(crate) fn parts_of(&self, metric: &str) -> PartSet {
+        let unit = PerMetric::get(&self.circular_mean, metric);
         PartSet {
             squares: self.variance != variance::Variance::None,
             histogram: PerMetric::get(&self.percentiles, metric).is_some(),
             timeline: self.has_timelines() && self.ordered(metric).is_some(),
             labels: !self.labels.is_empty(),
+            degrees: unit == Some(&AngleUnit::Degrees),
+            radians: unit == Some(&AngleUnit::Radians),
         }
     }
 
     /// Whether an aggregate reserves this output field, so that no label may use its name.
     pub(crate) fn reserves(&self, field: &str) -> bool {
         let fixed = [basic::FIELDS, variance::FIELDS, time_weighted_mean::FIELDS, increase::FIELDS];
-        fixed.iter().any(|fields| fields.contains(&field))
+        let mean = self.time_weighted_mean.as_ref().map(|mean| mean.settings);
+        let is_enabled = match field {
+            "covered_ms" => mean.is_some_and(|mean| mean.has_covered),
+            "integral" => mean.is_some_and(|mean| mean.integral_unit_ms.is_some()),
+            "restarts" => self.increase.as_ref().is_some_and(|increase| increase.settings.has_restarts),
+            "circular_mean" => self.circular_mean.is_some(),
+            _ => false,
+        };
+        is_enabled
+            || fixed.iter().any(|fields| fields.contains(&field))
             || self.percentiles.as_ref().is_some_and(|percentiles| percentiles.settings.has_field(field))
+    }
+
+    /// Writes the optional fields of a window without a reading, except for the labels.
+    pub(crate) fn write_empty<'a>(&'a self, sink: &mut impl FieldSink<'a>, metric: &str, totals: Option<&Totals>) {
+        if self.variance != variance::Variance::None {
+            sink.field(name!("variance"), Value::Undefined);
+            sink.field(name!("stddev"), Value::Undefined);
+        }
+        if let (Some(totals), Some(settings)) = (totals, self.ordered(metric)) {
+            totals.write_fields(sink, settings);
+        }
+        if PerMetric::get(&self.circular_mean, metric).is_some() {
+            sink.field(name!("circular_mean"), Value::Undefined);
+        }
+        if let Some(settings) = PerMetric::get(&self.percentiles, metric) {
+            settings.write_empty(sink);
+        }
     }
 
     /// Writes the optional fields of a window. `closed` holds the bounds of a final window, and is `None` for an open one.
@@ -82,6 +118,8 @@ impl Aggregates {
         {
             timeline.totals(bounds, settings).write_fields(sink, settings);
         }
+        parts.degrees.iter().for_each(|directions| directions.write_fields(sink, basic.count));
+        parts.radians.iter().for_each(|directions| directions.write_fields(sink, basic.count));
         if let (Some(histogram), Some(settings)) = (&parts.histogram, PerMetric::get(&self.percentiles, metric)) {
             settings.write_fields(sink, basic, histogram);
         }
@@ -97,52 +135,9 @@ part::define_parts! {
     1 => histogram: percentiles::Histogram,
     2 => timeline: Timeline,
     3 => labels: labels::Labels,
+    4 => degrees: circular_mean::Directions<false>,
+    5 => radians: circular_mean::Directions<true>,
 }
 
 /// A window's readings in event-time order, shared by the time-weighted mean and the increase.
 pub(crate) type Timeline = timeline::Timeline<OrderedTotals>;
-
-/// The time-ordered aggregates that are enabled for one metric.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct OrderedSettings {
-    mean: Option<time_weighted_mean::Settings>,
-    increase: Option<increase::Settings>,
-}
-
-/// The running totals of the time-ordered aggregates. A disabled aggregate stays at zero.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct OrderedTotals {
-    mean: time_weighted_mean::Integral,
-    increase: increase::Increase,
-}
-
-impl Fold for OrderedTotals {
-    type Settings = OrderedSettings;
-
-    fn step(&mut self, from: Point, to: Option<Point>, bounds: Bounds, settings: OrderedSettings) {
-        if let Some(settings) = settings.mean {
-            self.mean.step(from, to, bounds, settings);
-        }
-        if let Some(settings) = settings.increase {
-            self.increase.step(from, to, bounds, settings);
-        }
-    }
-
-    fn write_fields<'a>(&self, sink: &mut impl FieldSink<'a>, settings: OrderedSettings) {
-        if let Some(settings) = settings.mean {
-            self.mean.write_fields(sink, settings);
-        }
-        if let Some(settings) = settings.increase {
-            self.increase.write_fields(sink, settings);
-        }
-    }
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        self.mean.encode(out);
-        self.increase.encode(out);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-        Some(Self { mean: Fold::decode(reader)?, increase: Fold::decode(reader)? })
-    }
-}

@@ -64,6 +64,10 @@ impl Settings {
         self.0.iter().any(|(_, name)| name.plain == field)
     }
 
+    pub(super) fn write_empty<'a>(&'a self, sink: &mut impl FieldSink<'a>) {
+        self.0.iter().for_each(|(_, name)| sink.field(name.as_name(), Value::Undefined));
+    }
+
     pub(super) fn write_fields<'a>(&'a self, sink: &mut impl FieldSink<'a>, basic: &Basic, histogram: &Histogram) {
         for (percent, name) in &self.0 {
             let value = histogram.percentile(*percent).max(basic.min).min(basic.max);

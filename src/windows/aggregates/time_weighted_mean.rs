@@ -19,6 +19,15 @@ pub(super) const FIELDS: &[&str] = &["time_weighted_mean"];
 pub struct TimeWeightedMeanSection {
     /// How long a value holds if no other reading follows: a duration. Required.
     hold: String,
+    /// Whether a missing value, such as null or one of `missing_text`, ends the hold of the value before it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    missing_ends_hold: bool,
+    /// Adds the field `covered_ms`: for how many milliseconds of the window a value held.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    covered: bool,
+    /// Adds the field `integral`, with this duration as its unit of time: `1h` turns W into Wh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    integral: Option<String>,
     /// The metrics that get this aggregate. If absent: all.
     #[serde(skip_serializing_if = "Option::is_none")]
     metrics: Option<Vec<String>>,
@@ -27,6 +36,9 @@ pub struct TimeWeightedMeanSection {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     hold_ms: i64,
+    pub(super) missing_ends_hold: bool,
+    pub(super) has_covered: bool,
+    pub(super) integral_unit_ms: Option<i64>,
 }
 
 impl TimeWeightedMeanSection {
@@ -37,21 +49,33 @@ impl TimeWeightedMeanSection {
             return None;
         }
         let hold_ms = errors.length_ms(key, &self.hold)?;
-        Some(PerMetric { settings: Settings { hold_ms }, metrics: self.metrics.clone() })
+        let integral_unit_ms =
+            self.integral.as_ref().and_then(|unit| errors.length_ms("output.time_weighted_mean.integral", unit));
+        let settings = Settings {
+            hold_ms,
+            missing_ends_hold: self.missing_ends_hold,
+            has_covered: self.covered,
+            integral_unit_ms,
+        };
+        Some(PerMetric { settings, metrics: self.metrics.clone() })
     }
 }
 
 impl PerMetric<Settings> {
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
-        self.fingerprint_as(canonical, "output.time_weighted_mean", &self.settings.hold_ms.to_be_bytes());
+        let Settings { hold_ms, missing_ends_hold, has_covered, integral_unit_ms } = self.settings;
+        self.fingerprint_as(canonical, "output.time_weighted_mean", &hold_ms.to_be_bytes());
+        canonical.number("output.time_weighted_mean.missing_ends_hold", missing_ends_hold.into(), 0);
+        canonical.number("output.time_weighted_mean.covered", has_covered.into(), 0);
+        canonical.number("output.time_weighted_mean.integral", integral_unit_ms.unwrap_or(0), 0);
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Integral {
     /// The sum of each value times the milliseconds for which it held.
-    weighted: ExactSum,
-    held_ms: u64,
+    pub(super) weighted: ExactSum,
+    pub(super) held_ms: u64,
 }
 
 impl Fold for Integral {
@@ -62,12 +86,20 @@ impl Fold for Integral {
         let until_ms = next_ms.min(from.time_ms.saturating_add(settings.hold_ms));
         if let Ok(held_ms @ 1..) = u64::try_from(until_ms.saturating_sub(from.time_ms.max(bounds.start_ms))) {
             self.weighted.add_product(from.value, held_ms);
-            self.held_ms = self.held_ms.saturating_add(held_ms);
+            self.held_ms = self.held_ms.wrapping_add(held_ms);
         }
     }
 
-    fn write_fields<'a>(&self, sink: &mut impl FieldSink<'a>, _: Settings) {
-        sink.field(name!("time_weighted_mean"), Value::Double(self.weighted.rounded(self.held_ms)));
+    fn write_fields<'a>(&self, sink: &mut impl FieldSink<'a>, settings: Settings) {
+        let mean =
+            if self.held_ms == 0 { Value::Undefined } else { Value::Double(self.weighted.rounded(self.held_ms)) };
+        sink.field(name!("time_weighted_mean"), mean);
+        if settings.has_covered {
+            sink.field(name!("covered_ms"), Value::Integer(self.held_ms));
+        }
+        if let Some(unit_ms) = settings.integral_unit_ms {
+            sink.field(name!("integral"), Value::Double(self.weighted.rounded(unit_ms.unsigned_abs())));
+        }
     }
 
     fn encode(&self, out: &mut Vec<u8>) {

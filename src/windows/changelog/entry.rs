@@ -186,7 +186,7 @@ mod tests {
 
     const START_MS: i64 = 1_704_067_200_000;
 
-    const HOURS: Shape = Shape::Tumbling { size_ms: 3_600_000 };
+    const HOURS: Shape = Shape::Tumbling { size_ms: 3_600_000, offset_ms: 0 };
 
     fn decode_window(
         key: &[u8],
@@ -251,7 +251,14 @@ mod tests {
     /// Builds an accumulator with every optional aggregate. Its timeline gets one reading before the window, one that is folded
     /// into the totals, and one that is still pending.
     fn with_all_parts() -> Accumulator {
-        let mut aggregate = aggregate_with(PartSet { squares: true, histogram: true, timeline: true, labels: true });
+        let mut aggregate = aggregate_with(PartSet {
+            squares: true,
+            histogram: true,
+            timeline: true,
+            labels: true,
+            degrees: true,
+            radians: true,
+        });
         let points = aggregate.timeline_mut().expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });
         let (bounds, rules) = (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, OrderedSettings::default());
@@ -284,7 +291,9 @@ mod tests {
         assert_eq!(EntryKey::decode(&key(START_MS)), Some(EntryKey::Window(window)));
         let bytes = value(START_MS, &aggregate(false));
         assert_eq!(decode_window(&[1], &bytes, START_MS, &HOURS, false), Ok(aggregate(false)));
-        assert!(decode_window(&[1], &bytes, START_MS, &Shape::Tumbling { size_ms: 1000 }, false).is_err());
+        assert!(
+            decode_window(&[1], &bytes, START_MS, &Shape::Tumbling { size_ms: 1000, offset_ms: 0 }, false).is_err()
+        );
         let whole = with_all_parts();
         assert_eq!(super::read_window_value(&value(START_MS, &whole), START_MS), Some(whole));
     }

@@ -70,6 +70,8 @@ pub(crate) struct TimeRules {
     pub(crate) record_time_if_absent: bool,
     pub(crate) unit: TimeUnit,
     pub(crate) zone: Option<TimeZone>,
+    /// Rules version 1: a local time that occurs twice means the earlier instant, whatever the Kafka timestamp is.
+    pub(crate) always_earlier: bool,
     /// The IANA name of the time zone, for the settings hash.
     pub(crate) zone_name: Option<String>,
     pub(crate) record_time_if_implausible: bool,

@@ -169,17 +169,17 @@ pub(super) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl
 /// The event time of a reading, before `[input.limits]` is applied.
 pub(super) fn raw_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
     let TimeSource::From(source) = &rules.time.source else { return record_time(record) };
-    match time_at(rules, find(source, record, body)) {
+    match time_at(rules, record, find(source, record, body)) {
         Err(Reason::NoTime) if rules.time.record_time_if_absent => record_time(record),
         time_ms => time_ms,
     }
 }
 
-fn time_at(rules: &InputRules, found: SourceValue<'_>) -> Result<i64, Reason> {
+fn time_at(rules: &InputRules, record: &InputRecord<'_>, found: SourceValue<'_>) -> Result<i64, Reason> {
     match found {
         SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoTime),
-        SourceValue::Bytes(bytes) => text_time(rules, std::str::from_utf8(bytes).map_err(|_| Reason::BadTime)?),
-        SourceValue::Content(Content::Text(text)) => text_time(rules, &text),
+        SourceValue::Bytes(bytes) => text_time(rules, record, std::str::from_utf8(bytes).map_err(|_| Reason::BadTime)?),
+        SourceValue::Content(Content::Text(text)) => text_time(rules, record, &text),
         SourceValue::Content(Content::Number(written)) => number_time(rules, written),
         SourceValue::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadTime),
     }
@@ -205,7 +205,7 @@ pub(super) fn record_time(record: &InputRecord<'_>) -> Result<i64, Reason> {
     timestamp::in_range(record.timestamp_ms).map_err(reason_of)
 }
 
-fn text_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
+fn text_time(rules: &InputRules, record: &InputRecord<'_>, text: &str) -> Result<i64, Reason> {
     let text = trim(text);
     if text.is_empty() {
         return Err(Reason::NoTime);
@@ -213,7 +213,15 @@ fn text_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
     if number::is_number_text(text) {
         return number_time(rules, text);
     }
-    timestamp::from_iso(text, rules.time.zone.as_ref()).map_err(reason_of)
+    let (earlier_ms, later_ms) = timestamp::meanings_of_iso(text, rules.time.zone.as_ref()).map_err(reason_of)?;
+    if earlier_ms == later_ms || rules.time.always_earlier || record.timestamp_ms < 0 {
+        return Ok(earlier_ms);
+    }
+    // A reading can be long under way, but the clock of its device is at most a little ahead.
+    let ahead_max_ms = rules.future_max_ms.unwrap_or(i64::MAX).min((later_ms - earlier_ms) / 2);
+    // A timestamp that is more than a week later, as in an import, says nothing.
+    let is_later = (later_ms - ahead_max_ms..=later_ms + 7 * 86_400_000).contains(&record.timestamp_ms);
+    Ok(if is_later { later_ms } else { earlier_ms })
 }
 
 fn number_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {

@@ -74,6 +74,11 @@ fn unit_by_size(size: i128) -> TimeUnit {
 /// Parses `YYYY-MM-DD`, then `T`, `t` or a space, then `hh:mm[:ss[.digits]]`, then an optional `Z`, `z` or offset. RFC
 /// 9557 suffixes such as `[Europe/Berlin]` may follow an offset.
 pub(crate) fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeError> {
+    meanings_of_iso(text, zone).map(|(earlier_ms, _)| earlier_ms)
+}
+
+/// Like [`from_iso`], but returns both meanings of a local time that occurs twice. For other times the two are equal.
+pub(super) fn meanings_of_iso(text: &str, zone: Option<&TimeZone>) -> Result<(i64, i64), TimeError> {
     let (written, has_suffix) = without_brackets(text);
     let mut scanner = Scanner { rest: written.as_bytes() };
     let local = scanner.local().ok_or(TimeError::BadTime)?;
@@ -82,11 +87,12 @@ pub(crate) fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeE
         return Err(TimeError::BadTime);
     }
     let local_ms = local.to_ms().ok_or(TimeError::BadTime)?;
-    match (location, zone) {
-        (ZoneSuffix::Offset { minutes }, _) => in_range(local_ms - minutes * 60_000),
-        (ZoneSuffix::Local, Some(zone)) => in_range(local_ms - local.offset_ms(zone).ok_or(TimeError::BadTime)?),
-        (ZoneSuffix::Local, None) => Err(TimeError::NoZone),
-    }
+    let [first_ms, second_ms] = match (location, zone) {
+        (ZoneSuffix::Offset { minutes }, _) => [minutes * 60_000; 2],
+        (ZoneSuffix::Local, Some(zone)) => local.offsets_ms(zone).ok_or(TimeError::BadTime)?,
+        (ZoneSuffix::Local, None) => return Err(TimeError::NoZone),
+    };
+    Ok((in_range(local_ms - first_ms)?, in_range(local_ms - second_ms)?))
 }
 
 /// Strips trailing `[...]` suffixes and returns whether there were any.
@@ -146,8 +152,8 @@ impl LocalTime {
         Some(era * 146_097 + day_of_era - 719_468)
     }
 
-    /// The UTC offset of the zone at this local time. In a gap or a fold, the offset before the transition applies.
-    fn offset_ms(&self, zone: &TimeZone) -> Option<i64> {
+    /// The UTC offsets at the first and last occurrence of this local time. In a gap, the offset before the transition applies.
+    fn offsets_ms(&self, zone: &TimeZone) -> Option<[i64; 2]> {
         let narrow = |number: i64| i8::try_from(number).ok();
         let year = i16::try_from(self.year).ok()?;
         let (month, day, hour, minute) =
@@ -157,11 +163,11 @@ impl LocalTime {
         let nanosecond = i32::try_from(self.millisecond * 1_000_000).ok()?;
         let time = DateTime::new(year, month, day, hour, minute, narrow(second)?, nanosecond).ok()?;
         let time = time.checked_add(jiff::SignedDuration::from_secs(carry)).ok()?;
-        let offset = match zone.to_ambiguous_timestamp(time).offset() {
-            AmbiguousOffset::Unambiguous { offset } => offset,
-            AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
+        let offsets = match zone.to_ambiguous_timestamp(time).offset() {
+            AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Gap { before: offset, .. } => [offset; 2],
+            AmbiguousOffset::Fold { before, after } => [before, after],
         };
-        Some(i64::from(offset.seconds()) * 1000)
+        Some(offsets.map(|offset| i64::from(offset.seconds()) * 1000))
     }
 }
 

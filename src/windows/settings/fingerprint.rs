@@ -3,6 +3,7 @@
 //! The hash covers the compiled values of non-default settings in a fixed order. Adding a setting therefore does not
 //! change the hash of configurations that do not use it.
 
+use jiff::civil::Time;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DeadLetterOutcome, Emit, Semantics};
@@ -20,10 +21,14 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
         canonical.shape(&rules.shape);
         canonical.number("window.grace", rules.grace_ms, 0);
         canonical.number("window.idle_close", rules.idle_close_ms.unwrap_or(0), 0);
+        canonical.number("window.idle_close_early", rules.closes_early.into(), 0);
+        canonical.number("window.fill", rules.fill_ms.unwrap_or(0), 0);
     }
     canonical.number("window.retention", semantics.retention_ms.unwrap_or(0), 0);
-    if semantics.emit == Emit::Changes {
-        canonical.text("output.emit", "changes");
+    match semantics.emit {
+        Emit::Final => {}
+        Emit::Changes => canonical.text("output.emit", "changes"),
+        Emit::OnTime => canonical.text("output.emit", "on_time"),
     }
     semantics.output.fingerprint(&mut canonical);
     canonical.dead_letter(&semantics.dead_letter);
@@ -33,16 +38,23 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
 impl Canonical {
     fn shape(&mut self, shape: &Shape) {
         match shape {
-            Shape::Tumbling { size_ms } => self.number("window.size", *size_ms, 3_600_000),
-            Shape::Hopping { size_ms, advance_ms } => {
+            Shape::Tumbling { size_ms, offset_ms } => {
+                self.number("window.size", *size_ms, 3_600_000);
+                self.number("window.offset", *offset_ms, 0);
+            }
+            Shape::Hopping { size_ms, advance_ms, offset_ms } => {
                 self.number("window.size", *size_ms, 3_600_000);
                 self.number("window.advance", *advance_ms, 0);
+                self.number("window.offset", *offset_ms, 0);
             }
             Shape::Session { gap_ms } => self.number("window.gap", *gap_ms, 0),
             Shape::Calendar(calendar) => {
                 self.text("window.unit", &format!("{:?}", calendar.unit));
                 self.text("window.zone", &calendar.zone_name);
                 self.text("zone rules", crate::zones::baseline_version());
+                if calendar.starts != [Time::midnight()] {
+                    calendar.starts.iter().for_each(|start| self.text("window.starts_at", &start.to_string()));
+                }
             }
         }
     }
@@ -66,7 +78,7 @@ mod tests {
     use crate::settings::Semantics;
 
     fn hash(text: &str) -> u64 {
-        Semantics::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration").hash()
+        Semantics::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration").settings_hash()
     }
 
     #[test]
@@ -169,6 +181,21 @@ mod tests {
             "[output.time_weighted_mean]\nhold = \"1h\"\n",
             "[output.time_weighted_mean]\nhold = \"1h\"\nmetrics = [\"value\"]\n",
             "[output.increase]\n",
+            "[output.increase]\nmax_rate = 5\n",
+            "[output.increase]\nmax_rate = 5\nmax_rate_per = \"1s\"\n",
+            "[output.increase]\nwrap_at = 5\n",
+            "[output.increase]\nboth_ways = true\n",
+            "[output.increase]\nrestarts = true\n",
+            "[output.time_weighted_mean]\nhold = \"1h\"\nmissing_ends_hold = true\n",
+            "[output.time_weighted_mean]\nhold = \"1h\"\ncovered = true\n",
+            "[output.time_weighted_mean]\nhold = \"1h\"\nintegral = \"1h\"\n",
+            "[output.circular_mean]\n",
+            "[output.circular_mean]\nunit = \"radians\"\n",
+            "[output]\nemit = \"on_time\"\n",
+            "[window]\noffset = \"1m\"\n",
+            "[window]\nidle_close = \"1h\"\nfill = \"1d\"\n",
+            "[window]\nidle_close = \"1h\"\nidle_close_early = true\n",
+            "[window]\nkind = \"calendar\"\nunit = \"day\"\nstarts_at = [\"06:00\"]\n",
             "[output.increase]\nmax_step = 5\n",
             "[output.percentiles]\nof = [50]\n",
             "[output.percentiles]\nof = [50, 95]\n",

@@ -117,10 +117,12 @@ impl Semantics {
         self.retention_ms.is_some() || self.windows.iter().all(|rules| rules.idle_close_ms.is_some())
     }
 
-    /// Whether `idle_close` or `retention` is set.
+    /// Whether log time alone can cause outputs: with `idle_close`, `retention` or `emit = "on_time"`.
     #[must_use]
     pub fn has_expiry(&self) -> bool {
-        self.retention_ms.is_some() || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
+        self.emit == Emit::OnTime
+            || self.retention_ms.is_some()
+            || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
     }
 
     /// How long a series may be idle, in log time, before it is removed. `None` means forever.

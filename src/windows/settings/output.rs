@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::aggregates::Aggregates;
+use crate::aggregates::circular_mean::CircularMeanSection;
 use crate::aggregates::fields::OwnedName;
 use crate::aggregates::increase::IncreaseSection;
 use crate::aggregates::percentiles::PercentilesSection;
@@ -22,7 +23,7 @@ pub struct OutputSection {
     /// protocol.
     pub format: OutputFormat,
     /// `final`: publish each window once, when it closes. `changes`: also publish each changed open window at every
-    /// commit.
+    /// commit. `on_time`: also publish a window when it ends, and again when late readings change it.
     pub emit: Emit,
     /// Adds variance and standard deviation: `none`, `sample` (divided by count - 1) or `population` (divided by
     /// count).
@@ -36,6 +37,9 @@ pub struct OutputSection {
     /// Adds how much a counter has grown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub increase: Option<IncreaseSection>,
+    /// Adds the mean of directions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub circular_mean: Option<CircularMeanSection>,
     /// Adds percentiles.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub percentiles: Option<PercentilesSection>,
@@ -50,6 +54,7 @@ impl Default for OutputSection {
             dead_letter: vec![DeadLetterOutcome::Late, DeadLetterOutcome::Rejected],
             time_weighted_mean: None,
             increase: None,
+            circular_mean: None,
             percentiles: None,
         }
     }
@@ -64,6 +69,8 @@ pub enum Emit {
     Final,
     /// Also publish, at every commit, each open window that received a reading.
     Changes,
+    /// Also publish a window when it ends, and again when late readings change it.
+    OnTime,
 }
 
 /// Outcomes that can be sent to the dead-letter topic.
@@ -98,6 +105,7 @@ impl OutputRules {
             time_weighted_mean: section.time_weighted_mean.as_ref().and_then(|section| section.compile(errors)),
             increase: section.increase.as_ref().and_then(|section| section.compile(errors)),
             percentiles: section.percentiles.as_ref().and_then(|section| section.compile(errors)),
+            circular_mean: section.circular_mean.as_ref().map(CircularMeanSection::compile),
             labels: labels.iter().map(|label| OwnedName::new(&label.name)).collect(),
         };
         for (index, label) in labels.iter().enumerate() {
@@ -117,7 +125,8 @@ impl OutputRules {
 
     /// Adds these settings to the settings hash. Reordering the calls would change the hashes of running clusters.
     pub(super) fn fingerprint(&self, canonical: &mut Canonical) {
-        let Aggregates { variance, time_weighted_mean, increase, percentiles, labels } = &self.aggregates;
+        let Aggregates { variance, time_weighted_mean, increase, percentiles, circular_mean, labels } =
+            &self.aggregates;
         variance.fingerprint(canonical);
         if self.format != OutputFormat::default() {
             canonical.text("output.format", &format!("{:?}", self.format));
@@ -125,6 +134,7 @@ impl OutputRules {
         time_weighted_mean.iter().for_each(|settings| settings.fingerprint(canonical));
         increase.iter().for_each(|settings| settings.fingerprint(canonical));
         percentiles.iter().for_each(|settings| settings.fingerprint(canonical));
+        circular_mean.iter().for_each(|settings| settings.fingerprint(canonical));
         labels.iter().for_each(|label| canonical.text("input.label.name", &label.plain));
     }
 }

@@ -178,6 +178,7 @@ impl Semantics {
     /// Stores `rules`, and updates the hash and the serialized form to match. Only for settings without a change history.
     pub(super) fn record_rules(&mut self, rules: Rules) {
         self.hash = self.settings_hash;
+        self.input.rules.time.always_earlier = rules.version == 1;
         if rules == Rules::default() && self.rules == rules {
             return;
         }

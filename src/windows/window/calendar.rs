@@ -28,6 +28,8 @@ pub enum CalendarUnit {
 pub struct Calendar {
     pub(crate) unit: CalendarUnit,
     pub(crate) zone: TimeZone,
+    /// The local times at which windows start on the first date of a day, week or month. Sorted, and never empty.
+    pub(crate) starts: Vec<Time>,
     /// The zone name as configured. It is part of the settings hash.
     pub(crate) zone_name: String,
     /// Earlier versions of the time zone's data, oldest first, each with the end (Unix milliseconds) of the last window that uses
@@ -37,16 +39,20 @@ pub struct Calendar {
 
 impl Calendar {
     pub(crate) fn new(unit: CalendarUnit, zone: TimeZone, zone_name: &str) -> Self {
-        Self { unit, zone, zone_name: zone_name.to_owned(), earlier: Vec::new() }
+        Self { unit, zone, starts: vec![Time::midnight()], zone_name: zone_name.to_owned(), earlier: Vec::new() }
     }
 
     /// Returns the start and end of the window that contains `time_ms`, or `None` outside the supported range of years.
     pub(crate) fn window_of(&self, time_ms: i64) -> Option<(i64, i64)> {
         let (past, rest) = self.earlier.split_at(self.earlier.partition_point(|(end_ms, _)| *end_ms <= time_ms));
-        let clock = LocalClock { unit: self.unit, zone: rest.first().map_or(&self.zone, |(_, zone)| zone) };
+        let clock = LocalClock {
+            unit: self.unit,
+            starts: &self.starts,
+            zone: rest.first().map_or(&self.zone, |(_, zone)| zone),
+        };
         let (start_ms, end_ms) = clock.window_of(time_ms)?;
         match past.last() {
-            Some(&(switch_ms, _)) if start_ms.saturating_sub(switch_ms) < end_ms - start_ms => {
+            Some(&(switch_ms, _)) if start_ms.saturating_sub(switch_ms) < (end_ms - start_ms).max(DAY_MS) => {
                 let first_end_ms = clock.first_end_after(switch_ms)?;
                 Some(if time_ms < first_end_ms { (switch_ms, first_end_ms) } else { (start_ms, end_ms) })
             }
@@ -58,6 +64,7 @@ impl Calendar {
 /// Computes calendar windows from one version of a time zone's data.
 struct LocalClock<'a> {
     unit: CalendarUnit,
+    starts: &'a [Time],
     zone: &'a TimeZone,
 }
 
@@ -91,20 +98,23 @@ impl LocalClock<'_> {
         Some((start_ms, end_ms))
     }
 
-    /// A day, week or month starts at the first instant of its first local date, and ends where the next one starts.
+    /// A shift, day, week or month starts at a local time of its first date, and ends where the next one starts.
     fn dates_of(&self, time_ms: i64) -> Option<(i64, i64)> {
         let mut date = self.first_date(self.date_at(time_ms)?)?;
         // If the clock is set back across midnight, a date reappears after the next day has started.
-        while self.start_of_day_ms(date)? > time_ms {
+        while self.instant_ms(date, *self.starts.first()?)? > time_ms {
             date = self.first_date(date.yesterday().ok()?)?;
         }
+        let mut start_ms = time_ms;
         loop {
-            let next = self.next_date(date)?;
-            let end_ms = self.start_of_day_ms(next)?;
-            if end_ms > time_ms {
-                return Some((self.start_of_day_ms(date)?, end_ms));
+            for start in self.starts {
+                let bound_ms = self.instant_ms(date, *start)?;
+                if bound_ms > time_ms {
+                    return Some((start_ms, bound_ms));
+                }
+                start_ms = bound_ms;
             }
-            date = next;
+            date = self.next_date(date)?;
         }
     }
 
@@ -127,12 +137,9 @@ impl LocalClock<'_> {
         }
     }
 
-    /// The first instant at which the local clock shows 00:00 of the date or later.
-    fn start_of_day_ms(&self, date: Date) -> Option<i64> {
-        let midnight = date.to_datetime(Time::midnight());
-        // If midnight occurs twice, use the first. A skipped midnight is interpreted with the UTC offset before the
-        // transition.
-        let ambiguous = self.zone.to_ambiguous_timestamp(midnight);
+    /// The first instant at which the local clock shows this time of the date or later.
+    fn instant_ms(&self, date: Date, time: Time) -> Option<i64> {
+        let ambiguous = self.zone.to_ambiguous_timestamp(date.to_datetime(time));
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
         let instant_ms = ambiguous.compatible().ok()?.as_millisecond();
         if is_skipped { self.transition_between(instant_ms - DAY_MS, instant_ms) } else { Some(instant_ms) }

@@ -90,6 +90,12 @@ impl ExactSum {
         *self = Self::from_limbs(&limbs);
     }
 
+    pub(super) fn negated(&self) -> Self {
+        let mut limbs = self.all_limbs();
+        negate(&mut limbs);
+        Self::from_limbs(&limbs)
+    }
+
     /// Rounds `sum / divisor` to the nearest double, with ties to even and never -0.0. Returns `None` on overflow. The
     /// divisor must be above 0.
     pub(crate) fn rounded(&self, divisor: u64) -> Option<f64> {

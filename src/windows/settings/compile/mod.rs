@@ -17,7 +17,7 @@ pub(super) fn compile(
     let window_rules = window::compile(window, &mut errors);
     let output_rules = OutputRules::compile(output, &input.label, &mut errors);
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
-    if has_kind(WindowKind::Session) && output.emit == Emit::Changes {
+    if has_kind(WindowKind::Session) && output.emit != Emit::Final {
         errors.add("output.emit", "must be \"final\" with session windows, because their bounds can still change");
     }
     if let Some(Input { rules, .. }) = &input_rules

@@ -111,7 +111,7 @@ fn windows_have_what_their_kind_needs_and_nothing_else() {
         ("kind = \"hopping\"\n", "window.advance"),
         ("kind = \"hopping\"\nadvance = \"0s\"\n", "window.advance"),
         ("kind = \"hopping\"\nadvance = \"61m\"\n", "window.advance"),
-        ("kind = \"hopping\"\nadvance = \"3599ms\"\n", "window.advance"),
+        ("kind = \"hopping\"\nadvance = \"35ms\"\n", "window.advance"),
         ("kind = \"hopping\"\nadvance = \"1m\"\nsize = \"0s\"\n", "window.size"),
         ("kind = \"hopping\"\nadvance = \"1m\"\ngap = \"1m\"\n", "window.gap"),
         ("kind = \"session\"\n", "window.gap"),
@@ -134,7 +134,7 @@ fn windows_have_what_their_kind_needs_and_nothing_else() {
     }
     for text in [
         "kind = \"hopping\"\nadvance = \"1h\"\n",
-        "kind = \"hopping\"\nadvance = \"3600ms\"\n",
+        "kind = \"hopping\"\nadvance = \"36ms\"\n",
         "kind = \"session\"\ngap = \"1ms\"\n",
         "kind = \"calendar\"\nunit = \"month\"\n[input.limits]\nmin_time = \"1970-01-01T00:00:00Z\"\n",
         "idle_close = \"1m\"\nretention = \"60s\"\n",

@@ -1,11 +1,17 @@
 //! Validates and compiles the window definitions.
 
+use jiff::civil::Time;
+
 use super::{WindowKind, WindowRules, WindowSection, WindowsSection};
 use crate::checks::Errors;
-use crate::window::{Calendar, Shape};
+use crate::fingerprint::signed;
+use crate::window::{Calendar, CalendarUnit, Shape};
 
 /// The maximum number of hopping windows that can contain one reading.
-const WINDOWS_PER_READING_MAX: i64 = 1000;
+const WINDOWS_PER_READING_MAX: i64 = 100_000;
+
+/// The maximum number of windows without a reading that can follow one reading.
+const FILLED_MAX: i64 = 20_000;
 
 /// The maximum number of `[[window]]` tables.
 const DEFINITIONS_MAX: usize = 16;
@@ -42,7 +48,8 @@ fn check_names(sections: &[WindowSection], errors: &mut Errors) {
 fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRules, Option<i64>)> {
     check_keys(section, errors);
     let shape = match section.kind {
-        WindowKind::Tumbling => size_ms(section, errors).map(|size_ms| Shape::Tumbling { size_ms }),
+        WindowKind::Tumbling => size_ms(section, errors)
+            .map(|size_ms| Shape::Tumbling { size_ms, offset_ms: offset_ms(section, size_ms, errors) }),
         WindowKind::Hopping => hopping(section, errors),
         WindowKind::Session => {
             required("window.gap", section.gap.as_deref(), "\"5m\"", errors).map(|gap_ms| Shape::Session { gap_ms })
@@ -61,12 +68,14 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
     let name = section.name.clone();
     let rules = WindowRules {
         name,
+        fill_ms: fill_ms(section, shape.as_ref()?, errors),
         shape: shape?,
         grace_ms: grace_ms?,
         eras: Vec::new(),
         zone_eras: Vec::new(),
         since_ms: i64::MIN,
         idle_close_ms: idle_close_ms?,
+        closes_early: section.idle_close_early,
     };
     Some((rules, retention_ms?))
 }
@@ -75,12 +84,22 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
 fn check_keys(section: &WindowSection, errors: &mut Errors) {
     let kind = section.kind;
     let has_size = matches!(kind, WindowKind::Tumbling | WindowKind::Hopping);
+    let has_dates = kind == WindowKind::Calendar && section.unit != Some(CalendarUnit::Hour);
     for (key, is_set, is_allowed, belongs_to) in [
         ("window.size", section.size.is_some(), has_size, "tumbling and hopping windows"),
         ("window.advance", section.advance.is_some(), kind == WindowKind::Hopping, "kind = \"hopping\""),
         ("window.gap", section.gap.is_some(), kind == WindowKind::Session, "kind = \"session\""),
         ("window.unit", section.unit.is_some(), kind == WindowKind::Calendar, "kind = \"calendar\""),
         ("window.zone", section.zone.is_some(), kind == WindowKind::Calendar, "kind = \"calendar\""),
+        (
+            "window.offset",
+            section.offset.is_some(),
+            has_size,
+            "tumbling and hopping windows (calendars have starts_at)",
+        ),
+        ("window.starts_at", section.starts_at.is_some(), has_dates, "calendar days, weeks and months"),
+        ("window.fill", section.fill.is_some(), kind != WindowKind::Session, "tumbling, hopping and calendar windows"),
+        ("window.idle_close_early", section.idle_close_early, section.idle_close != "off", "use with idle_close"),
     ] {
         errors.out_of_place(key, is_set && !is_allowed, belongs_to);
     }
@@ -88,6 +107,30 @@ fn check_keys(section: &WindowSection, errors: &mut Errors) {
 
 fn size_ms(section: &WindowSection, errors: &mut Errors) -> Option<i64> {
     errors.length_ms("window.size", section.size.as_deref().unwrap_or("1h"))
+}
+
+/// Returns the offset of windows that start every `step_ms`, reduced to less than one step.
+fn offset_ms(section: &WindowSection, step_ms: i64, errors: &mut Errors) -> i64 {
+    section.offset.as_ref().and_then(|text| errors.duration_ms("window.offset", text)).unwrap_or(0) % step_ms
+}
+
+fn fill_ms(section: &WindowSection, shape: &Shape, errors: &mut Errors) -> Option<i64> {
+    let (key, text) = ("window.fill", section.fill.as_ref()?);
+    let fill_ms = errors.length_ms(key, text)?;
+    let windows = match shape {
+        Shape::Tumbling { size_ms: step_ms, .. } | Shape::Hopping { advance_ms: step_ms, .. } => fill_ms / step_ms,
+        Shape::Calendar(calendar) if calendar.unit == CalendarUnit::Hour => fill_ms / 3_600_000,
+        Shape::Calendar(calendar) => fill_ms / 86_400_000 * signed(calendar.starts.len()),
+        Shape::Session { .. } => return None,
+    };
+    if windows > FILLED_MAX {
+        errors.add(key, format!("{text:?} spans up to {windows} windows, and the maximum is {FILLED_MAX}: shorten it"));
+    }
+    if section.idle_close == "off" {
+        errors.add(key, "needs idle_close, which publishes the windows of a silent device: add idle_close = \"10m\"");
+    }
+    errors.out_of_place("window.idle_close_early", section.idle_close_early, "windows without fill");
+    Some(fill_ms)
 }
 
 fn hopping(section: &WindowSection, errors: &mut Errors) -> Option<Shape> {
@@ -105,7 +148,7 @@ fn hopping(section: &WindowSection, errors: &mut Errors) -> Option<Shape> {
         errors.add("window.advance", message);
         return None;
     }
-    Some(Shape::Hopping { size_ms, advance_ms })
+    Some(Shape::Hopping { size_ms, advance_ms, offset_ms: offset_ms(section, advance_ms, errors) })
 }
 
 fn calendar(section: &WindowSection, errors: &mut Errors) -> Option<Shape> {
@@ -114,7 +157,23 @@ fn calendar(section: &WindowSection, errors: &mut Errors) -> Option<Shape> {
     }
     let zone_name = section.zone.as_deref().unwrap_or("UTC");
     let zone = errors.zone("window.zone", zone_name);
-    Some(Shape::Calendar(Calendar::new(section.unit?, zone?, zone_name)))
+    let mut calendar = Calendar::new(section.unit?, zone?, zone_name);
+    if let Some(texts) = &section.starts_at {
+        calendar.starts =
+            starts(texts, calendar.unit).map_err(|message| errors.add("window.starts_at", message)).ok()?;
+    }
+    Some(Shape::Calendar(calendar))
+}
+
+fn starts(texts: &[String], unit: CalendarUnit) -> Result<Vec<Time>, String> {
+    let parse = |text| Time::strptime("%H:%M", text).map_err(|_| format!("{text:?} is not a time such as \"06:00\""));
+    let mut starts = texts.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+    starts.sort_unstable();
+    starts.dedup();
+    if starts.is_empty() || starts.len() > if unit == CalendarUnit::Day { 24 } else { 1 } {
+        return Err(format!("has {} times; a day needs 1 to 24, and a week or month needs one", starts.len()));
+    }
+    Ok(starts)
 }
 
 /// Parses a required duration above 0.

@@ -28,6 +28,10 @@ pub struct WindowRules {
     pub(crate) since_ms: i64,
     /// How long a series may be idle, in log time, before its open windows close. `None` means forever.
     pub(crate) idle_close_ms: Option<i64>,
+    /// Whether `idle_close` also closes windows before log time has reached their end plus grace.
+    pub(crate) closes_early: bool,
+    /// Windows without a reading are published if they start at most this long after a reading.
+    pub(crate) fill_ms: Option<i64>,
 }
 
 /// An earlier grace period, and the range of windows that started under it and keep it. `until_ms` and `last_due_ms` never

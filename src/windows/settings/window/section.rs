@@ -83,6 +83,9 @@ pub struct WindowSection {
     /// The time between the starts of two windows. Required for hopping windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advance: Option<String>,
+    /// Moves the starts of tumbling or hopping windows by this duration: with `size = "1d"`, `6h` is 06:00 UTC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<String>,
     /// A session ends after this long without a reading. Required for session windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<String>,
@@ -92,11 +95,23 @@ pub struct WindowSection {
     /// The time zone of calendar windows, such as `Europe/Berlin`. If absent: `UTC`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// The local time at which a calendar day, week or month begins, such as `["06:00"]`. Several times divide a day into
+    /// shifts: `["06:00", "14:00", "22:00"]`. If absent: midnight.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub starts_at: Option<Vec<String>>,
     /// How late a reading may be and still count. A window is published when the event time of its series reaches the
     /// window's end plus the grace.
     pub grace: String,
     /// Publishes the open windows of a series after this long without a reading: a duration, or `off`.
+    /// A window stays open at least until its end plus the grace.
     pub idle_close: String,
+    /// Lets `idle_close` close a window before its end plus the grace. Further readings for that window are then late.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub idle_close_early: bool,
+    /// Also publishes windows without a reading, with `count` 0, for this long after a reading: a duration. Needs
+    /// `idle_close`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fill: Option<String>,
     /// Removes a series after this long without a reading: a duration, or `off`. Set it if devices come and go.
     pub retention: String,
 }
@@ -111,6 +126,10 @@ impl Default for WindowSection {
             gap: None,
             unit: None,
             zone: None,
+            offset: None,
+            starts_at: None,
+            idle_close_early: false,
+            fill: None,
             grace: "0s".to_owned(),
             idle_close: "off".to_owned(),
             retention: "off".to_owned(),

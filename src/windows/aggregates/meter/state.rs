@@ -1,0 +1,107 @@
+//! What a series remembers about its counter, and the changelog encoding of it.
+
+use hotspare_types::bytes::{Reader, write_f64, write_signed, write_varint};
+
+use crate::aggregates::timeline::Point;
+
+/// The state of one counter. It is empty until the first reading.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Meter(pub(super) Option<MeterState>);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct MeterState {
+    pub(super) level: Level,
+    /// The value of the latest reading, even if it was skipped.
+    pub(super) last: f64,
+    pub(super) jump: Option<Jump>,
+}
+
+/// The latest accepted reading, from which the next step is measured.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Level {
+    pub(super) point: Point,
+    /// The size of a usual step, or 0 if the counter has not moved yet.
+    pub(super) pace: f64,
+    /// How long the latest move took. At least 1.
+    pub(super) interval_ms: f64,
+    /// The number of readings since `point`.
+    pub(super) skipped: u32,
+}
+
+/// A recent unusual step, which is taken back if the counter returns to the level before it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Jump {
+    pub(super) before: Level,
+    /// The current level minus this value has been booked since `before`, plus the size of the counter for a wrap.
+    pub(super) base: f64,
+    pub(super) kind: JumpKind,
+    /// How often the counter has moved since the jump.
+    pub(super) moves: u8,
+}
+
+/// The numbers belong to the changelog format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JumpKind {
+    Restart = 2,
+    Wrap = 3,
+    Other = 4,
+}
+
+const EMPTY: u8 = 0;
+const NO_JUMP: u8 = 1;
+
+impl Meter {
+    pub(crate) fn starting_at(point: Point) -> Self {
+        let level = Level { point, pace: 0.0, interval_ms: 1.0, skipped: 0 };
+        Self(Some(MeterState { level, last: point.value, jump: None }))
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let Some(MeterState { level, last, jump }) = &self.0 else { return out.push(EMPTY) };
+        out.push(jump.map_or(NO_JUMP, |jump| jump.kind as u8));
+        level.encode(out);
+        if level.skipped > 0 {
+            write_f64(out, *last);
+        }
+        if let Some(jump) = jump {
+            jump.before.encode(out);
+            write_f64(out, jump.base);
+            out.push(jump.moves);
+        }
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        let tag = reader.byte()?;
+        if tag == EMPTY {
+            return Some(Self(None));
+        }
+        let level = Level::decode(reader)?;
+        let last = if level.skipped > 0 { reader.double()? } else { level.point.value };
+        let mut jump = None;
+        if tag != NO_JUMP {
+            let kind = [JumpKind::Restart, JumpKind::Wrap, JumpKind::Other].into_iter().find(|it| *it as u8 == tag)?;
+            let (before, base) = (Level::decode(reader)?, reader.double()?);
+            jump = Some(Jump { before, base, kind, moves: reader.byte().filter(|moves| *moves < u8::MAX)? });
+        }
+        Some(Self(Some(MeterState { level, last, jump })))
+    }
+}
+
+impl Level {
+    fn encode(&self, out: &mut Vec<u8>) {
+        write_signed(out, self.point.time_ms);
+        write_f64(out, self.point.value);
+        write_f64(out, self.pace);
+        write_varint(out, self.interval_ms as u64);
+        write_varint(out, self.skipped.into());
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        Some(Self {
+            point: Point { time_ms: reader.signed()?, value: reader.double()? },
+            pace: reader.double().filter(|pace| *pace >= 0.0)?,
+            interval_ms: reader.varint().filter(|ms| (1..1 << f64::MANTISSA_DIGITS).contains(ms))? as f64,
+            skipped: reader.varint()?.try_into().ok()?,
+        })
+    }
+}
