@@ -24,7 +24,7 @@ def _continued(old: WindowRule, new: WindowRule, newest_ms: float, log_time_ms: 
 
 
 def judges_silence(config: Config) -> bool:
-    return any(rule.idle_close_ms is not None or rule.retention_ms is not None for rule in config.windows)
+    return config.output.emit == "on_time" or any(rule.idle_close_ms is not None or rule.retention_ms is not None for rule in config.windows)
 
 
 def grace(rule: WindowRule, start: int) -> int:

@@ -9,10 +9,10 @@ TAGS = ("device", "metric", "window")
 TIMESTAMP = {"type": "int64", "name": "org.apache.kafka.connect.data.Timestamp", "version": 1}
 
 
-def write(format_name, fields, labels, flags):
+def write(format_name, fields, labels, flags, has_fill):
     """`labels` follow the other fields, `flags` follow the labels. A line of InfluxDB is written as a JSON string."""
     if format_name == "connect":
-        return _connect(fields, labels, flags)
+        return _connect(fields, labels, flags, has_fill)
     if format_name == "influx":
         return json_text.write(_influx(fields, labels, flags))
     if not flags["overflow"]:
@@ -28,23 +28,23 @@ def _number(value):
     return json_text.NumberText(shortest(value)) if isinstance(value, float) else value
 
 
-def _connect(fields, labels, flags):
-    described = [_described(name) for name in fields]
+def _connect(fields, labels, flags, has_fill):
+    described = [_described(name, has_fill) for name in fields]
     described += [{"field": name, "type": "string", "optional": True} for name in labels]
     described += [{"field": name, "type": "boolean", "optional": False} for name in flags]
     schema = {"type": "struct", "name": "hotspare.Window", "optional": False, "fields": described}
     return f'{{"schema":{json_text.write(schema)},"payload":{_object({**fields, **labels, **flags})}}}'
 
 
-def _described(name):
+def _described(name, has_fill):
     if name in TAGS:
         return {"field": name, "type": "string", "optional": False}
     if name == "partition":
         return {"field": name, "type": "int32", "optional": False}
-    if name == "count":
+    if name in ("count", "covered_ms", "restarts"):
         return {"field": name, "type": "int64", "optional": False}
     if name.endswith("_ms"):
-        return {"field": name, **TIMESTAMP, "optional": False}
+        return {"field": name, **TIMESTAMP, "optional": has_fill and name in ("first_ms", "last_ms")}
     return {"field": name, "type": "double", "optional": True}
 
 

@@ -1,43 +1,70 @@
 """Aggregates for which the order of the readings in time matters."""
 
+from copy import deepcopy
 from fractions import Fraction
-from itertools import pairwise
+from itertools import zip_longest
+from typing import NamedTuple
 
-from aggregate import OVERFLOW, nearest
+from counters import Counter, Point
+from output_config import CounterRule
 
 
-def points_of(readings, counted, start_ms):
-    """The points of a window that starts there, after the last one of all `counted` readings before it, if there is one."""
-    last_of_time = {reading.time_ms: reading for reading in sorted(readings, key=by_time)}
-    before = max((reading for reading in counted if reading.time_ms < start_ms), key=by_time, default=None)
-    return [before] * (before is not None) + list(last_of_time.values())
+class Booking(NamedTuple):
+    time_ms: int
+    is_at_end: bool  # made by a window that ends at this time
+    increase: Fraction
+    restarts: int
+
+
+class Points:
+    """The points of one definition of one series. The value of a gap is None."""
+
+    def __init__(self, rule: CounterRule | None) -> None:
+        self.rule = rule
+        self.waiting: dict[int, float | None] = {}
+        self.judged: dict[int, float | None] = {}
+        self.counter: Counter | None = None
+        self.bookings: list[Booking] = []
+
+    def copy(self) -> "Points":
+        other = Points(self.rule)
+        other.waiting, other.judged, other.bookings = dict(self.waiting), dict(self.judged), list(self.bookings)
+        other.counter = deepcopy(self.counter)
+        return other
+
+    def judge(self, end_ms: int, includes_end: bool) -> None:
+        """Judge the points up to the end of a window that closes."""
+        times = sorted(self.waiting)
+        for time_ms, next_ms in zip_longest(times, times[1:]):
+            if time_ms > end_ms or (time_ms == end_ms and not includes_end):
+                break
+            value = self.judged[time_ms] = self.waiting.pop(time_ms)
+            if value is None or self.rule is None:
+                continue
+            if self.counter is None:
+                self.counter = Counter(self.rule, Point(time_ms, value))
+                continue
+            next_value = self.waiting.get(next_ms)
+            booked = self.counter.read(Point(time_ms, value), None if next_value is None else Point(next_ms, next_value))
+            self.bookings.append(Booking(time_ms, time_ms == end_ms, *booked))
+
+    def booked(self, start_ms: int, end_ms: int) -> tuple[Fraction, int]:
+        """The increase and the restarts of a window."""
+        inside = [booking for booking in self.bookings if start_ms <= booking.time_ms - booking.is_at_end < end_ms]
+        return sum((booking.increase for booking in inside), Fraction(0)), max(sum(booking.restarts for booking in inside), 0)
+
+    def held(self, start_ms: int, end_ms: int, hold_ms: int) -> tuple[Fraction, int]:
+        """The sum of value * time, and the sum of the times."""
+        weighted, covered_ms = Fraction(0), 0
+        times = sorted(self.judged)
+        for time_ms, next_ms in zip(times, times[1:] + [end_ms]):
+            value, held_ms = self.judged[time_ms], min(next_ms, time_ms + hold_ms, end_ms) - max(time_ms, start_ms)
+            if value is not None and held_ms > 0:
+                weighted += Fraction(value) * held_ms
+                covered_ms += held_ms
+        return weighted, covered_ms
 
 
 def by_time(reading):
     """Readings of the same time are in the order in which they were read."""
     return reading.time_ms, reading.number
-
-
-def time_weighted_mean(points, start_ms, end_ms, hold_ms):
-    weighted, times_ms = Fraction(0), 0
-    next_times = [point.time_ms for point in points[1:]] + [end_ms]
-    for point, next_ms in zip(points, next_times):
-        held_ms = min(next_ms, point.time_ms + hold_ms) - max(point.time_ms, start_ms)
-        if held_ms > 0:
-            weighted += Fraction(point.value) * held_ms
-            times_ms += held_ms
-    return weighted / times_ms
-
-
-def increase(points, max_step):
-    steps = [_step(Fraction(a.value), Fraction(b.value)) for a, b in pairwise(points)]
-    return sum((step for step in steps if max_step is None or _is_at_most(step, max_step)), Fraction(0))
-
-
-def _step(before, after):
-    return after - before if after >= before else max(after, Fraction(0))
-
-
-def _is_at_most(step, max_step):
-    rounded = nearest(step)
-    return rounded is not OVERFLOW and rounded <= max_step

@@ -1,9 +1,10 @@
 """[output] and its tables."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from decimals import shortest
-from tables import is_unique
+from tables import Table, is_unique
 
 OUTCOMES = {"late", "rejected", "missing", "duplicate", "null_record"}
 ALWAYS = ("device", "metric", "window", "partition", "window_start_ms", "window_end_ms", "count", "sum", "mean", "min", "max",
@@ -13,9 +14,27 @@ NO_TAGS = ("time", "_field", "_measurement")
 
 
 @dataclass
+class HoldRule:
+    hold_ms: int
+    missing_ends_hold: bool
+    covered: bool
+    integral_ms: int | None
+
+
+@dataclass
+class CounterRule:
+    max_step: float | None
+    max_rate: float | None
+    max_rate_per_ms: int
+    wrap_at: float | None
+    both_ways: bool
+    restarts: bool
+
+
+@dataclass
 class Extra:
-    """A table that adds fields: [output.time_weighted_mean], [output.increase] or [output.percentiles]."""
-    setting: object  # hold in ms; max_step or None; the percentages
+    """A table that adds fields, such as [output.increase]."""
+    setting: object  # a HoldRule, a CounterRule, the unit of directions, or the percentages
     metrics: list | None  # None: all
 
     def is_for(self, metric):
@@ -25,25 +44,32 @@ class Extra:
 @dataclass
 class Output:
     format: str
+    emit: str
     variance: str
     dead_letter: list
     time_weighted_mean: Extra | None
     increase: Extra | None
     percentiles: Extra | None
+    circular_mean: Extra | None
 
     def is_in_order_of_time(self, metric):
         """Whether the metric has an aggregate for which the order of the readings matters."""
         return any(extra is not None and extra.is_for(metric) for extra in (self.time_weighted_mean, self.increase))
 
 
+def setting_for(extra: Extra | None, metric: str) -> Any:
+    return extra.setting if extra and extra.is_for(metric) else None
+
+
 def read(table):
-    table.take("emit", "final", ["final"])  # "changes" depends on commits, which a log file does not show
     output = Output(
+        emit=table.take("emit", "final", ["final", "on_time"]),  # "changes" depends on commits, which a log file does not show
         format=table.take("format", "json", ["json", "connect", "influx"]),
         variance=table.take("variance", "none", ["none", "sample", "population"]),
         dead_letter=table.take("dead_letter", ["late", "rejected"]),
         time_weighted_mean=_extra(table, "time_weighted_mean", _hold),
-        increase=_extra(table, "increase", lambda increase: increase.number("max_step")),
+        increase=_extra(table, "increase", _counter),
+        circular_mean=_extra(table, "circular_mean", lambda mean: mean.take("unit", "degrees", ["degrees", "radians"])),
         percentiles=_extra(table, "percentiles", _percentages),
     )
     if not set(output.dead_letter) <= OUTCOMES:
@@ -61,8 +87,17 @@ def _extra(output_table, name, read_setting):
     return extra
 
 
-def _hold(table):
-    return table.duration("hold", None) or table.refuse("hold is required")
+def _hold(table: Table) -> HoldRule:
+    hold_ms = table.duration("hold", None) or table.refuse("hold is required")
+    return HoldRule(hold_ms, table.take("missing_ends_hold", False), table.take("covered", False), table.duration("integral", None))
+
+
+def _counter(table: Table) -> CounterRule:
+    max_step, max_rate, wrap_at = numbers = [table.number(key) for key in ("max_step", "max_rate", "wrap_at")]
+    if any(number is not None and number <= 0 for number in numbers):
+        table.refuse("max_step, max_rate and wrap_at must be above 0")
+    per_ms = table.duration("max_rate_per", "1h") if max_rate else 1
+    return CounterRule(max_step, max_rate, per_ms, wrap_at, table.take("both_ways", False), table.take("restarts", False))
 
 
 def _percentages(table):
@@ -78,4 +113,7 @@ def percentile_name(percentage):
 
 def field_names(output):
     percentages = output.percentiles.setting if output.percentiles else []
-    return {*ALWAYS, *IF_CONFIGURED, *map(percentile_name, percentages)}
+    hold, counter = output.time_weighted_mean, output.increase
+    enabled = {"covered_ms": hold and hold.setting.covered, "integral": hold and hold.setting.integral_ms,
+               "restarts": counter and counter.setting.restarts, "circular_mean": output.circular_mean}
+    return {*ALWAYS, *IF_CONFIGURED, *filter(enabled.get, enabled), *map(percentile_name, percentages)}

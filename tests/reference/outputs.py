@@ -2,16 +2,18 @@
 
 import formats
 from aggregate import OVERFLOW, mean, nearest, nearest_root, total, variance
-from in_order import by_time, increase, points_of, time_weighted_mean
-from output_config import percentile_name
+from directions import circular_mean
+from in_order import by_time
+from output_config import percentile_name, setting_for
 from percentiles import percentile
 
 
-def text_of_output(config, partition, series, definition, window, is_final):
-    """The text of a window's output, in the format of the configuration."""
+def text_of_output(config, partition, series, definition, window, is_final, points=None):
+    """The text of a window's output, in the format of the configuration. `points` are judged up to its end."""
     readings = sorted(window.readings, key=by_time)
     values = [reading.value for reading in readings]
-    first, last = readings[0], readings[-1]
+    first, last = (readings[0], readings[-1]) if readings else (None, None)
+    unit = setting_for(config.output.circular_mean, series.metric)
     fields = {
         "device": series.device.decode(),
         "metric": series.metric,
@@ -21,46 +23,52 @@ def text_of_output(config, partition, series, definition, window, is_final):
         "window_end_ms": window.end,
         "count": len(values),
         "sum": nearest(total(values)),
-        "mean": nearest(mean(values)),
-        "min": min(values),
-        "max": max(values),
-        "first": first.value,
-        "first_ms": first.time_ms,
-        "last": last.value,
-        "last_ms": last.time_ms,
+        "mean": nearest(mean(values)) if values else None,
+        "min": min(values, default=None),
+        "max": max(values, default=None),
+        "first": first and first.value,
+        "first_ms": first and first.time_ms,
+        "last": last and last.value,
+        "last_ms": last and last.time_ms,
         **_spread(config.output.variance, values),
-        **(_in_order(config.output, series, definition, window) if is_final else {}),
+        **(_in_order(config.output, series.metric, points, window) if points else {}),
+        **({"circular_mean": circular_mean(values, unit)} if unit else {}),
         **_percentiles(config.output.percentiles, series, values),
     }
-    labels = dict(zip((label.name for label in config.input.labels), last.labels))
+    labels = dict(zip((label.name for label in config.input.labels), (last or definition.last_closed).labels))
     has_overflow = OVERFLOW in fields.values()
     fields = {name: None if value is OVERFLOW else value for name, value in fields.items()}
-    return formats.write(config.output.format, fields, labels, {"overflow": has_overflow, "final": is_final})
+    has_fill = any(rule.fill_ms for rule in config.windows)
+    return formats.write(config.output.format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
 
 
 def _spread(kind, values):
     if kind == "none":
         return {}
-    exact = variance(values, kind)
+    exact = variance(values, kind) if values else None
     if exact is None:
         return {"variance": None, "stddev": None}
     return {"variance": nearest(exact), "stddev": nearest_root(exact)}
 
 
-def _in_order(output, series, definition, window):
-    if not output.is_in_order_of_time(series.metric):
-        return {}
-    points = points_of(window.readings, definition.counted, window.start)
+def _in_order(output, metric, points, window):
     fields = {}
-    if output.time_weighted_mean and output.time_weighted_mean.is_for(series.metric):
-        exact = time_weighted_mean(points, window.start, window.end, output.time_weighted_mean.setting)
-        fields["time_weighted_mean"] = nearest(exact)
-    if output.increase and output.increase.is_for(series.metric):
-        fields["increase"] = nearest(increase(points, output.increase.setting))
+    if hold := setting_for(output.time_weighted_mean, metric):
+        weighted, covered_ms = points.held(window.start, window.end, hold.hold_ms)
+        fields["time_weighted_mean"] = nearest(weighted / covered_ms) if covered_ms else None
+        if hold.covered:
+            fields["covered_ms"] = covered_ms
+        if hold.integral_ms:
+            fields["integral"] = nearest(weighted / hold.integral_ms)
+    if counter := setting_for(output.increase, metric):
+        increase, restarts = points.booked(window.start, window.end)
+        fields["increase"] = nearest(increase)
+        if counter.restarts:
+            fields["restarts"] = restarts
     return fields
 
 
 def _percentiles(percentiles, series, values):
     if percentiles is None or not percentiles.is_for(series.metric):
         return {}
-    return {percentile_name(percentage): percentile(values, percentage) for percentage in percentiles.setting}
+    return {percentile_name(percentage): percentile(values, percentage) if values else None for percentage in percentiles.setting}

@@ -3,7 +3,9 @@
 from typing import NamedTuple
 
 from changes import closes_at, grace
-from shapes import windows_of
+from in_order import Points, by_time
+from output_config import setting_for
+from shapes import window_after, windows_of
 
 NEVER = float("-inf")
 
@@ -20,6 +22,7 @@ class Window:
     def __init__(self, start, end, merged=()):
         self.start = start
         self.end = end
+        self.has_news = True  # for emit = "on_time"
         self.merged = merged  # open sessions that this one replaces
         self.readings = [reading for session in merged for reading in session.readings]
 
@@ -27,10 +30,11 @@ class Window:
 class Definition:
     """What one [[window]] has made of one series."""
 
-    def __init__(self, rule, is_in_order_of_time):
+    def __init__(self, rule, output, metric):
         self.rule = rule
-        self.is_in_order_of_time = is_in_order_of_time
-        self.counted = []  # all readings that were counted in any of its windows
+        self.points = Points(setting_for(output.increase, metric)) if output.is_in_order_of_time(metric) else None
+        self.last_closed = None  # the last reading of the latest closed window that had one
+        self.to_fill = None  # the window after the latest closed one, if fill reaches it
         self.windows = {}  # open windows by start
         self.closed_end = NEVER
 
@@ -43,15 +47,17 @@ class Definition:
         """The windows in which a reading of this time counts."""
         retention_ms = self.rule.retention_ms
         oldest = max(self.rule.given_up, NEVER if retention_ms is None else log_time - retention_ms)
+        if self.points:
+            newest_start = time_ms if self.rule.kind == "session" else windows_of(self.rule, time_ms)[-1][0]
+            if time_ms < max([watermark - grace(self.rule, newest_start), *self.points.judged]):
+                return []
         if self.rule.kind == "session":
-            is_too_late = self.is_in_order_of_time and time_ms < watermark - self.rule.grace_ms
-            return [] if is_too_late else self._session_taking(time_ms, watermark, oldest)
+            return self._session_taking(time_ms, watermark, oldest)
         return [
             self.windows.get(start) or Window(start, end)
             for start, end in windows_of(self.rule, time_ms)
             if start > max(since, self.rule.since)
             and watermark < closes_at(self.rule, start, end) and end > self.closed_end and end > oldest
-            and not (self.is_in_order_of_time and time_ms < watermark - grace(self.rule, start))
         ]
 
     def _session_taking(self, time_ms, watermark, oldest):
@@ -63,19 +69,37 @@ class Definition:
         return [Window(first, max([end] + [window.end for window in overlapping]), overlapping)]
 
     def count(self, reading, windows):
-        if windows:
-            self.counted.append(reading)
+        if windows and self.points:
+            self.add_point(reading.time_ms, reading.value)
         for window in windows:
             for session in window.merged:
                 self.windows.pop(session.start, None)
             self.windows[window.start] = window
             window.readings.append(reading)
+            window.has_news = True
+
+    def add_point(self, time_ms: int, value: float | None) -> None:
+        self.points.waiting[time_ms] = value
+        next_ms = min((other for other in self.points.waiting if other > time_ms), default=time_ms)
+        for window in self.windows.values():
+            window.has_news |= window.end >= time_ms and window.start <= next_ms
 
     def ordered(self):
         return [self.windows[start] for start in sorted(self.windows)]
 
+    def next_to_close(self) -> Window | None:
+        if self.to_fill and self.to_fill.start not in self.windows:
+            return self.to_fill
+        return self.windows[min(self.windows)] if self.windows else None
+
     def close(self, window):
-        del self.windows[window.start]
+        self.windows.pop(window.start, None)
+        if self.points:
+            self.points.judge(window.end, includes_end=self.rule.kind != "session")
+        if self.rule.fill_ms:
+            self.last_closed = max(window.readings, key=by_time, default=self.last_closed)
+            after = Window(*window_after(self.rule, window.start, window.end))
+            self.to_fill = after if after.start <= self.last_closed.time_ms + self.rule.fill_ms else None
         self.closed_end = max(self.closed_end, window.end)
 
     def newest_end(self):
@@ -86,7 +110,7 @@ class Series:
     def __init__(self, config, device, metric):
         self.device = device
         self.metric = metric
-        self.definitions = [Definition(rule, config.output.is_in_order_of_time(metric)) for rule in config.windows]
+        self.definitions = [Definition(rule, config.output, metric) for rule in config.windows]
         self.watermark = NEVER
         self.active_ms = 0
         self.identities = {}  # identity -> log time at which it was counted
@@ -96,7 +120,7 @@ class Series:
         for definition, rule in zip(self.definitions, config.windows):
             definition.rule = rule
         added = config.windows[len(self.definitions):]
-        self.definitions += [Definition(rule, config.output.is_in_order_of_time(self.metric)) for rule in added]
+        self.definitions += [Definition(rule, config.output, self.metric) for rule in added]
 
     def key(self):
         return self.device, self.metric.encode()
@@ -113,6 +137,11 @@ class Series:
         self.watermark = max(self.watermark, reading.time_ms)
         self.active_ms = log_time
         return True
+
+    def add_gap(self, time_ms: int, since: float, log_time: int) -> None:
+        for definition in [each for each in self.definitions if each.taking(time_ms, since, self.watermark, log_time)]:
+            definition.add_point(time_ms, None)
+            self.watermark = max(self.watermark, time_ms)
 
     def newest_end(self):
         return max(definition.newest_end() for definition in self.definitions)

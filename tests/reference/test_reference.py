@@ -21,9 +21,9 @@ import values
 import windows
 from aggregate import OVERFLOW, mean, nearest, nearest_root, total, variance
 from decimals import floor_shifted, is_number_text, shortest, to_double
+from directions import circular_mean
 from percentiles import percentile
 from records import Refused
-from series import Reading
 
 HOUR = 3_600_000
 BASE = 1_704_067_200_000  # 2024-01-01T00:00:00Z
@@ -184,11 +184,6 @@ class Aggregates(unittest.TestCase):
 
 
 class InOrder(unittest.TestCase):
-    def test_points(self):
-        counted = readings((5, 1), (3, 2), (12, 3), (5, 4), (10, 5), (12, 6), (11, 7))
-        points = in_order.points_of([reading for reading in counted if reading.time_ms >= 10], counted, 10)
-        self.assertEqual([(point.time_ms, point.value) for point in points], [(5, 4), (10, 5), (11, 7), (12, 6)])
-
     def test_time_weighted_mean(self):
         for points, hold_ms, wanted in (
             ([(0, 1), (10, 2)], 100, Fraction(3, 2)),
@@ -197,22 +192,24 @@ class InOrder(unittest.TestCase):
             ([(-5, 4), (10, 2)], 5, 2),
             ([(19, 7)], 100, 7),
         ):
-            self.assertEqual(in_order.time_weighted_mean(readings(*points), 0, 20, hold_ms), wanted)
+            held = in_order.Points(None)
+            held.waiting.update(points)
+            held.judge(20, includes_end=True)
+            self.assertEqual(Fraction(*held.held(0, 20, hold_ms)), wanted)
 
-    def test_increase(self):
-        for values, max_step, wanted in (
-            ([5], None, 0),
-            ([5, 7, 7, 10], None, 5),
-            ([5, 7, 2, 3], None, 5),  # 2 after the reset
-            ([5, 7, -2, 3], None, 7),  # 0 to -2, then 5
-            ([5, 9000, 9001], 50, 1),
-            ([5, 55, 105.5], 50, 50),
-            ([9000, 60, 61], 50, 1),
-            ([-1.7e308, 1.7e308], 1.7e308, 0),
-            ([0.1, 1.1], 1, Fraction(1.1) - Fraction(0.1)),  # compared as doubles, added exactly
-        ):
-            points = readings(*enumerate(values))
-            self.assertEqual(in_order.increase(points, max_step), wanted, values)
+
+class Directions(unittest.TestCase):
+    def test_the_mean_agrees_with_the_math_library(self) -> None:
+        draw = random.Random(1)
+        for _ in range(500):
+            angles = [draw.uniform(-10, 10) for _ in range(draw.randint(1, 5))]
+            wanted = math.atan2(math.fsum(map(math.sin, angles)), math.fsum(map(math.cos, angles))) % math.tau
+            self.assertAlmostEqual(circular_mean(angles, "radians"), wanted, delta=1e-10)
+
+    def test_whole_degrees_stay_whole(self) -> None:
+        for degrees in range(-360, 721):
+            self.assertEqual(circular_mean([degrees - 10, degrees + 10], "degrees"), degrees % 360)
+            self.assertIsNone(circular_mean([degrees, degrees + 180], "degrees"))
 
 
 class Percentiles(unittest.TestCase):
@@ -316,10 +313,6 @@ class Whole(unittest.TestCase):
         for refused in json.loads((Path(__file__).parent / "refused.json").read_text(encoding="utf-8")):
             with self.assertRaises(configuration.BadConfig, msg=refused["why"]):
                 configuration.read(refused["config"])
-
-
-def readings(*pairs):
-    return [Reading(number, time_ms, float(value), [], since=-math.inf) for number, (time_ms, value) in enumerate(pairs)]
 
 
 def entry(offset, time_ms, value):

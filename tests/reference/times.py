@@ -18,20 +18,25 @@ def time_of(rules, record, body, document):
             is_line_without = content is ABSENT and rules.format == "influx" and source.pointer == "/timestamp"
             takes_record_time = rules.time.absent_takes_record_time or is_line_without
             return record_time(record) if takes_record_time else Refused("no_time")
-        return _time_from(content, rules.time)
+        return _time_from(content, rules, record)
     except NoZone:
         return Refused("no_zone")
     except (BadTime, UnicodeDecodeError):
         return Refused("bad_time")
 
 
-def _time_from(content, time_rule):
+def _time_from(content, rules, record):
     if isinstance(content, NumberText):
-        return from_number(content, time_rule.unit)
+        return from_number(content, rules.time.unit)
     if not isinstance(content, str):
         raise BadTime()
     text = content.strip(BLANKS)
-    return from_number(text, time_rule.unit) if is_number_text(text) else from_iso(text, time_rule.zone)
+    if is_number_text(text):
+        return from_number(text, rules.time.unit)
+    earlier, later = (from_iso(text, rules.time.zone, fold) for fold in (0, 1))
+    ahead_ms = later - record.timestamp
+    is_ahead = 2 * ahead_ms > later - earlier or (rules.max_future_ms is not None and ahead_ms > rules.max_future_ms)
+    return earlier if later <= earlier or record.timestamp < 0 or is_ahead or ahead_ms < -7 * 86_400_000 else later
 
 
 def record_time(record):

@@ -1,10 +1,12 @@
 """[window] and [[window]]."""
 
+import re
 from dataclasses import dataclass, field
 
 from tables import BadConfig, Table, is_unique
 
 MAX_WINDOWS = 16
+MAX_FILLED = 20_000
 
 
 @dataclass
@@ -19,6 +21,10 @@ class WindowRule:
     grace_ms: int
     idle_close_ms: int | None
     retention_ms: int | None
+    offset_ms: int = 0
+    starts_ms: tuple[int, ...] = (0,)  # after local midnight
+    closes_early: bool = False
+    fill_ms: int | None = None
     since: float = float("-inf")  # its windows begin after this time
     given_up: float = float("-inf")  # an earlier retention gave windows up to this end up
     before: list = field(default_factory=list)  # (newest time, rule) of each earlier grace
@@ -39,6 +45,13 @@ def read(root):
     return rules
 
 
+def _starts(table: Table, most: int) -> tuple[int, ...]:
+    texts = set(table.take("starts_at", ["00:00"]))
+    if not 1 <= len(texts) <= most or not all(re.fullmatch("([01][0-9]|2[0-3]):[0-5][0-9]", text) for text in texts):
+        table.refuse(f"starts_at: 1 to {most} times such as 06:00")
+    return tuple((int(text[:2]) * 60 + int(text[3:])) * 60_000 for text in sorted(texts))
+
+
 def _rule(table):
     kind = table.take("kind", "tumbling", ["tumbling", "hopping", "session", "calendar"])
     rule = WindowRule(
@@ -53,11 +66,21 @@ def _rule(table):
         idle_close_ms=table.duration("idle_close", "off", may_be_off=True),
         retention_ms=table.duration("retention", "off", may_be_off=True),
     )
+    if rule.size_ms:
+        rule.offset_ms = table.duration("offset", "0s", may_be_zero=True)
+    if rule.unit in ("day", "week", "month"):
+        rule.starts_ms = _starts(table, 24 if rule.unit == "day" else 1)
+    rule.closes_early = table.take("idle_close_early", False, [False, bool(rule.idle_close_ms)])
+    if rule.idle_close_ms and kind != "session" and not rule.closes_early:
+        rule.fill_ms = table.duration("fill", None)
     table.finish()
+    step_ms = rule.advance_ms or rule.size_ms or (3_600_000 if rule.unit == "hour" else 86_400_000)
+    if rule.fill_ms and rule.fill_ms // step_ms * len(rule.starts_ms) > MAX_FILLED:
+        table.refuse(f"fill spans more than {MAX_FILLED} windows")
     if rule.name == "":
         table.refuse("name is empty")
-    if kind == "hopping" and not (rule.advance_ms and rule.advance_ms <= rule.size_ms <= 1000 * rule.advance_ms):
-        table.refuse("advance: 0 < advance <= size <= 1000 * advance")
+    if kind == "hopping" and not (rule.advance_ms and rule.advance_ms <= rule.size_ms <= 100_000 * rule.advance_ms):
+        table.refuse("advance: 0 < advance <= size <= 100000 * advance")
     if kind == "session" and rule.gap_ms is None:
         table.refuse("gap is required")
     if None not in (rule.retention_ms, rule.idle_close_ms) and rule.retention_ms < rule.idle_close_ms:

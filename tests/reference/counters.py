@@ -1,0 +1,210 @@
+"""What each reading of a counter books (docs/reference/semantics.md, section 6, "Counters")."""
+
+import sys
+from dataclasses import dataclass, replace
+from fractions import Fraction
+from typing import NamedTuple
+
+from output_config import CounterRule
+
+
+class Point(NamedTuple):
+    time_ms: int
+    value: float
+
+
+def between(one: Point, other: Point) -> float:
+    return float(max(other.time_ms - one.time_ms, 1))
+
+
+def is_implausible(point: Point, took_ms: float, following: Point | None, expected: float) -> bool:
+    if following:
+        expected = max(expected, (following.value - point.value) * max(took_ms / between(point, following), 1))
+    return expected > 0 and point.value > 1000 * expected
+
+
+@dataclass(frozen=True)
+class Level:
+    at: Point
+    pace: float = 0.0
+    interval_ms: float = 1.0
+    skipped: int = 0
+
+    def expected(self, point: Point) -> float:
+        return self.pace * max(between(self.at, point) / self.interval_ms, 1)
+
+    def is_unused(self) -> bool:
+        return self.at.value == 0 and self.pace == 0
+
+    def is_high(self, value: float) -> bool:
+        return self.at.value - value <= 0.1 * abs(self.at.value)
+
+    def is_spike(self, point: Point) -> bool:
+        distance, size, expected = abs(point.value - self.at.value), abs(self.at.value), self.expected(point)
+        if expected == 0:
+            return distance > 100 * size > 0
+        return (distance > 50 * expected and distance >= size) or (distance > 1000 * expected and distance > 0.01 * size)
+
+    def is_reachable(self, point: Point, low: float) -> bool:
+        steps = min(max(between(self.at, point) / self.interval_ms - 1, 1), 10)
+        return point.value <= self.pace * (steps + (low > 0))
+
+    def leaps_back(self, point: Point, away: Point) -> bool:
+        return abs(point.value - away.value) > 4 * max(abs(point.value - self.at.value), self.pace)
+
+    def returns(self, point: Point, away: Point) -> bool:
+        level = self.at.value
+        is_no_restart = away.value < level or self.is_spike(away) or (level > 2 * self.pace and point.value <= 2 * level)
+        return self.leaps_back(point, away) and self.is_high(point.value) and is_no_restart
+
+    def resumes(self, point: Point, away: Point) -> bool:
+        level = self.at.value
+        return away.value < level <= point.value <= 2 * level + 4 * self.expected(point) and not self.is_reachable(point, away.value)
+
+
+@dataclass
+class Jump:
+    """The counter as it was before an unusual step."""
+    verdict: str
+    level: Level
+    total: Fraction
+    restarts: int
+    moves: int = 0
+
+
+class Counter:
+    def __init__(self, rule: CounterRule, first: Point) -> None:
+        self.rule = rule
+        self.has_limit = rule.max_step is not None or rule.max_rate is not None
+        self.level = Level(first)
+        self.last = first.value
+        self.jump: Jump | None = None
+        self.total = Fraction(0)
+        self.restarts = 0
+
+    def read(self, point: Point, following: Point | None) -> tuple[Fraction, int]:
+        """The increase and the restarts that the point books."""
+        total, restarts = self.total, self.restarts
+        self._correct(point)
+        if self.rule.both_ways:
+            verdict = self._both_ways(point, following)
+        elif point.value < self.level.at.value:
+            verdict = self._fall(point, following)
+        elif self.last <= 0 < self.level.at.value and self.level.is_reachable(point, self.last):
+            verdict = self._from_zero(point, following)
+        else:
+            verdict = self._rise(point, following)
+        self._book(verdict, point)
+        self.last = point.value
+        return self.total - total, self.restarts - restarts
+
+    def _correct(self, point: Point) -> None:
+        jump, level = self.jump, self.level
+        if jump:
+            jump.level = replace(jump.level, skipped=jump.level.skipped + 1)
+            old = replace(jump.level, pace=level.pace) if jump.moves else jump.level
+            may_resume = not (jump.moves or jump.verdict == "wrap" or self.rule.both_ways)
+            if old.returns(point, level.at) or (may_resume and old.resumes(point, level.at)):
+                self.level, self.total, self.restarts, self.jump = jump.level, jump.total, jump.restarts, None
+                self.last = self.level.at.value
+                return
+            was_first = jump.verdict == "step" and not jump.moves and old.is_unused()
+            if was_first and not self.has_limit and is_implausible(level.at, level.interval_ms, point, 0):
+                self.level, self.total, self.jump = replace(level, pace=0.0), jump.total, None
+                return
+        is_far_below = level.is_high(self.last) and level.at.value - point.value > 20 * level.pace
+        if not self.rule.both_ways and is_far_below and 0 < point.value - self.last <= 4 * level.pace:
+            self.jump = Jump("drop", level, self.total, self.restarts)
+            self.level = replace(level, at=Point(level.at.time_ms, self.last))
+
+    def _is_too_large(self, amount: float, point: Point) -> bool:
+        by_step = (self.rule.max_step or 0) * (self.level.skipped + 1)
+        by_rate = (self.rule.max_rate or 0) * between(self.level.at, point) / self.rule.max_rate_per_ms
+        return self.has_limit and amount > max(by_step, by_rate)
+
+    def _is_implausible(self, point: Point, following: Point | None) -> bool:
+        return not self.has_limit and is_implausible(point, between(self.level.at, point), following, self.level.expected(point))
+
+    def _is_confirmed(self, point: Point, following: Point | None) -> bool:
+        if self.level.skipped >= 3:
+            return True
+        if following:
+            return following.value > point.value
+        return self.level.skipped > 0 and self.last < point.value <= 4 * self.last
+
+    def _rise(self, point: Point, following: Point | None) -> str:
+        level = self.level
+        is_too_large, is_spike = self._is_too_large(point.value - level.at.value, point), level.is_spike(point)
+        if following and (level.returns(following, point) or (following.value < point.value and (is_too_large or is_spike))):
+            return "skip"
+        if is_too_large or (level.is_unused() and self._is_implausible(point, following)):
+            return "drop"
+        return "skip" if is_spike and not self._is_confirmed(point, following) else "step"
+
+    def _fall(self, point: Point, following: Point | None) -> str:
+        level, size = self.level, self.rule.wrap_at or 0
+        fall, expected = level.at.value - point.value, level.expected(point)
+        can_wrap = point.value >= 0 and 0.01 * size < fall <= size and not self._is_too_large(size - fall, point)
+        is_due = can_wrap and size - fall <= 2 * expected
+        if following and level.returns(following, point):
+            return "skip"
+        if not is_due and (level.is_high(point.value) or (following and level.resumes(following, point))):
+            return "skip"
+        if is_due and (point.value > 0 or level.skipped == 0):
+            return "wrap"
+        if point.value <= 0 and not (following and following.value > point.value):
+            return "skip"
+        is_plausible = self.has_limit or expected == 0 or size - fall <= 1000 * expected
+        if can_wrap and is_plausible and (fall >= size / 2 or point.value > 2 * expected):
+            return "wrap"
+        return self._from_zero(point, following)
+
+    def _from_zero(self, point: Point, following: Point | None) -> str:
+        if self._is_too_large(point.value, point) or self._is_implausible(point, following):
+            return "drop"
+        return "skip" if point.value > 20 * self.level.expected(point) and not self._is_confirmed(point, following) else "restart"
+
+    def _both_ways(self, point: Point, following: Point | None) -> str:
+        level, size = self.level, self.rule.wrap_at or 0
+        distance = abs(point.value - level.at.value)
+        wraps = 0 <= size - distance < distance
+        is_too_large = self._is_too_large(size - distance if wraps else distance, point)
+        is_spike = not wraps and level.is_spike(point)
+        if following and level.leaps_back(following, point) and (is_too_large or is_spike or point.value == 0):
+            return "skip"
+        if is_too_large:
+            return "drop"
+        stays = following.value == point.value if following else level.skipped == 0 or point.value == self.last
+        if is_spike and stays and level.skipped < 3:
+            return "skip"
+        return "wrap" if wraps else "step"
+
+    def _book(self, verdict: str, point: Point) -> None:
+        old = self.level
+        if verdict == "skip":
+            self.level = replace(old, skipped=old.skipped + 1)
+            return
+        jump = Jump(verdict, old, self.total, self.restarts)
+        difference = Fraction(point.value) - Fraction(old.at.value)
+        self.level = replace(old, at=point, skipped=0)
+        if verdict != "step":
+            self.jump = None if verdict == "wrap" and self.rule.both_ways else jump
+        if verdict == "restart":
+            self.total += Fraction(max(point.value, 0))
+            self.restarts += 1
+        elif verdict == "wrap":
+            self.total += difference + Fraction(self.rule.wrap_at or 0) * (1 if difference < 0 else -1)
+        elif verdict == "step" and difference:
+            self.total += difference
+            self._move(jump, point)
+
+    def _move(self, jump: Jump, point: Point) -> None:
+        old = jump.level
+        distance = abs(point.value - old.at.value)
+        if self.jump:
+            self.jump.moves += 1
+        if not self.jump or self.jump.moves == 5:
+            is_unusual = not self.rule.both_ways and distance > max(4 * old.pace, (0.001 if old.pace else 0.1) * abs(old.at.value))
+            self.jump = jump if is_unusual else None
+        pace = min(max(distance, old.pace / 2), old.pace * 2) if old.pace else distance
+        self.level = Level(point, min(pace, sys.float_info.max), between(old.at, point))
