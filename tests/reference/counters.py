@@ -37,7 +37,7 @@ class Level:
         return self.at.value == 0 and self.pace == 0
 
     def is_high(self, value: float) -> bool:
-        return self.at.value - value <= 0.1 * abs(self.at.value)
+        return self.at.value - value <= max(0.1 * abs(self.at.value), min(self.pace, abs(self.at.value) / 4))
 
     def is_spike(self, point: Point) -> bool:
         distance, size, expected = abs(point.value - self.at.value), abs(self.at.value), self.expected(point)
@@ -86,7 +86,9 @@ class Counter:
         """The increase and the restarts that the point books."""
         total, restarts = self.total, self.restarts
         self._correct(point)
-        if self.rule.both_ways:
+        if self.rule.wrap_at and point.value > self.rule.wrap_at:
+            verdict = "skip"
+        elif self.rule.both_ways:
             verdict = self._both_ways(point, following)
         elif point.value < self.level.at.value:
             verdict = self._fall(point, following)
@@ -203,7 +205,7 @@ class Counter:
         distance = abs(point.value - old.at.value)
         if self.jump:
             self.jump.moves += 1
-        if not self.jump or self.jump.moves == 5:
+        if not self.jump or self.jump.moves == 5 or (old.is_spike(point) and old.at.value < self.jump.level.at.value):
             is_unusual = not self.rule.both_ways and distance > max(4 * old.pace, (0.001 if old.pace else 0.1) * abs(old.at.value))
             self.jump = jump if is_unusual else None
         pace = min(max(distance, old.pace / 2), old.pace * 2) if old.pace else distance

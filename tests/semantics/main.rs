@@ -9,6 +9,7 @@ mod formats;
 mod golden;
 mod large;
 mod messy;
+mod meters;
 mod propose;
 mod reference;
 

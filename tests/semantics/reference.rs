@@ -127,7 +127,7 @@ fn compare(seed: u64, config: &str, messy: &mut Messy, outcomes: &mut BTreeSet<S
 }
 
 /// The base seed. `HOTSPARE_TEST_SEED` overrides it.
-fn first_seed() -> u64 {
+pub fn first_seed() -> u64 {
     let text = std::env::var("HOTSPARE_TEST_SEED").unwrap_or_else(|_| DEFAULT_SEED.to_string());
     text.parse().unwrap_or_else(|error| panic!("HOTSPARE_TEST_SEED={text}: {error}"))
 }
@@ -164,6 +164,22 @@ fn messy_records_give_the_bytes_of_the_reference() {
     // Together, the configurations cover every rejection reason of JSON.
     assert_met(&outcomes, &REASONS);
     assert_met(&outcomes, &["bad_json", "no_records", "no_zone", "not_numeric"]);
+}
+
+#[test]
+fn random_fleets_of_meters_give_the_bytes_of_the_reference() {
+    let mut unmet: Vec<_> =
+        "offset starts_at idle_close_early fill on_time missing_ends_hold covered integral max_rate_per \
+        wrap_at both_ways restarts radians"
+            .split(' ')
+            .collect();
+    for seed in (first_seed()..).take(RANDOM_CONFIGS) {
+        let (config, records) = Messy::new("json", seed).fleet();
+        if compare_records(&format!("seed {seed}"), &config, &records).contains("{\"output\":") {
+            unmet.retain(|setting| !config.contains(setting));
+        }
+    }
+    assert!(unmet.is_empty() || first_seed() != DEFAULT_SEED, "no output with {unmet:?}");
 }
 
 /// The input tables that all settings changes share.

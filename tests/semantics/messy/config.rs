@@ -34,7 +34,7 @@ impl Messy {
         }
         self.choices(&mut text);
         self.windows(&mut text, &kinds);
-        self.outputs(&mut text);
+        self.outputs(&mut text, 35);
         self.suit(&text);
         text
     }

@@ -1,6 +1,7 @@
 //! Records as devices send them when things go wrong: every form of time, number, text and damage.
 
 mod config;
+mod fleet;
 mod influx;
 mod outputs;
 mod senml;

@@ -36,8 +36,13 @@ impl Messy {
                 *text += &format!("name = {}\n", json!(name));
             }
             self.window(text, kind);
-            if is_silence_judged {
-                self.option(text, 70, "idle_close", &["\"1m\"", "\"10m\"", "\"1h\""]);
+            if is_silence_judged && self.chance(80) {
+                self.option(text, 100, "idle_close", &["\"1m\"", "\"10m\"", "\"1h\""]);
+                if *kind == "session" || text.contains("\"1s\"") || self.chance(40) {
+                    self.option(text, 60, "idle_close_early", &["true"]);
+                } else {
+                    self.option(text, 90, "fill", &["\"20m\"", "\"2h\""]);
+                }
             }
             *text += &retention;
         }
@@ -57,32 +62,56 @@ impl Messy {
             "session" => self.option(text, 100, "gap", &["\"1ms\"", "\"30s\"", "\"5m\"", "\"1h\""]),
             "calendar" => {
                 self.option(text, 100, "unit", &["\"hour\"", "\"day\"", "\"week\"", "\"month\""]);
+                if text.ends_with("\"day\"\n") {
+                    self.option(text, 80, "starts_at", &["[\"06:00\"]", "[\"22:00\", \"01:30\", \"14:00\"]"]);
+                } else if !text.ends_with("\"hour\"\n") {
+                    self.option(text, 50, "starts_at", &["[\"01:30\"]"]);
+                }
                 self.option(text, 70, "zone", &ZONES.map(|zone| json!(zone).to_string()));
             }
             _ => self.option(text, 60, "size", &["\"1s\"", "\"7m\"", "\"10m\"", "\"1d\"", "\"365d\""]),
         }
+        if matches!(kind, "tumbling" | "hopping") {
+            self.option(text, 30, "offset", &["\"5m\"", "\"6h\""]);
+        }
         self.option(text, 60, "grace", &["\"30m\"", "\"2h\"", "\"3650d\""]);
     }
 
-    pub(super) fn outputs(&mut self, text: &mut String) {
+    /// Each optional aggregate is there with a chance of `percent`.
+    pub(super) fn outputs(&mut self, text: &mut String, percent: u32) {
         *text += "[output]\n";
         self.option(text, 60, "format", &["\"json\"", "\"connect\"", "\"influx\""]);
+        if !text.contains("session") {
+            self.option(text, 35, "emit", &["\"on_time\""]);
+        }
         self.option(text, 60, "variance", &VARIANCES.map(|name| json!(name).to_string()));
         if self.chance(60) {
             let kept: Vec<_> = OUTCOMES.iter().filter(|_| self.random.random_range(0..2) == 0).collect();
             *text += &format!("dead_letter = {}\n", json!(kept));
         }
-        if self.chance(35) {
+        if self.chance(percent) {
             *text += "[output.time_weighted_mean]\n";
             self.option(text, 100, "hold", &["\"1ms\"", "\"30s\"", "\"10m\"", "\"1d\""]);
+            self.option(text, 50, "missing_ends_hold", &["true"]);
+            self.option(text, 50, "covered", &["true"]);
+            self.option(text, 50, "integral", &["\"1h\"", "\"1s\""]);
             self.option(text, 30, "metrics", &METRICS);
         }
-        if self.chance(35) {
+        if self.chance(percent) {
             *text += "[output.increase]\n";
             self.option(text, 50, "max_step", &["0.5", "50", "1e300"]);
+            self.option(text, 30, "max_rate", &["40", "2\nmax_rate_per = \"1m\""]);
+            self.option(text, 35, "wrap_at", &["128", "10000"]);
+            self.option(text, 25, "both_ways", &["true"]);
+            self.option(text, 60, "restarts", &["true"]);
             self.option(text, 30, "metrics", &METRICS);
         }
-        if self.chance(35) {
+        if self.chance(percent) {
+            *text += "[output.circular_mean]\n";
+            self.option(text, 50, "unit", &["\"radians\""]);
+            self.option(text, 30, "metrics", &METRICS);
+        }
+        if self.chance(percent) {
             *text += "[output.percentiles]\n";
             self.option(text, 100, "of", &["[50]", "[0.1, 50, 99.9, 100]", "[95, 1e-7, 33.3]"]);
             self.option(text, 30, "metrics", &METRICS);

@@ -13,7 +13,7 @@ use super::increase::Settings;
 use super::ordered::{OrderedSettings, Totals};
 use super::timeline::Point;
 
-/// A fall of up to this share of the level is a dip.
+/// A fall of up to this share of the level is always a dip.
 const DIP_SHARE: f64 = 0.1;
 /// A step of more than this many expected steps is implausible.
 const IMPLAUSIBLE: f64 = 1000.0;
@@ -36,6 +36,7 @@ enum Verdict {
     Restart,
     Wrap,
     Dropped,
+    OutOfRange,
     Dip,
     Glitch,
     Unconfirmed,
@@ -48,7 +49,7 @@ impl StepEvent {
     }
 
     pub(crate) fn is_dropped(&self) -> bool {
-        self.verdict == Verdict::Dropped
+        matches!(self.verdict, Verdict::Dropped | Verdict::OutOfRange)
     }
 }
 
@@ -59,6 +60,7 @@ impl fmt::Display for StepEvent {
             Verdict::Restart => "is a restart: the counter counts from 0 again",
             Verdict::Wrap => "is a wrap of the counter",
             Verdict::Dropped => "is dropped: it is above max_step or max_rate, or looks like a replaced meter",
+            Verdict::OutOfRange => "is dropped: the reading is above wrap_at",
             Verdict::Dip => "is a small dip, which is ignored",
             Verdict::Glitch => "is a glitch, which is ignored: the next reading returns",
             Verdict::Unconfirmed => "is a glitch unless a later reading confirms it, such as after a restart",
@@ -136,7 +138,7 @@ impl MeterState {
         let (before, from, to) = (self.level, self.level.point.value, step.point.value);
         let jump = |base, kind| Some(Jump { before, base, kind, moves: 0 });
         match verdict {
-            Verdict::Dip | Verdict::Glitch | Verdict::Unconfirmed | Verdict::Return => {
+            Verdict::OutOfRange | Verdict::Dip | Verdict::Glitch | Verdict::Unconfirmed | Verdict::Return => {
                 self.level.skipped = before.skipped.saturating_add(1);
                 return;
             }
@@ -158,7 +160,8 @@ impl MeterState {
                 let share = if before.pace > 0.0 { 0.001 } else { DIP_SHARE };
                 let is_jump = !step.settings.both_ways && size > 4.0 * before.pace && size > share * from.abs();
                 let earlier = self.jump.map(|jump| Jump { moves: jump.moves + 1, ..jump });
-                let earlier = earlier.filter(|jump| jump.moves < MOVES_MAX);
+                let is_outdone = |jump: &Jump| from < jump.before.point.value && before.is_spike(step.point);
+                let earlier = earlier.filter(|jump| jump.moves < MOVES_MAX && !is_outdone(jump));
                 self.jump = earlier.or(jump(from, JumpKind::Other).filter(|_| is_jump));
                 let pace = if before.pace > 0.0 { size.clamp(before.pace / 2.0, before.pace * 2.0) } else { size };
                 (self.level.pace, self.level.interval_ms) = (pace.min(f64::MAX), elapsed_ms(before.point, step.point));
@@ -180,7 +183,9 @@ struct Step {
 impl Step {
     fn verdict(&self) -> Verdict {
         let (from, to) = (self.level.point.value, self.point.value);
-        if self.settings.both_ways {
+        if self.settings.wrap_at.is_some_and(|size| to > size) {
+            Verdict::OutOfRange
+        } else if self.settings.both_ways {
             self.either_way()
         } else if to < from {
             self.fall()
@@ -298,7 +303,8 @@ impl Level {
     }
 
     fn is_dip(&self, value: f64) -> bool {
-        self.point.value - value <= DIP_SHARE * self.point.value.abs()
+        let size = self.point.value.abs();
+        self.point.value - value <= self.pace.clamp(DIP_SHARE * size, size / 4.0)
     }
 
     fn is_spike(&self, point: Point) -> bool {
