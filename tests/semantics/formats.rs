@@ -112,5 +112,5 @@ fn the_examples_of_windows_give_what_the_page_shows() {
             shown += 1;
         }
     }
-    assert_eq!(shown, 8);
+    assert_eq!(shown, 16);
 }
