@@ -91,6 +91,11 @@ impl Records {
         &self.bytes[start..]
     }
 
+    #[must_use]
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes.capacity() + self.ends.capacity() * size_of::<(usize, usize, usize)>()
+    }
+
     #[inline]
     pub fn clear(&mut self) {
         if self.bytes.capacity() > KEPT_BYTES_MAX {

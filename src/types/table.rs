@@ -60,6 +60,15 @@ impl<T: Entry> Table<T> {
         }
     }
 
+    /// Releases memory if less than a quarter of the slots are in use.
+    pub fn shrink(&mut self) {
+        if self.len < self.slots.len() / 4 {
+            let old = std::mem::take(self);
+            self.reserve(old.len);
+            old.iter().for_each(|entry| self.insert(*entry));
+        }
+    }
+
     /// The entry must not be in the table yet.
     pub fn insert(&mut self, entry: T) {
         self.find_or_insert(entry, |_| false);

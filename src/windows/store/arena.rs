@@ -20,12 +20,11 @@ pub(super) struct Location {
 
 #[derive(Debug, Default)]
 pub(super) struct Arena {
-    allocator: ChunkAllocator,
+    pub(super) allocator: ChunkAllocator,
     sizes: Vec<SizeClass>,
-    used_bytes: usize,
 }
 
-/// All cells of one size. Freed cells are reused, and their memory is never released.
+/// All cells of one size. Freed cells are reused until a compaction releases them.
 #[derive(Debug)]
 struct SizeClass {
     bytes: usize,
@@ -74,7 +73,7 @@ impl SizeClass {
         if chunk == self.chunks.len() {
             self.chunks.push(allocator.allocate(self.bytes << self.chunk_bits));
         }
-        let (kept, rest) = allocator.get_mut(&mut self.chunks[chunk])[range].split_at_mut(data.len());
+        let (kept, rest) = self.chunks[chunk][range].split_at_mut(data.len());
         kept.copy_from_slice(data);
         rest.fill(padding);
     }
@@ -85,16 +84,46 @@ impl Arena {
         Self { allocator: ChunkAllocator::new(backing), ..Self::default() }
     }
 
-    /// Bytes in use.
+    /// The allocated memory.
     pub(super) fn bytes(&self) -> usize {
-        self.used_bytes
+        let of = |cells: &SizeClass| {
+            cells.chunks.len() * (cells.bytes << cells.chunk_bits) + cells.free.capacity() * size_of::<u32>()
+        };
+        self.sizes.iter().map(of).sum()
+    }
+
+    /// The size of the freed cells.
+    pub(super) fn free_bytes(&self) -> usize {
+        self.sizes.iter().map(|cells| cells.free.len() * cells.bytes).sum()
+    }
+
+    /// Moves cells into the gaps, and releases the chunks that become empty. `visit` gets a function that returns the new location
+    /// of a cell, and must call it once for every cell in use.
+    pub(super) fn compact(&mut self, visit: impl FnOnce(&mut dyn FnMut(Location) -> Location)) {
+        for cells in &mut self.sizes {
+            cells.next -= u32::try_from(cells.free.len()).unwrap_or(0);
+            cells.free.retain(|cell| *cell < cells.next);
+        }
+        let mut content = Vec::new();
+        visit(&mut |location| {
+            if location.cell < self.sizes[usize::from(location.size)].next {
+                return location;
+            }
+            self.get(location).clone_into(&mut content);
+            self.put(&content, 0)
+        });
+        for cells in &mut self.sizes {
+            debug_assert!(cells.free.is_empty(), "a cell was not visited");
+            cells.free = Vec::new();
+            cells.chunks.truncate((cells.next as usize).div_ceil(1 << cells.chunk_bits));
+        }
     }
 
     /// Returns a whole cell, including its padding.
     pub(super) fn get(&self, location: Location) -> &[u8] {
         let Some(cells) = self.sizes.get(usize::from(location.size)) else { return &[] };
         let (chunk, range) = cells.locate(location.cell);
-        cells.chunks.get(chunk).and_then(|chunk| self.allocator.get(chunk).get(range)).unwrap_or(&[])
+        cells.chunks.get(chunk).and_then(|chunk| chunk.get(range)).unwrap_or(&[])
     }
 
     pub(super) fn put(&mut self, data: &[u8], padding: u8) -> Location {
@@ -108,7 +137,6 @@ impl Arena {
             cells.next - 1
         });
         cells.put(&mut self.allocator, cell, data, padding);
-        self.used_bytes += cells.bytes;
         Location { size, cell }
     }
 
@@ -127,7 +155,6 @@ impl Arena {
     pub(super) fn free(&mut self, location: Location) {
         if let Some(cells) = self.sizes.get_mut(usize::from(location.size)) {
             cells.free.push(location.cell);
-            self.used_bytes -= cells.bytes;
         }
     }
 }
@@ -166,6 +193,11 @@ mod tests {
                     Some((location, _)) => drop(wanted.insert(name, (arena.replace(location, &data, 255), data))),
                     None => drop(wanted.insert(name, (arena.put(&data, 255), data))),
                 }
+                if content % 16 == 0 {
+                    arena.compact(|relocate| wanted.values_mut().for_each(|(location, _)| *location = relocate(*location)));
+                    prop_assert_eq!(arena.free_bytes(), 0);
+                    prop_assert!(arena.bytes() <= wanted.len() * CHUNK_BYTES);
+                }
                 for (location, data) in wanted.values() {
                     let found = arena.get(*location);
                     prop_assert_eq!(&found[..data.len()], &data[..]);
@@ -173,7 +205,7 @@ mod tests {
                 }
             }
             let used: usize = wanted.values().map(|(location, _)| bytes_of(location.size)).sum();
-            prop_assert_eq!(arena.bytes(), used);
+            prop_assert!(arena.bytes() >= used + arena.free_bytes());
         }
     }
 }

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::Batch;
 use super::engine::Engine;
 use super::open_batch::StagedSeries;
-use super::series::{prefetching, window_view};
+use super::value::entry_key;
 use crate::changelog::{EntryKey, Progress, VERSION, log_time_value};
 use crate::settings::{Emit, Semantics};
 
@@ -52,31 +52,25 @@ impl EntryWriter<'_> {
     }
 }
 
-/// Returns the first 16 bytes of a device name as an integer that sorts like the name.
-fn sort_prefix(device: &str) -> u128 {
-    let mut prefix = [0; 16];
-    for (prefix, byte) in prefix.iter_mut().zip(device.bytes()) {
-        *prefix = byte;
-    }
-    u128::from_be_bytes(prefix)
-}
-
 impl Engine {
-    /// Writes the changed entries to `records`. Returns the new digest, the new entry count and the re-encoded series.
+    /// Writes the changed entries to `records`. Returns the new digest, the new entry count and the changes of each series.
     fn encode_changes(&mut self, records: &mut Records) -> (u128, u64, StagedSeries) {
-        let (mut staged, mut value) = (std::mem::take(&mut self.open.spare), Vec::new());
-        staged.bytes.clear();
-        staged.ends.clear();
+        let mut staged = std::mem::take(&mut self.open.spare);
+        staged.clear();
         records.clear();
         let before = &mut self.open.undo_log;
         before.clear();
         let mut writer =
             EntryWriter { records, before, digest: self.digest, entries: self.entries, scratch: Vec::new() };
-        for series in self.state.touched() {
-            series.write(&mut staged.bytes, &mut value, |entry, old, current| {
-                writer.change(entry, old, current);
-            });
-            staged.ends.push(staged.bytes.len());
+        for (number, series) in self.state.touched().enumerate() {
+            series.stage(&mut staged);
+            for (id, value) in staged.get(number) {
+                let (entry, old) = match id {
+                    Some(id) => (entry_key(series.key(), id), series.stored.get(id)),
+                    None => (EntryKey::Series(series.key()), series.stored.metadata()),
+                };
+                writer.change(&entry, old, Some(value).filter(|value| !value.is_empty()));
+            }
         }
         for (id, identity, old_ms) in &self.open.identities {
             if let Some(series) = self.state.get(*id) {
@@ -128,23 +122,6 @@ impl Engine {
         Batch { buffers: written, dead_letters: self.open.dead_letters.clone(), progress }
     }
 
-    /// Writes a non-final output for each open window that received a reading, sorted by device, metric and start.
-    fn emit_changes(&self, semantics: &Semantics, outputs: &mut Records) {
-        let mut changed: Vec<_> = self.state.touched().map(|series| (sort_prefix(series.device()), series)).collect();
-        changed.sort_unstable_by(|(prefix, series), (other_prefix, other)| {
-            prefix.cmp(other_prefix).then_with(|| series.key().cmp(&other.key()))
-        });
-        for series in prefetching(changed.len(), |number| changed[number].1) {
-            for window in series.windows() {
-                if let Some(accumulator) = window.counted() {
-                    let view =
-                        window_view(semantics, self.partition, series.key(), (window.id(), window.end_ms), accumulator);
-                    outputs.put(series.device().as_bytes(), |text| semantics.output().format.write(text, &view));
-                }
-            }
-        }
-    }
-
     /// Commits the batch last returned by `batch()`. Returns `None` and does nothing if there is no such batch.
     pub(super) fn committed(&mut self) -> Option<Progress> {
         let (progress, staged) = self.open.prepared.take()?;
@@ -156,7 +133,6 @@ impl Engine {
     /// Makes the applied changelog records part of the committed state. Standby only.
     pub(super) fn flush(&mut self) {
         self.apply_buffered();
-        self.state.remove_emptied();
         let (digest, entries, staged) = self.encode_changes(&mut Records::default());
         self.commit_staged(staged, digest, entries);
     }
@@ -167,8 +143,9 @@ impl Engine {
             let since_ms = self.identities.since_ms(id, &identity);
             self.identities.finalize(id, identity, since_ms);
         }
-        self.state.end_batch(|index| staged.get(index), |id| self.identities.has_any(id));
+        self.state.end_batch(Some(&staged), |id| self.identities.has_any(id));
         self.open.clear();
+        self.timers.shrink(self.state.slots());
         self.open.spare = staged;
         (self.digest, self.entries) = (digest, entries);
     }
@@ -181,7 +158,7 @@ impl Engine {
                 self.timers.schedule_identity(since_ms, id, identity);
             }
         }
-        for (before, old_ms) in self.open.facts.drain(..) {
+        for (before, old_ms) in std::mem::take(&mut self.open.facts) {
             match old_ms {
                 Some(log_time_ms) => drop(self.facts.insert(before, log_time_ms)),
                 None => drop(self.facts.remove(&before)),
@@ -192,24 +169,9 @@ impl Engine {
                 self.timers.schedule_now(series.id);
             }
         }
-        self.state.end_batch(|_| None, |id| self.identities.has_any(id));
+        self.state.end_batch(None, |id| self.identities.has_any(id));
         self.state.unload_all();
         self.open.clear();
         self.totals = self.committed.clone();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::sort_prefix;
-
-    proptest! {
-        #![proptest_config(hotspare_types::testing::cases(256))]
-        #[test]
-        fn prefixes_sort_like_their_names(one in "[a\u{0}b]{0,20}", other in "[a\u{0}b]{0,20}") {
-            prop_assert!(sort_prefix(&one) == sort_prefix(&other) || (sort_prefix(&one) < sort_prefix(&other)) == (one < other));
-        }
     }
 }

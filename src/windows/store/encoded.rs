@@ -1,93 +1,105 @@
 //! The in-memory encoding of a committed series.
 //!
-//! The layout is the device name, the interned metric number, the series metadata (empty if it has no changelog entry), and the
-//! sorted open windows. Each window has its `[[window]]` index, start and value. Names and values are length-prefixed, and values
-//! use the changelog format.
+//! An arena cell holds the device name, the interned metric number, the series metadata (empty if it has no changelog entry),
+//! and then either the sorted entries or the byte `PAGED`. Each entry has its lane, time and value. Names and values are
+//! length-prefixed, and values use the changelog format.
+
+use std::ops::Range;
 
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
-use super::ids::WindowId;
+use super::ids::{EntryId, Lane};
+use super::work;
 
-/// The byte that pads the arena cell after the last window. It cannot start a window, because no `[[window]]` table has this
-/// index.
+/// Pads a cell after the last entry. No lane has this byte.
 pub(super) const PADDING: u8 = u8::MAX;
+/// Says that the entries are in pages. No lane has this byte.
+pub(super) const PAGED: u8 = u8::MAX - 1;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EncodedSeries<'a> {
     pub(super) device: &'a [u8],
     pub(super) metric: u32,
+    /// The offset of the metadata's length in the cell.
+    pub(super) metadata_at: usize,
     /// The encoded series metadata, if it has a changelog entry.
     pub(super) metadata: Option<&'a [u8]>,
-    windows: &'a [u8],
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct EncodedWindow<'a> {
-    pub(super) definition: u8,
-    pub(super) start_ms: i64,
-    pub(super) value: &'a [u8],
+    /// The rest of the cell, including its padding.
+    pub(super) entries: &'a [u8],
 }
 
 impl<'a> EncodedSeries<'a> {
+    #[inline]
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let device = reader.bytes()?;
         let metric = u32::try_from(reader.varint()?).ok()?;
+        let metadata_at = bytes.len() - reader.rest().len();
         let metadata = reader.bytes().filter(|metadata| !metadata.is_empty());
-        Some(Self { device, metric, metadata, windows: reader.rest() })
-    }
-
-    pub(super) fn windows(&self) -> impl Iterator<Item = EncodedWindow<'a>> + use<'a> {
-        let mut reader = Reader::new(self.windows);
-        std::iter::from_fn(move || {
-            let definition = reader.byte().filter(|definition| *definition != PADDING)?;
-            Some(EncodedWindow { definition, start_ms: reader.signed()?, value: reader.bytes()? })
-        })
+        Some(Self { device, metric, metadata_at, metadata, entries: reader.rest() })
     }
 
     pub(super) fn device(&self) -> &'a str {
         std::str::from_utf8(self.device).unwrap_or_default()
     }
 
-    /// Copies the series to `out` with one window inserted, replaced or deleted. Returns the old value of that window.
-    pub(super) fn write_with(&self, window_id: WindowId, value: Option<&[u8]>, out: &mut Vec<u8>) -> Option<&'a [u8]> {
-        let (definition, start_ms) = window_id;
-        let (mut old, mut current) = (None, value.map(|value| EncodedWindow { definition, start_ms, value }));
-        write_series(out, self.device, self.metric, self.metadata.unwrap_or_default());
-        for window in self.windows() {
-            let existing = (window.definition, window.start_ms);
-            if existing >= window_id
-                && let Some(current) = current.take()
-            {
-                write_window(out, current);
-            }
-            if existing == window_id {
-                old = Some(window.value);
-            } else {
-                write_window(out, window);
-            }
-        }
-        if let Some(current) = current {
-            write_window(out, current);
-        }
-        old
+    pub(super) fn is_paged(&self) -> bool {
+        self.entries.first() == Some(&PAGED)
     }
 
-    /// Whether the series has neither stored metadata nor open windows.
+    /// Whether the series has neither stored metadata nor entries.
     pub(super) fn is_empty(&self) -> bool {
-        self.metadata.is_none() && self.windows().next().is_none()
+        self.metadata.is_none() && self.entries.first().is_none_or(|byte| *byte == PADDING)
     }
 }
 
-/// Writes the header of an encoded series: device, metric and metadata. The metadata is empty if it has no changelog entry.
-pub(super) fn write_series(out: &mut Vec<u8>, device: &[u8], metric: u32, metadata: &[u8]) {
+/// Iterates over consecutive encoded entries. Holds the bytes that it has not read yet.
+#[derive(Clone, Debug, Default)]
+pub(super) struct EntryReader<'a>(pub(super) &'a [u8]);
+
+impl<'a> Iterator for EntryReader<'a> {
+    type Item = (EntryId, &'a [u8]);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut reader = Reader::new(self.0);
+        let lane = reader.byte().filter(|lane| *lane < PAGED)?;
+        let entry = ((Lane { kind: lane >> 4, definition: lane & 15 }, reader.signed()?), reader.bytes()?);
+        self.0 = reader.rest();
+        Some(entry)
+    }
+}
+
+/// Returns the byte range and the value of an entry or, if it is absent, the empty range where it belongs.
+#[inline]
+pub(super) fn locate(entries: &[u8], id: EntryId) -> (Range<usize>, Option<&[u8]>) {
+    work::step(0);
+    let mut reader = EntryReader(entries);
+    loop {
+        let from = entries.len() - reader.0.len();
+        match reader.next() {
+            Some((found, value)) if found == id => return (from..entries.len() - reader.0.len(), Some(value)),
+            Some((found, _)) if found < id => {}
+            _ => return (from..from, None),
+        }
+    }
+}
+
+/// Writes a series without metadata and entries.
+pub(super) fn write_names(out: &mut Vec<u8>, device: &[u8], metric: u32) {
     write_bytes(out, device);
     write_varint(out, u64::from(metric));
-    write_bytes(out, metadata);
+    write_bytes(out, &[]);
 }
 
-pub(super) fn write_window(out: &mut Vec<u8>, window: EncodedWindow<'_>) {
-    out.push(window.definition);
-    write_signed(out, window.start_ms);
-    write_bytes(out, window.value);
+/// Writes an entry, unless its value is empty.
+#[inline]
+pub(super) fn write_entry(out: &mut Vec<u8>, (lane, time_ms): EntryId, value: &[u8]) {
+    debug_assert!(lane.kind < 15 && lane.definition < 16, "{lane:?} does not fit into a byte");
+    work::step(value.len());
+    if !value.is_empty() {
+        out.push(lane.kind << 4 | lane.definition);
+        write_signed(out, time_ms);
+        write_bytes(out, value);
+    }
 }

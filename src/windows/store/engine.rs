@@ -9,13 +9,14 @@ use hotspare_types::{Offset, PartitionId, invariants};
 use super::allocator::Backing;
 use super::dead_letter::DeadLetterBuilder;
 use super::identities::Identities;
-use super::ids::{SeriesId, WindowId};
+use super::ids::{Lane, SeriesId, WindowId};
 use super::open_batch::OpenBatch;
 use super::restore_buffer::RestoreBuffer;
 use super::schema_table::SchemaTable;
-use super::series::{Series, Window, WindowState};
+use super::series::Series;
 use super::series_table::SeriesTable;
 use super::timers::Timers;
+use super::value::Value;
 use crate::aggregates::{Bounds, Point};
 use crate::changelog::Counters;
 use crate::formats::{Identity, InputRecord, Outcome, Reading};
@@ -271,7 +272,9 @@ impl Engine {
                 let by_order = if is_ordered { cutoffs.by_order(rules, start_ms, time_ms) } else { None };
                 let by_watermark = cutoffs.by_watermark(rules, start_ms, end_ms);
                 let late = if is_session {
-                    let is_joining = || series.is_some_and(|series| overlaps(series, definition, start_ms, end_ms));
+                    let is_joining = || {
+                        series.is_some_and(|series| overlapping(series, definition, rules, start_ms, end_ms).is_some())
+                    };
                     cutoffs
                         .by_closed_end(time_ms < cutoffs.closed_end_ms)
                         .or_else(|| cutoffs.by_retention(time_ms < cutoffs.oldest_end_ms))
@@ -338,7 +341,7 @@ impl Engine {
             self.change_identity(id, identity, Some(log_time_ms));
         }
         if watermark_ms >= due_ms {
-            self.close(id, semantics, |window| watermark_ms >= window.due_ms(semantics.windows()));
+            self.close(id, semantics, |_, due_ms| watermark_ms >= due_ms);
         }
         let after_ms = self.state.get(id).map_or(before_ms, |series| series.metadata.watermark_ms);
         invariants::uphold(invariants::watermark_never_falls(before_ms, after_ms), Some(self.partition));
@@ -369,34 +372,25 @@ impl Engine {
 
     fn add(&mut self, id: SeriesId, semantics: &Semantics, target: TargetWindow, reading: &Reading<'_>) {
         let Some(series) = self.state.get_mut(id) else { return };
-        let TargetWindow { id: window_id, end_ms } = target;
-        let open = &mut self.open;
-        let existing = series.position(window_id).map(|index| series.modify_for_reading(index, open));
-        match existing {
-            Ok(Some(WindowState::Open(accumulator))) => accumulator.add(point_of(reading), reading.labels),
-            _ => series.put(window_id, Some((end_ms, new_accumulator(semantics, reading))), semantics.windows(), open),
+        let TargetWindow { id: (definition, start_ms), end_ms } = target;
+        let entry = (Lane::windows(definition), start_ms);
+        if let Some(Value::Window(accumulator)) = series.get_mut_marked(entry, &mut self.open) {
+            return accumulator.add(point_of(reading), reading.labels);
         }
+        series.insert_marked(entry, Value::Window(new_accumulator(semantics, reading)), &mut self.open);
+        series.due_ms = series.due_ms.min(semantics.windows()[usize::from(definition)].due_ms(start_ms, end_ms));
     }
 
     /// Merges the reading and all open sessions that it overlaps into one session.
     fn add_to_session(&mut self, id: SeriesId, semantics: &Semantics, target: TargetWindow, reading: &Reading<'_>) {
         let Some(series) = self.state.get_mut(id) else { return };
         let TargetWindow { id: (definition, time_ms), end_ms } = target;
-        let (mut window_id, mut merged_end_ms, mut merged) = (target.id, end_ms, None::<Accumulator>);
-        for index in 0..series.windows().len() {
-            let Some(window) = series.windows().get(index) else { continue };
-            if !is_overlapping(window, definition, time_ms, end_ms) {
-                continue;
-            }
-            window_id = window_id.min(window.id());
-            merged_end_ms = merged_end_ms.max(window.end_ms);
-            let Some(current) = series.modify(index, &mut self.open) else { continue };
-            if let WindowState::Open(accumulator) = std::mem::replace(current, WindowState::Closed) {
-                match &mut merged {
-                    Some(merged) => merged.merge(&accumulator),
-                    none => *none = Some(accumulator),
-                }
-            }
+        let (lane, rules) = (Lane::windows(definition), &semantics.windows()[usize::from(definition)]);
+        let (mut start_ms, mut merged) = (time_ms, None::<Accumulator>);
+        while let Some(found_ms) = overlapping(series, definition, rules, time_ms, end_ms) {
+            let Some(Value::Window(mut accumulator)) = series.remove((lane, found_ms), &mut self.open) else { break };
+            merged.iter().for_each(|later| accumulator.merge(later));
+            (start_ms, merged) = (start_ms.min(found_ms), Some(accumulator));
         }
         let accumulator = match merged {
             Some(mut merged) => {
@@ -405,7 +399,8 @@ impl Engine {
             }
             None => new_accumulator(semantics, reading),
         };
-        series.put(window_id, Some((merged_end_ms, accumulator)), semantics.windows(), &mut self.open);
+        series.insert_marked((lane, start_ms), Value::Window(accumulator), &mut self.open);
+        series.due_ms = series.due_ms.min(rules.due_ms(start_ms, end_ms));
     }
 
     /// Passes a counted reading to the time-ordered aggregates. Later windows get it too, because it may be the
@@ -422,10 +417,14 @@ impl Engine {
             return;
         };
         let (point, watermark_ms) = (point_of(reading), series.metadata.watermark_ms.max(reading.time_ms));
-        for index in 0..series.windows().len() {
-            let Some(window) = series.windows().get(index).filter(|window| window.is_open()) else { continue };
-            let ((definition, start_ms), end_ms) = (window.id(), window.end_ms);
-            let Some(rules) = semantics.windows().get(usize::from(definition)) else { continue };
+        let mut windows = Vec::new();
+        for (definition, rules) in (0u8..).zip(semantics.windows()) {
+            for (start_ms, window) in series.range(Lane::windows(definition), i64::MIN..=i64::MAX) {
+                let basic = &window.accumulator().basic;
+                windows.push((definition, rules, start_ms, rules.shape.end_of(start_ms, basic.last_ms), basic.count));
+            }
+        }
+        for (definition, rules, start_ms, end_ms, count) in windows {
             let contains = start_ms <= point.time_ms && point.time_ms < end_ms;
             let mut of_definition = targets.iter().filter(|target| target.id.0 == definition);
             let is_affected = match contains {
@@ -436,9 +435,13 @@ impl Engine {
             if !is_affected {
                 continue;
             }
-            let is_new = contains && window.counted().is_some_and(|accumulator| accumulator.basic.count == 1);
+            let is_new = contains && count == 1;
             let before = if is_new { series.last_before(definition, start_ms) } else { None };
-            let Some(WindowState::Open(accumulator)) = series.modify(index, &mut self.open) else { continue };
+            let Some(Value::Window(accumulator)) =
+                series.get_mut((Lane::windows(definition), start_ms), &mut self.open)
+            else {
+                continue;
+            };
             let Some(timeline) = accumulator.timeline_mut() else { continue };
             if contains {
                 before.into_iter().for_each(|before| timeline.precede(before));
@@ -459,10 +462,8 @@ fn new_accumulator(semantics: &Semantics, reading: &Reading<'_>) -> Accumulator 
     Accumulator::new(point_of(reading), reading.labels, semantics.aggregates().parts_of(reading.metric))
 }
 
-fn is_overlapping(window: &Window, definition: u8, start_ms: i64, end_ms: i64) -> bool {
-    window.definition == definition && window.is_open() && window.start_ms < end_ms && start_ms < window.end_ms
-}
-
-fn overlaps(series: &Series, definition: u8, start_ms: i64, end_ms: i64) -> bool {
-    series.windows().iter().any(|window| is_overlapping(window, definition, start_ms, end_ms))
+/// Returns the start of the last open session that overlaps a time range.
+fn overlapping(series: &Series, definition: u8, rules: &WindowRules, start_ms: i64, end_ms: i64) -> Option<i64> {
+    let lane = Lane::windows(definition);
+    series.last_until(lane, end_ms - 1).filter(|found_ms| start_ms < series.end_of(lane, *found_ms, rules))
 }

@@ -1,15 +1,23 @@
 //! The deduplication keys (`Identity`) of aggregated readings.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 
 use super::ids::SeriesId;
+use super::work;
 use crate::formats::Identity;
+
+/// The memory of a hash map besides its buckets.
+const MAP_OVERHEAD: usize = 48;
 
 /// Maps each series and deduplication key to the log time at which its reading was aggregated.
 #[derive(Debug, Default)]
 pub(super) struct Identities {
     by_series: HashMap<SeriesId, HashMap<Identity, IdentityState>>,
-    count: usize,
+    /// The total capacity of the inner maps.
+    capacity: usize,
+    /// The number of keys, including the open batch.
+    len: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +31,9 @@ struct IdentityState {
 impl Identities {
     /// The approximate memory use, assuming a load factor of 7/8.
     pub(super) fn bytes(&self) -> usize {
-        self.count * size_of::<(Identity, IdentityState)>() * 8 / 7
+        let outer = self.by_series.capacity() * size_of::<(SeriesId, HashMap<Identity, IdentityState>)>();
+        (outer + self.capacity * (size_of::<(Identity, IdentityState)>() + 1)) * 8 / 7
+            + self.by_series.len() * MAP_OVERHEAD
     }
 
     pub(super) fn since_ms(&self, id: SeriesId, identity: &Identity) -> Option<i64> {
@@ -43,25 +53,40 @@ impl Identities {
     /// Adds a deduplication key, or removes it if `since_ms` is `None`. The key's first change in a batch returns its committed
     /// log time, for rollback.
     pub(super) fn change(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) -> Option<Option<i64>> {
-        let state = self.by_series.entry(id).or_default().entry(identity).or_insert_with(|| {
-            self.count += 1;
-            IdentityState { since_ms: None, is_touched: false }
-        });
-        let before = (!state.is_touched).then_some(state.since_ms);
-        *state = IdentityState { since_ms, is_touched: true };
-        before
+        match self.replace(id, identity, Some(IdentityState { since_ms, is_touched: true })) {
+            Some(old) => (!old.is_touched).then_some(old.since_ms),
+            None => Some(None),
+        }
     }
 
-    /// Sets the log time of a changed deduplication key after a commit or a rollback. `None` drops the key.
-    pub(super) fn finalize(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) {
-        let Some(all) = self.by_series.get_mut(&id) else { return };
-        if since_ms.is_some() {
-            all.insert(identity, IdentityState { since_ms, is_touched: false });
-        } else if all.remove(&identity).is_some() {
-            self.count -= 1;
-            if all.is_empty() {
-                self.by_series.remove(&id);
-            }
+    /// Sets the committed log time of a deduplication key, and returns the previous one. `None` drops the key.
+    pub(super) fn finalize(&mut self, id: SeriesId, identity: Identity, since_ms: Option<i64>) -> Option<i64> {
+        self.replace(id, identity, since_ms.map(|_| IdentityState { since_ms, is_touched: false }))?.since_ms
+    }
+
+    fn replace(&mut self, id: SeriesId, identity: Identity, state: Option<IdentityState>) -> Option<IdentityState> {
+        work::step(0);
+        let all = self.by_series.entry(id).or_default();
+        self.capacity -= all.capacity();
+        let old = match state {
+            Some(state) => all.insert(identity, state),
+            None => all.remove(&identity),
+        };
+        let count = |state: Option<IdentityState>| u64::from(state.is_some_and(|state| state.since_ms.is_some()));
+        self.len = self.len + count(state) - count(old);
+        if all.is_empty() {
+            self.by_series.remove(&id);
+            shrink(&mut self.by_series);
+        } else {
+            shrink(all);
+            self.capacity += all.capacity();
         }
+        old
+    }
+}
+
+fn shrink<K: Eq + Hash, V>(map: &mut HashMap<K, V>) {
+    if map.len() < map.capacity() / 8 {
+        map.shrink_to(2 * map.len());
     }
 }

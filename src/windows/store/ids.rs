@@ -12,3 +12,33 @@ impl SeriesId {
 
 /// Identifies a window within its series by the index of its `[[window]]` table and its start time.
 pub(super) type WindowId = (u8, i64);
+
+/// The entries of one kind that a series holds for one `[[window]]` table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    /// At most 14, because a lane is stored in one byte.
+    pub(super) kind: u8,
+    /// The index of the `[[window]]` table, at most 15.
+    pub(super) definition: u8,
+}
+
+impl Lane {
+    pub(super) const fn windows(definition: u8) -> Self {
+        Self { kind: 0, definition }
+    }
+}
+
+/// Identifies an entry within its series by its lane and its time.
+pub(super) type EntryId = (Lane, i64);
+
+pub(super) const FIRST_ID: EntryId = (Lane::windows(0), i64::MIN);
+/// Sorts after the id of every entry.
+pub(super) const END_ID: EntryId = (Lane { kind: u8::MAX, definition: 0 }, 0);
+
+/// Returns the smallest id after this one.
+pub(super) fn successor((lane, time_ms): EntryId) -> EntryId {
+    match time_ms.checked_add(1) {
+        Some(time_ms) => (lane, time_ms),
+        None => (Lane { definition: lane.definition + 1, ..lane }, i64::MIN),
+    }
+}

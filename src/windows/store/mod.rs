@@ -13,8 +13,10 @@ mod expiry;
 mod explain;
 mod identities;
 mod ids;
+mod log_time;
 mod names;
 mod open_batch;
+mod pages;
 mod query;
 mod restore;
 mod restore_buffer;
@@ -22,8 +24,14 @@ mod schema_table;
 mod schemas;
 mod series;
 mod series_table;
+mod small_map;
 mod state_machine;
+mod storage;
+mod stored;
 mod timers;
+mod value;
+mod windows;
+mod work;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -36,18 +44,14 @@ pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
-use query::with_view;
 pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
 pub use series_table::SeriesEvent;
+use value::{CheckedEntry, check_entry, entry_key};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::changelog::{
-    ChangelogError, Counters, EntryKey, Progress, SeriesKey, WindowKey, WindowValue, decode_log_time, decode_series,
-    decode_window, log_time_value,
-};
+use crate::changelog::{ChangelogError, Counters, EntryKey, Progress, decode_log_time, decode_series, log_time_value};
 use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
 use crate::settings::{Change, ReconfigureError, Semantics};
-use crate::text::as_string;
 
 pub type RestoreOutcome = hotspare_types::changelog::RestoreOutcome<Counters>;
 pub type Batch = hotspare_types::batch::Batch<Counters>;
@@ -264,20 +268,23 @@ impl Store {
                 (self.progress, self.previous_commit) = (Some(progress.clone()), None);
                 Ok(RestoreOutcome::Progress(Box::new(progress)))
             }
-            EntryKey::Window(window) => self.apply_window(&window, key, value),
             EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
             // next progress record will reveal the mismatch.
-            _ if !self.semantics.has_series_entries() => Ok(RestoreOutcome::Unknown),
+            EntryKey::Series(_) | EntryKey::Identity(..) | EntryKey::LogTime(_)
+                if !self.semantics.has_series_entries() =>
+            {
+                Ok(RestoreOutcome::Unknown)
+            }
             EntryKey::Series(series) => {
                 let metadata = value.map(|value| decode_series(key, value)).transpose()?;
                 self.engine.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));
-                self.engine.put_series(&self.semantics, series, metadata);
+                self.engine.buffer_entry(&self.semantics, (series, None), key, value);
                 Ok(applied(value))
             }
             EntryKey::Identity(series, identity) => {
                 let since_ms = value.map(|value| decode_log_time(key, value)).transpose()?;
-                self.engine.put_identity(&self.semantics, series, identity, since_ms);
+                self.engine.put_identity(key, series, identity, since_ms);
                 Ok(applied(value))
             }
             EntryKey::LogTime(before) => {
@@ -286,43 +293,19 @@ impl Store {
                 Ok(applied(value))
             }
             EntryKey::Unknown => Ok(RestoreOutcome::Unknown),
+            entry => {
+                if let Some(CheckedEntry { names, id, last_ms }) = check_entry(&self.semantics, &entry, key, value)? {
+                    self.engine.observe_event_time(last_ms);
+                    self.engine.buffer_entry(&self.semantics, (names, Some(id)), key, value);
+                }
+                Ok(applied(value))
+            }
         }
-    }
-
-    fn apply_window(
-        &mut self,
-        window: &WindowKey<'_>,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) -> Result<RestoreOutcome, ChangelogError> {
-        let semantics = &self.semantics;
-        let rules = semantics
-            .windows()
-            .get(usize::from(window.definition))
-            .filter(|rules| rules.shape.is_start(window.start_ms));
-        let rules = match (rules, value) {
-            (Some(rules), _) => rules,
-            // Accept a tombstone for an unconfigured window: a reseed from an older state deletes the windows that newer settings
-            // created.
-            (None, None) => return Ok(applied(value)),
-            (None, Some(_)) => return Err(ChangelogError::corrupt(key, value, "the configuration has no such window")),
-        };
-        let parts = semantics.aggregates().parts_of(window.metric);
-        let decoded = value.map(|value| decode_window(key, value, window.start_ms, &rules.shape, parts)).transpose()?;
-        self.engine.observe_event_time(decoded.as_ref().map(WindowValue::last_ms));
-        if !semantics.has_series_entries() {
-            self.engine.buffer_window(window, key, value);
-            return Ok(applied(value));
-        }
-        let accumulator = decoded.and_then(|decoded| decoded.to_accumulator());
-        let put = accumulator
-            .map(|accumulator| (rules.shape.end_of(window.start_ms, accumulator.basic.last_ms), accumulator));
-        self.engine.put_window(semantics, window, put);
-        Ok(applied(value))
     }
 
     /// Applies all buffered changelog records. Standby only.
     pub fn flush(&mut self) {
+        self.engine.apply_and_schedule(&self.semantics);
         self.engine.flush();
     }
 
@@ -380,17 +363,10 @@ impl Store {
         self.engine.entries
     }
 
-    /// The approximate memory use at the last commit, in constant time.
+    /// The memory that the store holds at the last commit, including working copies and buffers. Takes constant time.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.engine.bytes()
-    }
-
-    #[must_use]
-    pub fn windows_open(&self) -> u64 {
-        let mut open = 0;
-        self.engine.state.for_each(|_, _, series| open += series.windows().map(|_| 1).sum::<u64>());
-        open
+        self.engine.bytes() + (self.engine.state.copies_bytes() + self.engine.open.buffer_bytes()) as u64
     }
 
     /// Starts recording added and removed series for [`Store::take_series_events`]. Existing series count as added.
@@ -406,7 +382,7 @@ impl Store {
     /// Returns the device name of a series, unless its id has been reused for a device with a different hash.
     #[must_use]
     pub fn device_of(&self, series: SeriesId, device_hash: u64) -> Option<&str> {
-        let device = self.engine.state.device(series)?;
+        let device = self.engine.state.names_of(series)?.device;
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
     }
 
@@ -424,13 +400,9 @@ impl Store {
             entry.write_key(&mut key);
             each(&key, value);
         };
-        self.engine.state.for_each(|id, names, series| {
-            let SeriesKey { device, metric } = names;
-            for window in series.windows() {
-                let (definition, start_ms) = (window.definition, window.start_ms);
-                emit(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), window.value);
-            }
-            if let Some(metadata) = series.metadata {
+        self.engine.state.for_each_encoded(|id, names, metadata, entries| {
+            entries.for_each(|(id, value)| emit(&entry_key(names, id), value));
+            if let Some(metadata) = metadata {
                 emit(&EntryKey::Series(names), metadata);
             }
             for (identity, since_ms) in self.engine.identities.of(id) {
@@ -441,24 +413,6 @@ impl Store {
         for (before, log_time_ms) in self.log_time_facts() {
             emit(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
         }
-    }
-
-    /// Renders all open windows as non-final outputs (SEMANTICS 8), sorted by device, metric and start. Includes the
-    /// open batch.
-    #[must_use]
-    pub fn open_windows(&self) -> Vec<String> {
-        let (partition, mut open) = (self.engine.partition, Vec::new());
-        self.engine.state.for_each(|_, names, series| {
-            for window in series.windows() {
-                let window_id = (window.definition, window.start_ms);
-                let text = with_view(&self.semantics, partition, names, &window, |view| {
-                    as_string(|text| self.semantics.output().format.write(text, view))
-                });
-                open.extend(text.map(|text| ((names.device.to_owned(), names.metric.to_owned(), window_id), text)));
-            }
-        });
-        open.sort_unstable();
-        open.into_iter().map(|(_, text)| text).collect()
     }
 }
 

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+/// The memory of a name besides its text: the reference counts and the heap's header.
+const NAME_OVERHEAD: usize = 32;
+
 #[derive(Debug)]
 pub(super) struct MetricNames {
     numbers: HashTable<u32>,
@@ -14,6 +17,8 @@ pub(super) struct MetricNames {
     /// Each name with the number of series that use it, indexed by metric number.
     names: Vec<(Arc<str>, usize)>,
     free: Vec<u32>,
+    /// The heap memory of the names.
+    text_bytes: usize,
 }
 
 fn hash(name: &str, seed: u64) -> u64 {
@@ -23,11 +28,17 @@ fn hash(name: &str, seed: u64) -> u64 {
 impl Default for MetricNames {
     fn default() -> Self {
         let seed = RandomState::new().hash_one(0);
-        Self { numbers: HashTable::new(), seed, names: Vec::new(), free: Vec::new() }
+        Self { numbers: HashTable::new(), seed, names: Vec::new(), free: Vec::new(), text_bytes: 0 }
     }
 }
 
 impl MetricNames {
+    /// The allocated memory.
+    pub(super) fn bytes(&self) -> usize {
+        let numbers = self.numbers.allocation_size() + self.free.capacity() * size_of::<u32>();
+        self.text_bytes + size_of_val(self.names.as_slice()) + numbers
+    }
+
     pub(super) fn find(&self, name: &str) -> Option<u32> {
         let is_match = |number: &u32| self.get(*number).is_some_and(|it| **it == *name);
         self.numbers.find(hash(name, self.seed), is_match).copied()
@@ -50,6 +61,7 @@ impl MetricNames {
         }
         let number = self.free.pop().map_or_else(|| u32::try_from(self.names.len()), Ok).ok()?;
         let name: Arc<str> = name.into();
+        self.text_bytes += name.len() + NAME_OVERHEAD;
         let name_hash = hash(&name, self.seed);
         match self.names.get_mut(number as usize) {
             Some(entry) => *entry = (name, 0),
@@ -77,6 +89,7 @@ impl MetricNames {
             if let Ok(found) = self.numbers.find_entry(hash(name, self.seed), |it| *it == number) {
                 found.remove();
             }
+            self.text_bytes -= std::mem::take(name).len() + NAME_OVERHEAD;
             self.free.push(number);
         }
     }

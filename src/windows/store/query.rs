@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use hotspare_types::PartitionId;
 
-use super::encoded::{EncodedSeries, EncodedWindow};
-use super::series::window_view;
+use super::ids::Lane;
+use super::series::Series;
 use super::series_table::SeriesTable;
+use super::windows::window_view;
 use super::{SeriesId, Store};
-use crate::changelog::{SeriesKey, read_window_value};
-use crate::settings::Semantics;
+use crate::settings::{Semantics, WindowRules};
 use crate::text::as_string;
 use crate::window::{OutputFormat, WindowView};
 
@@ -41,7 +41,7 @@ pub struct Cursor {
 pub struct QueryPage {
     semantics: Arc<Semantics>,
     partition: PartitionId,
-    series: Vec<(Arc<str>, Vec<u8>)>,
+    series: Vec<Series>,
     /// The cursor of the next page, if there may be one.
     pub next: Option<Cursor>,
 }
@@ -58,36 +58,61 @@ pub struct OpenWindow {
 }
 
 impl QueryPage {
-    pub fn windows<'a>(&'a self) -> impl Iterator<Item = OpenWindow> + 'a {
-        let encoded = |(metric, content): &'a (Arc<str>, Vec<u8>)| Some((metric, EncodedSeries::read(content)?));
-        self.series.iter().filter_map(encoded).flat_map(move |(metric, series)| {
-            let names = SeriesKey { device: series.device(), metric };
-            series.windows().filter_map(move |window| {
-                with_view(&self.semantics, self.partition, names, &window, |view| OpenWindow {
-                    start_ms: view.bounds.start_ms,
-                    end_ms: view.bounds.end_ms,
-                    text: as_string(|text| OutputFormat::Json.write(text, view)),
-                })
+    pub fn windows(&self) -> impl Iterator<Item = OpenWindow> + '_ {
+        self.series.iter().flat_map(|series| {
+            views(&self.semantics, self.partition, series, |view| OpenWindow {
+                start_ms: view.bounds.start_ms,
+                end_ms: view.bounds.end_ms,
+                text: as_string(|text| OutputFormat::Json.write(text, view)),
             })
         })
     }
 }
 
-/// Decodes an open window and passes it to the callback. Returns `None` if its value is invalid.
-pub(super) fn with_view<T>(
+/// Renders the open windows of a series, in order.
+fn views<T>(
     semantics: &Semantics,
     partition: PartitionId,
-    key: SeriesKey<'_>,
-    window: &EncodedWindow<'_>,
-    render: impl FnOnce(&WindowView<'_>) -> T,
-) -> Option<T> {
-    let rules = semantics.windows().get(usize::from(window.definition));
-    let (start_ms, accumulator) = (window.start_ms, read_window_value(window.value, window.start_ms)?);
-    let end_ms = rules.map_or(start_ms, |rules| rules.shape.end_of(start_ms, accumulator.basic.last_ms));
-    Some(render(&window_view(semantics, partition, key, ((window.definition, start_ms), end_ms), &accumulator)))
+    series: &Series,
+    render: impl Fn(&WindowView<'_>) -> T + Copy,
+) -> impl Iterator<Item = T> {
+    (0u8..).zip(semantics.windows()).flat_map(move |(definition, rules)| {
+        series.range(Lane::windows(definition), i64::MIN..=i64::MAX).map(move |(start_ms, window)| {
+            let end_ms = rules.shape.end_of(start_ms, window.accumulator().basic.last_ms);
+            render(&window_view(
+                semantics,
+                partition,
+                series.key(),
+                ((definition, start_ms), end_ms),
+                window.accumulator(),
+            ))
+        })
+    })
 }
 
 impl Store {
+    #[must_use]
+    pub fn windows_open(&self) -> u64 {
+        let mut open = 0;
+        self.engine.state.for_each_encoded(|_, _, _, entries| open += entries.count() as u64);
+        open
+    }
+
+    /// Renders all open windows as non-final outputs (SEMANTICS 8), sorted by device, metric and start. Includes the
+    /// open batch.
+    #[must_use]
+    pub fn open_windows(&self) -> Vec<String> {
+        let mut open = Vec::new();
+        self.engine.state.for_each_series(self.semantics.windows(), |series| {
+            let texts = views(&self.semantics, self.partition(), series, |view| {
+                as_string(|text| self.semantics.output().format.write(text, view))
+            });
+            open.push((series.device().to_owned(), series.key().metric.to_owned(), texts.collect::<Vec<_>>()));
+        });
+        open.sort_unstable();
+        open.into_iter().flat_map(|(_, _, texts)| texts).collect()
+    }
+
     /// Returns a page of the open windows at the last commit, copying each matching series. Fails if the cursor comes
     /// from another store, or from before a rebuild.
     pub fn find_open(&self, query: &Query) -> Result<QueryPage, StaleCursor> {
@@ -96,7 +121,7 @@ impl Store {
             return Err(StaleCursor);
         }
         let begin = query.from.map_or(0, |from| from.series);
-        let found = self.engine.state.find_open(query, begin);
+        let found = self.engine.state.find_open(query, begin, self.semantics.windows());
         let next = found.next.map(|series| Cursor { state, series });
         let semantics = Arc::clone(&self.semantics);
         Ok(QueryPage { semantics, partition: self.partition(), series: found.series, next })
@@ -110,12 +135,12 @@ pub struct StaleCursor;
 /// The matching encoded series, and the id at which the scan should continue.
 #[derive(Debug, Default)]
 struct ScanResult {
-    series: Vec<(Arc<str>, Vec<u8>)>,
+    series: Vec<Series>,
     next: Option<u32>,
 }
 
 impl SeriesTable {
-    fn find_open(&self, query: &Query, begin: u32) -> ScanResult {
+    fn find_open(&self, query: &Query, begin: u32, rules: &[WindowRules]) -> ScanResult {
         let metric = match &query.metric {
             // No series has this metric.
             Some(metric) if self.metric_number(metric).is_none() => return ScanResult::default(),
@@ -126,13 +151,19 @@ impl SeriesTable {
                 let mut series = self.of_device(device, metric);
                 series.retain(|SeriesId(series)| *series >= begin);
                 series.sort_unstable();
-                self.collect_open(series.into_iter().map(|SeriesId(series)| series), query.windows_max, metric)
+                self.collect_open(series.into_iter().map(|SeriesId(series)| series), query.windows_max, metric, rules)
             }
-            None => self.collect_open(begin..self.slots(), query.windows_max, metric),
+            None => self.collect_open(begin..self.slots(), query.windows_max, metric, rules),
         }
     }
 
-    fn collect_open(&self, series: impl Iterator<Item = u32>, windows_max: usize, metric: Option<u32>) -> ScanResult {
+    fn collect_open(
+        &self,
+        series: impl Iterator<Item = u32>,
+        windows_max: usize,
+        metric: Option<u32>,
+        rules: &[WindowRules],
+    ) -> ScanResult {
         let (mut found, mut windows) = (ScanResult::default(), 0);
         // Also limit the number of scanned series, so that a selective query cannot block the partition thread.
         for (scanned, series) in series.enumerate() {
@@ -140,15 +171,12 @@ impl SeriesTable {
                 found.next = Some(series);
                 break;
             }
-            let Some(content) = self.committed_bytes(series) else { continue };
-            let Some(encoded) = EncodedSeries::read(content) else { continue };
-            let count = encoded.windows().count();
-            if count == 0 || metric.is_some_and(|metric| metric != encoded.metric) {
+            if metric.is_some() && metric != self.metric_of(series) {
                 continue;
             }
-            let Some(name) = self.metric_name(encoded.metric) else { continue };
-            windows += count;
-            found.series.push((Arc::clone(name), content.to_vec()));
+            let Some(series) = self.snapshot(series, rules).filter(|series| series.len() > 0) else { continue };
+            windows += series.len();
+            found.series.push(series);
         }
         found
     }

@@ -1,123 +1,103 @@
-//! Applies changelog records to the state. If the settings store series metadata in the changelog, records modify decoded copies
-//! of the series, as readings do. Otherwise they go straight into the encoded series.
+//! Applies changelog records directly to the committed state, without decoding their series.
 
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::engine::{Engine, Totals};
-use super::ids::SeriesId;
-use super::restore_buffer::{BufferedWindow, RestoreBuffer};
+use super::ids::EntryId;
+use super::restore_buffer::{BufferedEntry, RestoreBuffer};
 use super::series_table::HashedKey;
-use crate::changelog::{Progress, SeriesKey, SeriesMetadata, WindowKey};
+use crate::changelog::{Progress, SeriesKey, log_time_value};
 use crate::formats::Identity;
 use crate::settings::Semantics;
-use crate::window::Accumulator;
-
-/// The number of touched series that triggers a flush. This bounds memory while a checkpoint is loaded.
-const TOUCHED_MAX: usize = 1024;
 
 /// The capacity of the restore buffer, in records.
 const BUFFERED_MAX: usize = 64;
 
+fn entry_hash(key: &[u8], value: &[u8], scratch: &mut Vec<u8>) -> u128 {
+    scratch.clear();
+    scratch.extend_from_slice(key);
+    scratch.extend_from_slice(value);
+    xxh3_128(scratch)
+}
+
 impl Engine {
-    /// Buffers a window record or tombstone without decoding its series. Only for settings that store no series metadata in the
-    /// changelog.
-    pub(super) fn buffer_window(&mut self, key: &WindowKey<'_>, written_key: &[u8], value: Option<&[u8]>) {
+    /// Buffers a validated record of an entry, or of the series metadata if `id` is `None`. `names` must point into `key`.
+    pub(super) fn buffer_entry(
+        &mut self,
+        semantics: &Semantics,
+        (names, id): (SeriesKey<'_>, Option<EntryId>),
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) {
         debug_assert!(self.state.touched().len() == 0, "a batch is open");
         self.state.unload_all();
-        let Some(HashedKey { device, metric, hash }) = self.state.hashed_key(key, value.is_some()) else { return };
+        let Some(HashedKey { device, metric, hash }) = self.state.hashed_key(names, value.is_some()) else { return };
         let RestoreBuffer { bytes, values, .. } = &mut self.restore_buffer;
         let mut add = |part: &[u8]| {
             let begin = bytes.len();
             bytes.extend_from_slice(part);
             begin..bytes.len()
         };
-        let (key_at, value) = (add(written_key), value.map(add));
-        let device_at = key_at.start + device.as_ptr().addr() - written_key.as_ptr().addr();
-        values.push(BufferedWindow {
+        let (key_at, value) = (add(key), add(value.unwrap_or_default()));
+        let device_at = key_at.start + device.as_ptr().addr() - key.as_ptr().addr();
+        values.push(BufferedEntry {
             key: key_at,
             device: device_at..device_at + device.len(),
             metric,
             hash,
-            window_id: (key.definition, key.start_ms),
+            id,
             value,
         });
         if values.len() == BUFFERED_MAX {
-            self.apply_buffered();
+            self.apply_and_schedule(semantics);
+        }
+    }
+
+    /// Applies the buffered records, and sets the timers of their series.
+    pub(super) fn apply_and_schedule(&mut self, semantics: &Semantics) {
+        self.apply_buffered();
+        while let Some(id) = self.restore_buffer.unscheduled.pop() {
+            self.schedule(semantics, id);
         }
     }
 
     pub(super) fn apply_buffered(&mut self) {
-        let Self { state, digest, entries, restore_buffer: RestoreBuffer { bytes, values, replaced }, .. } = self;
+        let Self { state, digest, entries, restore_buffer, .. } = self;
+        let RestoreBuffer { bytes, values, scratch, unscheduled } = restore_buffer;
         state.prefetch(values.iter().map(|value| value.hash));
-        for BufferedWindow { key, device, metric, hash, window_id, value } in values.drain(..) {
-            if let Some(value) = &value {
+        for BufferedEntry { key, device, metric, hash, id, value } in values.drain(..) {
+            if !value.is_empty() {
                 *digest = digest.wrapping_add(xxh3_128(&bytes[key.start..value.end]));
                 *entries += 1;
             }
-            let hashed = HashedKey { device: &bytes[device], metric, hash };
-            state.put_window(hashed, window_id, value.map(|value| &bytes[value]), |old| {
-                replaced.clear();
-                replaced.extend_from_slice(&bytes[key]);
-                replaced.extend_from_slice(old);
-                *digest = digest.wrapping_sub(xxh3_128(replaced));
+            let series = state.put(HashedKey { device: &bytes[device], metric, hash }, id, &bytes[value], |old| {
+                *digest = digest.wrapping_sub(entry_hash(&bytes[key], old, scratch));
                 *entries -= 1;
             });
+            if state.has_series_entries() && series.as_ref() != unscheduled.last() {
+                unscheduled.extend(series);
+            }
         }
         bytes.clear();
     }
 
-    /// Inserts, replaces or deletes a window in the decoded copy of its series. Only for settings that store series metadata in
-    /// the changelog.
-    pub(super) fn put_window(
-        &mut self,
-        semantics: &Semantics,
-        key: &WindowKey<'_>,
-        window: Option<(i64, Accumulator)>,
-    ) {
-        let names = SeriesKey { device: key.device, metric: key.metric };
-        let Some(id) = self.series_for_entry(names, window.is_some()) else { return };
-        let since_ms = self.state.since_ms();
-        let Some(series) = self.state.load(id, semantics.windows()) else { return };
-        if let Some((_, accumulator)) = &window {
-            series.observe_window(since_ms, accumulator.basic.last_ms);
-        }
-        series.put((key.definition, key.start_ms), window, semantics.windows(), &mut self.open);
-        self.schedule(semantics, id);
-    }
-
-    /// Inserts, replaces or deletes the metadata of a series.
-    pub(super) fn put_series(&mut self, semantics: &Semantics, key: SeriesKey<'_>, metadata: Option<SeriesMetadata>) {
-        let Some(id) = self.series_for_entry(key, metadata.is_some()) else { return };
-        self.touch_series(id, semantics);
-        if let Some(series) = self.state.get_mut(id) {
-            (series.has_entry, series.metadata) = (metadata.is_some(), metadata.unwrap_or(SeriesMetadata::NEVER));
-        }
-        self.schedule(semantics, id);
-    }
-
     /// Inserts, replaces or deletes a deduplication key.
-    pub(super) fn put_identity(
-        &mut self,
-        semantics: &Semantics,
-        key: SeriesKey<'_>,
-        identity: Identity,
-        since_ms: Option<i64>,
-    ) {
-        let Some(id) = self.series_for_entry(key, since_ms.is_some()) else { return };
-        self.state.load(id, semantics.windows());
-        self.change_identity(id, identity, since_ms);
-    }
-
-    /// Finds the series of an entry. A missing series is created unless the record is a tombstone.
-    fn series_for_entry(&mut self, key: SeriesKey<'_>, has_value: bool) -> Option<SeriesId> {
-        if self.state.touched().len() >= TOUCHED_MAX {
-            self.flush();
+    pub(super) fn put_identity(&mut self, key: &[u8], names: SeriesKey<'_>, identity: Identity, since_ms: Option<i64>) {
+        self.state.unload_all();
+        let found = match since_ms {
+            Some(_) => self.state.find_or_insert(names.device, names.metric),
+            None => self.state.find(names.device, names.metric),
+        };
+        let Some(id) = found else { return };
+        let scratch = &mut self.restore_buffer.scratch;
+        if let Some(old_ms) = self.identities.finalize(id, identity, since_ms) {
+            self.digest = self.digest.wrapping_sub(entry_hash(key, &log_time_value(old_ms), scratch));
+            self.entries -= 1;
         }
-        if has_value {
-            self.state.find_or_insert(key.device, key.metric)
-        } else {
-            self.state.find(key.device, key.metric)
-        }
+        let Some(since_ms) = since_ms else { return self.state.remove_later_if_empty(id) };
+        self.digest = self.digest.wrapping_add(entry_hash(key, &log_time_value(since_ms), scratch));
+        self.entries += 1;
+        self.timers.schedule_identity(since_ms, id, identity);
     }
 
     /// Restores the counters and the log time from a progress record. `None` resets them.
@@ -128,6 +108,7 @@ impl Engine {
             Totals { counters, log_time_ms: progress.log_time_ms, consumed }
         });
         self.committed = self.totals.clone();
+        self.apply_and_schedule(semantics);
         self.prune_timers(semantics);
         self.flush();
     }

@@ -1,33 +1,42 @@
-//! A loaded series: the decoded working copy that a batch modifies.
+//! A loaded series: the working copy that a batch modifies.
+//!
+//! A series is a sorted map of entries. The batch never changes the committed entries. It decodes those that it needs, and notes
+//! which it has removed, so its cost does not depend on the size of the series.
 
+use std::borrow::Cow;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use compact_str::CompactString;
-use hotspare_types::PartitionId;
 use hotspare_types::prefetch::prefetch;
 
-use super::arena::{Arena, Location};
-use super::encoded::{EncodedSeries, EncodedWindow, write_series, write_window};
-use super::ids::{SeriesId, WindowId};
+use super::allocator::ChunkAllocator;
+use super::arena::Location;
+use super::ids::{END_ID, EntryId, FIRST_ID, Lane, SeriesId, successor};
 use super::names::MetricNames;
-use super::open_batch::OpenBatch;
-use crate::aggregates::{Bounds, Point};
-use crate::changelog::{
-    EntryKey, SeriesKey, SeriesMetadata, WindowKey, last_ms_of, read_series_value, read_window_value,
-    write_series_value, write_window_value,
-};
-use crate::settings::{Semantics, WindowRules};
-use crate::window::{Accumulator, WindowView};
+use super::open_batch::{OpenBatch, PLAIN_VALUE_BYTES, StagedChange, StagedSeries};
+use super::pages::Pages;
+use super::small_map::SmallMap;
+use super::stored::StoredSeries;
+use super::value::Value;
+use super::work;
+use crate::changelog::{SeriesKey, SeriesMetadata, read_series_value, write_series_value};
+use crate::settings::WindowRules;
+
+/// The memory that optional aggregates take for each byte of their encoding. A histogram bucket grows from 2 bytes to 16.
+const DECODED_GROWTH: usize = 8;
 
 /// The working copy of one metric of one device.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Series {
     pub(super) id: SeriesId,
     pub(super) location: Location,
     /// Whether the open batch has accessed this series.
     pub(super) is_used: bool,
-    /// The encoded series as of the last commit.
-    committed: Vec<u8>,
+    /// The series as of the last commit.
+    pub(super) stored: StoredSeries,
+    /// The heap memory of this copy at the end of its last batch, without the pages.
+    pub(super) heap_bytes: usize,
     pub(super) device: CompactString,
     metric: Arc<str>,
     pub(super) metric_number: u32,
@@ -40,92 +49,59 @@ pub(super) struct Series {
     pub(super) is_entry_dirty: bool,
     /// A lower bound on the watermark at which the next window closes, or `i64::MAX` if no window is open.
     pub(super) due_ms: i64,
-    /// The windows, sorted by `[[window]]` index and start time. Includes those that closed in the uncommitted batch.
-    windows: Vec<Window>,
+    /// These entries take precedence over `stored` and `removed`.
+    decoded: SmallMap<DecodedEntry>,
+    /// The sorted runs of committed entries that the open batch has removed. Each ends at the next entry that remains, so a
+    /// lookup skips a run in one step.
+    removed: Vec<Range<EntryId>>,
 }
 
-/// A window of a loaded series.
-#[derive(Debug)]
-pub(super) struct Window {
-    pub(super) definition: u8,
-    pub(super) start_ms: i64,
-    pub(super) end_ms: i64,
-    /// The byte range of the committed value within the encoded series, or `None` for a new window.
-    committed_range: Option<(usize, usize)>,
-    /// Whether the open batch has changed this window.
+#[derive(Clone, Debug)]
+struct DecodedEntry {
+    value: Value,
+    /// The length of the committed value, or 0 if there is none or it lies in a removed run.
+    stored_bytes: u32,
     is_changed: bool,
-    /// Whether the open batch has added a reading to this window.
-    is_counted: bool,
-    state: WindowState,
+    is_marked: bool,
 }
 
-#[derive(Debug)]
-pub(super) enum WindowState {
-    /// The window is open, but its committed value has not been decoded yet.
-    Encoded,
-    Open(Accumulator),
-    Closed,
+fn length(value: &[u8]) -> u32 {
+    value.len().try_into().unwrap_or(u32::MAX)
 }
 
-impl Window {
-    pub(super) fn new((definition, start_ms): WindowId, end_ms: i64, accumulator: Accumulator) -> Self {
-        Self {
-            definition,
-            start_ms,
-            end_ms,
-            committed_range: None,
-            is_changed: true,
-            is_counted: true,
-            state: WindowState::Open(accumulator),
-        }
-    }
+fn decode(id: EntryId, bytes: &[u8]) -> Option<Value> {
+    work::step(bytes.len());
+    let value = Value::decode(id, bytes);
+    debug_assert!(value.is_some(), "committed values were validated");
+    value
+}
 
-    /// Finds the window's committed value in the encoded series.
-    fn committed<'r>(&self, encoded: &'r [u8]) -> Option<&'r [u8]> {
-        self.committed_range.and_then(|(from, to)| encoded.get(from..to))
-    }
+#[inline]
+fn run_of(removed: &[Range<EntryId>], id: EntryId) -> Option<&Range<EntryId>> {
+    removed.get(removed.partition_point(|run| run.end <= id)).filter(|run| run.start <= id)
+}
 
-    /// Returns the accumulator if the open batch has added a reading to this window.
-    pub(super) fn counted(&self) -> Option<&Accumulator> {
-        match &self.state {
-            WindowState::Open(accumulator) if self.is_counted => Some(accumulator),
-            _ => None,
-        }
-    }
-
-    pub(super) fn id(&self) -> WindowId {
-        (self.definition, self.start_ms)
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        !matches!(self.state, WindowState::Closed)
-    }
-
-    /// The watermark at which the window closes.
-    pub(super) fn due_ms(&self, rules: &[WindowRules]) -> i64 {
-        rules.get(usize::from(self.definition)).map_or(self.end_ms, |rules| rules.due_ms(self.start_ms, self.end_ms))
-    }
+/// Decodes a committed entry, unless the open batch has removed it.
+fn load_entry(stored: &StoredSeries, removed: &[Range<EntryId>], id: EntryId) -> Option<DecodedEntry> {
+    let bytes = stored.get(id).filter(|_| run_of(removed, id).is_none())?;
+    Some(DecodedEntry { value: decode(id, bytes)?, stored_bytes: length(bytes), is_changed: false, is_marked: false })
 }
 
 impl Series {
-    /// Loads a series from the arena into this working copy. Without stored metadata, the series counts as idle since log time
-    /// `since_ms`.
+    /// Loads a series into this working copy, which must be new or unloaded. Without stored metadata, the series counts as idle
+    /// since log time `since_ms`.
     pub(super) fn load(
         &mut self,
-        (id, location): (SeriesId, Location),
-        arena: &Arena,
+        cell: &[u8],
+        pages: impl FnOnce() -> Option<Box<Pages>>,
         names: &MetricNames,
         since_ms: i64,
         rules: &[WindowRules],
     ) {
-        (self.id, self.location) = (id, location);
         (self.is_used, self.has_entry, self.is_entry_dirty) = (false, false, false);
         (self.metadata, self.due_ms) = (SeriesMetadata::NEVER, i64::MAX);
-        self.committed.clear();
-        self.committed.extend_from_slice(arena.get(location));
         self.device.clear();
-        self.windows.clear();
-        let Some(encoded) = EncodedSeries::read(&self.committed) else { return };
+        let Some(encoded) = self.stored.load(cell, pages) else { return };
         self.device.push_str(encoded.device());
         self.metric_number = encoded.metric;
         // Comparing pointers is cheaper than updating an atomic reference count.
@@ -135,50 +111,28 @@ impl Series {
         if let Some(metadata) = encoded.metadata.and_then(read_series_value) {
             (self.has_entry, self.metadata) = (true, metadata);
         }
-        for EncodedWindow { definition, start_ms, value } in encoded.windows() {
-            let last_ms = last_ms_of(value, start_ms).unwrap_or(start_ms);
-            let end_ms =
-                rules.get(usize::from(definition)).map_or(start_ms, |rules| rules.shape.end_of(start_ms, last_ms));
-            let committed_range = Some(subslice_range(&self.committed, value));
-            let (is_changed, is_counted, state) = (false, false, WindowState::Encoded);
-            let window = Window { definition, start_ms, end_ms, committed_range, is_changed, is_counted, state };
-            if !self.has_entry {
-                derive_metadata(&mut self.metadata, since_ms, last_ms);
-            }
-            self.due_ms = self.due_ms.min(window.due_ms(rules));
-            reserve_one(&mut self.windows);
-            self.windows.push(window);
+        if !encoded.is_empty() {
+            self.derive(since_ms, rules);
         }
     }
 
-    /// Marks the working copy as committed at its new arena location. The copy stays loaded for the next batch.
-    pub(super) fn mark_committed(&mut self, location: Location, arena: &Arena) {
-        (self.location, self.is_used, self.is_entry_dirty) = (location, false, false);
-        self.committed.clear();
-        self.committed.extend_from_slice(arena.get(location));
-        self.windows.retain(Window::is_open);
-        let encoded = EncodedSeries::read(&self.committed);
-        for (window, encoded) in self.windows.iter_mut().zip(encoded.iter().flat_map(EncodedSeries::windows)) {
-            window.committed_range = Some(subslice_range(&self.committed, encoded.value));
-            (window.is_changed, window.is_counted) = (false, false);
-        }
+    /// Discards the changes and the decoded entries, and returns the pages.
+    pub(super) fn unload(&mut self) -> Option<Box<Pages>> {
+        self.decoded.clear();
+        self.removed = Vec::new();
+        self.heap_bytes = self.buffer_bytes();
+        self.stored.pages.take()
     }
 
-    /// Derives the series metadata from an open window's latest reading, unless the metadata has its own changelog entry.
-    pub(super) fn observe_window(&mut self, since_ms: i64, last_ms: i64) {
-        if !self.has_entry {
-            derive_metadata(&mut self.metadata, since_ms, last_ms);
-        }
+    fn buffer_bytes(&self) -> usize {
+        self.stored.cell.capacity() + self.device.len() + self.decoded.bytes()
     }
 
     /// Prefetches the heap buffers of this series into the CPU cache.
     #[inline]
     pub(super) fn prefetch_buffers(&self) {
-        prefetch(self.committed.as_slice());
-        // Most readings are for the newest window.
-        if let Some(last) = self.windows.last() {
-            prefetch(last);
-        }
+        prefetch(self.stored.cell.as_slice());
+        self.decoded.prefetch_last();
     }
 
     pub(super) fn device(&self) -> &str {
@@ -189,156 +143,233 @@ impl Series {
         SeriesKey { device: &self.device, metric: &self.metric }
     }
 
-    pub(super) fn windows(&self) -> &[Window] {
-        &self.windows
-    }
-
-    /// Returns the index of a window or its insertion point, like a binary search.
-    pub(super) fn position(&self, window_id: WindowId) -> Result<usize, usize> {
-        // Most readings are for the newest window.
-        match self.windows.last() {
-            Some(last) if last.id() == window_id => Ok(self.windows.len() - 1),
-            Some(last) if last.id() < window_id => Err(self.windows.len()),
-            _ => self.windows.binary_search_by_key(&window_id, Window::id),
-        }
-    }
-
-    fn count_entry(&self, open: &mut OpenBatch) {
-        open.count_entry(self.device.len() + self.metric.len());
+    fn names_bytes(&self) -> usize {
+        self.device.len() + self.metric.len()
     }
 
     /// Marks the metadata's changelog entry as changed, and adds it to the batch size once per batch.
     pub(super) fn mark_entry_dirty(&mut self, open: &mut OpenBatch) {
         if !std::mem::replace(&mut self.is_entry_dirty, true) {
-            self.count_entry(open);
+            open.count_entry(self.names_bytes());
         }
     }
 
-    /// Returns the latest reading before `time_ms` in any window of one `[[window]]` table. Only time-ordered aggregates keep
-    /// such readings.
-    pub(super) fn last_before(&self, definition: u8, time_ms: i64) -> Option<Point> {
-        let of_window = |window: &Window| match &window.state {
-            WindowState::Open(accumulator) => accumulator.timeline()?.last_before(time_ms),
-            WindowState::Encoded => {
-                read_window_value(window.committed(&self.committed)?, window.start_ms)?.timeline()?.last_before(time_ms)
-            }
-            WindowState::Closed => None,
-        };
-        let open = self.windows.iter().filter(|window| window.definition == definition).filter_map(of_window);
-        let closed = self.metadata.closed(definition).last.filter(|last| last.time_ms < time_ms);
-        closed.into_iter().chain(open).max_by_key(|point| point.time_ms)
+    /// The number of entries at the last commit, without the metadata.
+    pub(super) fn len(&self) -> usize {
+        self.stored.len()
     }
 
-    /// Like [`Series::modify`], and also records that the window receives a reading.
-    pub(super) fn modify_for_reading(&mut self, index: usize, open: &mut OpenBatch) -> Option<&mut WindowState> {
-        self.windows.get_mut(index)?.is_counted = true;
-        self.modify(index, open)
+    /// Returns the committed value of an entry, unless the open batch has removed it.
+    fn remaining(&self, id: EntryId) -> Option<&[u8]> {
+        self.stored.get(id).filter(|_| run_of(&self.removed, id).is_none())
     }
 
-    /// Decodes a window if necessary, marks it as changed, and returns its state.
-    pub(super) fn modify(&mut self, index: usize, open: &mut OpenBatch) -> Option<&mut WindowState> {
-        let window = self.windows.get_mut(index)?;
-        if !std::mem::replace(&mut window.is_changed, true) {
-            open.count_entry(self.device.len() + self.metric.len());
-        }
-        if matches!(window.state, WindowState::Encoded) {
-            let accumulator =
-                window.committed(&self.committed).and_then(|value| read_window_value(value, window.start_ms));
-            debug_assert!(accumulator.is_some(), "committed values were validated");
-            window.state = accumulator.map_or(WindowState::Closed, WindowState::Open);
-        }
-        Some(&mut window.state)
+    pub(super) fn contains(&self, id: EntryId) -> bool {
+        self.decoded.get(id).is_some() || self.remaining(id).is_some()
     }
 
-    pub(super) fn insert(&mut self, index: usize, window: Window, rules: &[WindowRules], open: &mut OpenBatch) {
-        self.count_entry(open);
-        self.due_ms = self.due_ms.min(window.due_ms(rules));
-        reserve_one(&mut self.windows);
-        self.windows.insert(index, window);
-    }
-
-    /// Inserts or replaces a window with the given end and accumulator. `None` closes the window.
-    pub(super) fn put(
-        &mut self,
-        window_id: WindowId,
-        window: Option<(i64, Accumulator)>,
-        rules: &[WindowRules],
-        open: &mut OpenBatch,
-    ) {
-        match (self.position(window_id), window) {
-            (Ok(index), window) => {
-                if !self.windows[index].is_changed {
-                    self.count_entry(open);
-                }
-                let existing = &mut self.windows[index];
-                (existing.is_changed, existing.is_counted) = (true, true);
-                existing.state = WindowState::Closed;
-                if let Some((end_ms, accumulator)) = window {
-                    (existing.end_ms, existing.state) = (end_ms, WindowState::Open(accumulator));
-                    self.due_ms = self.due_ms.min(existing.due_ms(rules));
-                }
-            }
-            (Err(index), Some((end_ms, accumulator))) => {
-                self.insert(index, Window::new(window_id, end_ms, accumulator), rules, open);
-            }
-            (Err(_), None) => {}
+    pub(super) fn get(&self, id: EntryId) -> Option<Cow<'_, Value>> {
+        work::step(0);
+        match self.decoded.get(id) {
+            Some(entry) => Some(Cow::Borrowed(&entry.value)),
+            None => decode(id, self.remaining(id)?).map(Cow::Owned),
         }
     }
 
-    /// The latest end of any open or closed window, or `i64::MIN` if there was none.
-    pub(super) fn newest_end_ms(&self) -> i64 {
-        let open = self.windows.iter().filter(|window| window.is_open()).map(|window| window.end_ms);
-        open.fold(self.metadata.closed_end_ms(), i64::max)
+    /// Like [`Series::get`], and keeps the entry decoded for the rest of the batch.
+    pub(super) fn cached(&mut self, id: EntryId) -> Option<&Value> {
+        self.entry(id).map(|entry| &entry.value)
     }
 
-    pub(super) fn has_open_windows(&self, definition: u8) -> bool {
-        self.windows.iter().any(|window| window.definition == definition && window.is_open())
+    #[inline]
+    fn entry(&mut self, id: EntryId) -> Option<&mut DecodedEntry> {
+        work::step(0);
+        self.decoded.get_or_load(id, || load_entry(&self.stored, &self.removed, id))
     }
 
-    /// Encodes the series into `out`, and calls `touched` with the old and new value of each changed entry. `value` is
-    /// a scratch buffer.
-    pub(super) fn write(
+    #[inline]
+    fn change(&mut self, id: EntryId, is_marked: bool, open: &mut OpenBatch) -> Option<&mut Value> {
+        let names_bytes = self.names_bytes();
+        let entry = self.entry(id)?;
+        if !std::mem::replace(&mut entry.is_changed, true) {
+            open.count_entry(names_bytes + (entry.stored_bytes as usize).saturating_sub(PLAIN_VALUE_BYTES));
+        }
+        entry.is_marked |= is_marked;
+        Some(&mut entry.value)
+    }
+
+    /// Returns an entry to change. The next commit writes it.
+    #[inline]
+    pub(super) fn get_mut(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
+        self.change(id, false, open)
+    }
+
+    /// Like [`Series::get_mut`], and adds the entry to [`Series::marked`].
+    #[inline]
+    pub(super) fn get_mut_marked(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
+        self.change(id, true, open)
+    }
+
+    /// Inserts or replaces an entry.
+    pub(super) fn insert(&mut self, id: EntryId, value: Value, open: &mut OpenBatch) {
+        self.put(id, value, false, open);
+    }
+
+    /// Like [`Series::insert`], and adds the entry to [`Series::marked`].
+    pub(super) fn insert_marked(&mut self, id: EntryId, value: Value, open: &mut OpenBatch) {
+        self.put(id, value, true, open);
+    }
+
+    fn put(&mut self, id: EntryId, value: Value, is_marked: bool, open: &mut OpenBatch) {
+        if let Some(existing) = self.change(id, is_marked, open) {
+            *existing = value;
+            return;
+        }
+        open.count_entry(self.names_bytes());
+        open.growth += 1;
+        self.decoded.insert(id, DecodedEntry { value, stored_bytes: 0, is_changed: true, is_marked });
+    }
+
+    pub(super) fn remove(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<Value> {
+        work::step(0);
+        let entry = self.decoded.remove(id).or_else(|| load_entry(&self.stored, &self.removed, id))?;
+        open.growth -= 1;
+        if entry.stored_bytes == 0 {
+            open.discount_entry(self.names_bytes());
+            return Some(entry.value);
+        }
+        if !entry.is_changed {
+            open.count_entry(self.names_bytes());
+        }
+        let mut end = self.stored.first_from(successor(id)).map_or(END_ID, |(next, _)| next);
+        let index = self.removed.partition_point(|run| run.end <= id);
+        if self.removed.get(index).is_some_and(|next| next.start == end) {
+            end = self.removed.remove(index).end;
+        }
+        match self.removed[..index].last_mut().filter(|previous| previous.end == id) {
+            Some(previous) => previous.end = end,
+            None => self.removed.insert(index, id..end),
+        }
+        Some(entry.value)
+    }
+
+    /// The entries that the open batch has marked, in order.
+    pub(super) fn marked(&self) -> impl Iterator<Item = (EntryId, &Value)> {
+        self.decoded.iter_from(FIRST_ID).filter(|(_, entry)| entry.is_marked).map(|(id, entry)| (id, &entry.value))
+    }
+
+    /// Returns the first id at or after `id`, or `END_ID`.
+    fn next_id(&self, id: EntryId) -> EntryId {
+        let stored = self.stored.first_from(id).map_or(END_ID, |(found, _)| found);
+        let stored = run_of(&self.removed, stored).map_or(stored, |run| run.end);
+        self.decoded.iter_from(id).next().map_or(stored, |(decoded, _)| decoded.min(stored))
+    }
+
+    /// Returns the time of the lane's first entry at or after `time_ms`.
+    pub(super) fn first_from(&self, lane: Lane, time_ms: i64) -> Option<i64> {
+        let (found, time_ms) = self.next_id((lane, time_ms));
+        (found == lane).then_some(time_ms)
+    }
+
+    /// Returns the time of the lane's last entry at or before `time_ms`.
+    pub(super) fn last_until(&self, lane: Lane, time_ms: i64) -> Option<i64> {
+        let end = successor((lane, time_ms));
+        let stored = self.stored.last_before(end).and_then(|found| match run_of(&self.removed, found) {
+            Some(run) => self.stored.last_before(run.start),
+            None => Some(found),
+        });
+        let (found, time_ms) = stored.max(self.decoded.last_before(end))?;
+        (found == lane).then_some(time_ms)
+    }
+
+    pub(super) fn first(&self, lane: Lane) -> Option<i64> {
+        self.first_from(lane, i64::MIN)
+    }
+
+    pub(super) fn last(&self, lane: Lane) -> Option<i64> {
+        self.last_until(lane, i64::MAX)
+    }
+
+    /// Iterates over the entries of a lane within a range of times, in order.
+    pub(super) fn range(
         &self,
-        out: &mut Vec<u8>,
-        value: &mut Vec<u8>,
-        mut touched: impl FnMut(&EntryKey<'_>, Option<&[u8]>, Option<&[u8]>),
-    ) {
-        let SeriesKey { device, metric } = self.key();
-        value.clear();
-        if self.has_entry {
-            write_series_value(value, &self.metadata);
-        }
-        write_series(out, device.as_bytes(), self.metric_number, value);
-        let old = EncodedSeries::read(&self.committed).and_then(|encoded| encoded.metadata);
-        let current = Some(&value[..]).filter(|value| !value.is_empty());
-        if old != current {
-            touched(&EntryKey::Series(self.key()), old, current);
-        }
-        for window in &self.windows {
-            let (definition, start_ms) = window.id();
-            let old = window.committed(&self.committed);
-            let current = match &window.state {
-                _ if !window.is_changed => old,
-                WindowState::Open(accumulator) => {
-                    value.clear();
-                    write_window_value(value, start_ms, accumulator);
-                    Some(&value[..])
-                }
-                WindowState::Closed | WindowState::Encoded => None,
-            };
-            if window.is_changed && (old.is_some() || current.is_some()) {
-                touched(&EntryKey::Window(WindowKey { definition, device, metric, start_ms }), old, current);
+        lane: Lane,
+        times_ms: RangeInclusive<i64>,
+    ) -> impl Iterator<Item = (i64, Cow<'_, Value>)> {
+        let (first, last) = ((lane, *times_ms.start()), (lane, *times_ms.end()));
+        let mut entries = self.stored.entries_from(first);
+        let remaining = std::iter::from_fn(move || {
+            let entry = entries.next()?;
+            let Some(run) = run_of(&self.removed, entry.0) else { return Some(entry) };
+            entries = self.stored.entries_from(run.end);
+            entries.next()
+        });
+        let (mut stored, mut decoded) = (remaining.peekable(), self.decoded.iter_from(first).peekable());
+        std::iter::from_fn(move || {
+            work::step(0);
+            let next = stored.peek().map_or(END_ID, |(id, _)| *id).min(last);
+            if let Some((id, entry)) = decoded.next_if(|(id, _)| *id <= next) {
+                stored.next_if(|(replaced, _)| *replaced == id);
+                return Some((id.1, Cow::Borrowed(&entry.value)));
             }
-            if let Some(value) = current {
-                write_window(out, EncodedWindow { definition, start_ms, value });
-            }
-        }
+            let (id, bytes) = stored.next_if(|(id, _)| *id <= last)?;
+            Some((id.1, Cow::Owned(decode(id, bytes)?)))
+        })
     }
-}
 
-/// Updates series metadata from the time of an open window's latest reading.
-fn derive_metadata(metadata: &mut SeriesMetadata, since_ms: i64, last_ms: i64) {
-    (metadata.watermark_ms, metadata.active_ms) = (metadata.watermark_ms.max(last_ms), since_ms);
+    /// Encodes the changes of the open batch, and appends them to `staged` in order.
+    #[inline]
+    pub(super) fn stage(&self, StagedSeries { bytes, changes, ends }: &mut StagedSeries) {
+        let (first, from) = (changes.len(), bytes.len());
+        if self.has_entry {
+            write_series_value(bytes, &self.metadata);
+        }
+        if self.stored.metadata() != self.has_entry.then(|| &bytes[from..]) {
+            changes.push(StagedChange { id: None, value: from..bytes.len() });
+        }
+        for (id, entry) in self.decoded.iter_from(FIRST_ID).filter(|(_, entry)| entry.is_changed) {
+            let from = bytes.len();
+            entry.value.encode(id, bytes);
+            changes.push(StagedChange { id: Some(id), value: from..bytes.len() });
+        }
+        if !self.removed.is_empty() {
+            for run in &self.removed {
+                let ids = self.stored.entries_from(run.start).map(|(id, _)| id).take_while(|id| *id < run.end);
+                let deleted = ids.filter(|id| self.decoded.get(*id).is_none());
+                changes.extend(deleted.map(|id| StagedChange { id: Some(id), value: 0..0 }));
+            }
+            changes[first..].sort_by_key(|change| change.id);
+        }
+        ends.push(changes.len());
+    }
+
+    /// Applies the changes from [`Series::stage`] to the committed entries. Changed entries stay decoded for the next batch.
+    #[inline]
+    pub(super) fn commit<'a>(
+        &mut self,
+        changes: impl Iterator<Item = (Option<EntryId>, &'a [u8])> + Clone,
+        allocator: &mut ChunkAllocator,
+        scratch: &mut Vec<u8>,
+    ) {
+        for (id, value) in changes.clone() {
+            match id {
+                Some(id) => self.stored.put((id, value), allocator, scratch, |_| {}),
+                None => self.stored.put_metadata(value, scratch),
+            }
+        }
+        let (mut written, mut optional_bytes) = (changes.filter(|(id, value)| id.is_some() && !value.is_empty()), 0);
+        self.decoded.retain(|entry| {
+            if entry.is_changed
+                && let Some((_, value)) = written.next()
+            {
+                (entry.stored_bytes, entry.is_marked) = (length(value), false);
+                optional_bytes += value.len().saturating_sub(PLAIN_VALUE_BYTES);
+            }
+            std::mem::take(&mut entry.is_changed)
+        });
+        (self.is_used, self.is_entry_dirty, self.removed) = (false, false, Vec::new());
+        self.heap_bytes = self.buffer_bytes() + optional_bytes * DECODED_GROWTH;
+    }
 }
 
 /// The prefetch distances, in loop iterations, for a series and for its heap buffers.
@@ -359,30 +390,4 @@ pub(super) fn prefetching<'a>(
         }
         series(number)
     })
-}
-
-/// Grows the vector in small steps: most series have one or two windows, but `Vec` would allocate four.
-fn reserve_one(windows: &mut Vec<Window>) {
-    if windows.len() == windows.capacity() {
-        windows.reserve_exact(1 + windows.len() / 2);
-    }
-}
-
-/// Returns the byte range of the subslice `part` within `whole`.
-fn subslice_range(whole: &[u8], part: &[u8]) -> (usize, usize) {
-    let from = part.as_ptr().addr() - whole.as_ptr().addr();
-    (from, from + part.len())
-}
-
-/// Prepares a window for rendering as a non-final output.
-pub(super) fn window_view<'a>(
-    semantics: &'a Semantics,
-    partition: PartitionId,
-    SeriesKey { device, metric }: SeriesKey<'a>,
-    ((definition, start_ms), end_ms): (WindowId, i64),
-    accumulator: &'a Accumulator,
-) -> WindowView<'a> {
-    let name = semantics.windows().get(usize::from(definition)).and_then(|rules| rules.name.as_deref());
-    let (bounds, aggregates) = (Bounds { start_ms, end_ms }, semantics.aggregates());
-    WindowView { device, metric, partition, name, bounds, accumulator, aggregates, is_final: false }
 }

@@ -1,86 +1,20 @@
 //! All series of a partition, indexed by device and metric.
-//!
-//! Each series is stored in encoded form in the arena. A batch loads a working copy on first access and modifies only
-//! that copy. A commit writes the copy back, and a rollback discards it. Copies stay loaded after a commit unless there
-//! are too many.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
 
 use hotspare_types::prefetch::prefetch;
 use hotspare_types::table::{Entry, Table};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::allocator::Backing;
-use super::arena::{Arena, Location};
-use super::encoded::{EncodedSeries, EncodedWindow, PADDING, write_series, write_window};
-use super::ids::{SeriesId, WindowId};
-use super::names::MetricNames;
-use super::series::{BUFFERS_AHEAD, SERIES_AHEAD, Series, prefetching};
-use crate::changelog::{SeriesKey, WindowKey};
+use super::encoded::{EncodedSeries, write_entry, write_names};
+use super::ids::{EntryId, SeriesId};
+use super::open_batch::StagedSeries;
+use super::pages::{Entries, PAGE_BYTES};
+use super::series::Series;
+use super::storage::SeriesStorage;
+use crate::changelog::SeriesKey;
 use crate::settings::WindowRules;
-
-/// The maximum number of series that stay loaded between batches (about 16 MB).
-const LOADED_MAX: usize = 16_384;
-/// The maximum number of working copies kept for reuse when all series are unloaded.
-const SPARE_MAX: usize = 4096;
-
-/// The location of a series: an arena cell or the index of a working copy.
-#[derive(Clone, Copy, Debug)]
-enum Slot {
-    Free,
-    Encoded { size: u8, cell: u32 },
-    Loaded(u32),
-}
-
-/// Stores series by id.
-#[derive(Debug)]
-struct SeriesStorage {
-    /// The log time from which series can count as idle, or `None` if series metadata is not written to the changelog.
-    series_since_ms: Option<i64>,
-    slots: Vec<Slot>,
-    arena: Arena,
-    /// The pool of decoded series (working copies), including those that are free for reuse.
-    copies: Vec<Series>,
-    /// The indices in `copies` that are free for reuse.
-    spare: Vec<u32>,
-    /// The indices in `copies` of the series that the uncommitted batch accessed, in order of first access.
-    used: Vec<u32>,
-    /// A random seed that protects against hash flooding through device ids.
-    seed: u64,
-}
-
-impl SeriesStorage {
-    fn encoded(&self, slot: u32) -> Option<EncodedSeries<'_>> {
-        match *self.slots.get(slot as usize)? {
-            Slot::Encoded { size, cell } => EncodedSeries::read(self.arena.get(Location { size, cell })),
-            _ => None,
-        }
-    }
-
-    /// Returns the device name and the metric number of a series.
-    fn name(&self, slot: u32) -> Option<(&[u8], u32)> {
-        match self.slots.get(slot as usize)? {
-            Slot::Loaded(index) => {
-                self.copies.get(*index as usize).map(|series| (series.device.as_bytes(), series.metric_number))
-            }
-            _ => self.encoded(slot).map(|encoded| (encoded.device, encoded.metric)),
-        }
-    }
-
-    fn prefetch(&self, slot: u32) {
-        match self.slots.get(slot as usize) {
-            Some(Slot::Encoded { size, cell }) => prefetch(self.arena.get(Location { size: *size, cell: *cell })),
-            Some(Slot::Loaded(index)) => prefetch(&self.copies[*index as usize]),
-            _ => {}
-        }
-    }
-
-    #[allow(clippy::cast_possible_truncation, reason = "half of the bits are enough")]
-    fn hashed_key<'a>(&self, device: &'a [u8], metric: u32) -> HashedKey<'a> {
-        HashedKey { device, metric, hash: xxh3_64_with_seed(device, self.seed ^ u64::from(metric)) as u32 }
-    }
-}
 
 /// The device and metric of a series, with their precomputed hash.
 #[derive(Clone, Copy, Debug)]
@@ -128,13 +62,12 @@ struct PrefetchPipeline {
 #[derive(Debug)]
 pub(super) struct SeriesTable {
     storage: SeriesStorage,
-    free: Vec<u32>,
     index: Table<IndexEntry>,
-    names: MetricNames,
+    /// A random seed that protects against hash flooding through device ids.
+    seed: u64,
     pipeline: PrefetchPipeline,
-    /// Series that lost a window to a tombstone. They are removed at the next flush if they are empty.
+    /// Series to remove at the end of the batch if they are still empty.
     emptied: Vec<SeriesId>,
-    scratch: Vec<u8>,
     /// Added and removed series, or `None` if recording is off.
     events: Option<Vec<SeriesEvent>>,
 }
@@ -152,11 +85,20 @@ impl SeriesTable {
     /// Creates an empty table. `series_since_ms` is set if the settings store series metadata in the changelog.
     pub(super) fn new(series_since_ms: Option<i64>, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
-        let (slots, arena, copies) = (Vec::new(), Arena::new(backing), Vec::new());
-        let storage =
-            SeriesStorage { series_since_ms, slots, arena, copies, spare: Vec::new(), used: Vec::new(), seed };
-        let (free, index, names, pipeline) = Default::default();
-        Self { storage, free, index, names, pipeline, emptied: Vec::new(), scratch: Vec::new(), events: None }
+        let storage = SeriesStorage::new(series_since_ms, backing);
+        Self {
+            storage,
+            index: Table::default(),
+            seed,
+            pipeline: PrefetchPipeline::default(),
+            emptied: Vec::new(),
+            events: None,
+        }
+    }
+
+    #[allow(clippy::cast_possible_truncation, reason = "half of the bits are enough")]
+    fn hash<'a>(&self, device: &'a [u8], metric: u32) -> HashedKey<'a> {
+        HashedKey { device, metric, hash: xxh3_64_with_seed(device, self.seed ^ u64::from(metric)) as u32 }
     }
 
     pub(super) fn has_series_entries(&self) -> bool {
@@ -169,19 +111,17 @@ impl SeriesTable {
         self.storage.series_since_ms = series_since_ms;
     }
 
-    /// The log time since which a series without stored metadata counts as idle.
-    pub(super) fn since_ms(&self) -> i64 {
-        self.storage.series_since_ms.unwrap_or(i64::MIN)
-    }
-
     pub(super) fn len(&self) -> usize {
         self.index.len()
     }
 
-    /// The approximate memory use at the last commit.
+    /// The allocated memory at the last commit, without the working copies.
     pub(super) fn bytes(&self) -> usize {
-        let slots = self.storage.slots.capacity() * size_of::<Slot>() + self.free.capacity() * size_of::<u32>();
-        self.storage.arena.bytes() + slots + self.index.bytes()
+        self.storage.bytes() + self.index.bytes()
+    }
+
+    pub(super) fn copies_bytes(&self) -> usize {
+        self.storage.copies_bytes()
     }
 
     pub(super) fn reserve(&mut self, series: usize) {
@@ -193,36 +133,30 @@ impl SeriesTable {
     }
 
     pub(super) fn find(&self, device: &str, metric: &str) -> Option<SeriesId> {
-        self.find_hashed(self.storage.hashed_key(device.as_bytes(), self.names.find(metric)?))
+        self.find_hashed(self.hash(device.as_bytes(), self.storage.names.find(metric)?))
     }
 
     #[inline]
     fn find_hashed(&self, HashedKey { device, metric, hash }: HashedKey<'_>) -> Option<SeriesId> {
-        let is_match = |it: &IndexEntry| self.storage.name(it.slot) == Some((device, metric));
+        let is_match = |it: &IndexEntry| self.storage.name(SeriesId(it.slot)) == Some((device, metric));
         self.index.find(hash, is_match).map(|it| SeriesId(it.slot))
     }
 
     /// Finds or creates a series. Returns `None` only if there are already 2^32 series.
     pub(super) fn find_or_insert(&mut self, device: &str, metric: &str) -> Option<SeriesId> {
-        let hashed = self.storage.hashed_key(device.as_bytes(), self.names.intern(metric)?);
+        let metric = self.storage.names.intern(metric)?;
+        let hashed = self.hash(device.as_bytes(), metric);
         self.find_hashed(hashed).or_else(|| self.insert(hashed, None))
     }
 
-    /// Inserts a new series, optionally with its first window.
-    fn insert(&mut self, hashed: HashedKey<'_>, window: Option<EncodedWindow<'_>>) -> Option<SeriesId> {
-        let slot = self.free.pop().map_or_else(|| u32::try_from(self.storage.slots.len()), Ok).ok()?;
+    /// Inserts a new series, optionally with its first entry.
+    fn insert(&mut self, hashed: HashedKey<'_>, entry: Option<(EntryId, &[u8])>) -> Option<SeriesId> {
         let HashedKey { device, metric, hash } = hashed;
-        self.names.retain(metric);
-        self.scratch.clear();
-        write_series(&mut self.scratch, device, metric, &[]);
-        if let Some(window) = window {
-            write_window(&mut self.scratch, window);
-        }
-        let Location { size, cell } = self.storage.arena.put(&self.scratch, PADDING);
-        match self.storage.slots.get_mut(slot as usize) {
-            Some(location) => *location = Slot::Encoded { size, cell },
-            None => self.storage.slots.push(Slot::Encoded { size, cell }),
-        }
+        let SeriesId(slot) = self.storage.insert(|cell| {
+            write_names(cell, device, metric);
+            entry.into_iter().for_each(|(id, value)| write_entry(cell, id, value));
+        })?;
+        self.storage.names.retain(metric);
         self.index.insert(IndexEntry { hash, slot });
         if let Some(events) = &mut self.events {
             events.push(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true });
@@ -230,11 +164,12 @@ impl SeriesTable {
         Some(SeriesId(slot))
     }
 
-    /// Returns the lookup key of a window's series. For a tombstone, an unknown metric is not interned and yields
+    /// Returns the lookup key of a series. For a tombstone, an unknown metric is not interned and yields
     /// `None`.
-    pub(super) fn hashed_key<'a>(&mut self, key: &WindowKey<'a>, has_value: bool) -> Option<HashedKey<'a>> {
-        let metric = if has_value { self.names.intern(key.metric) } else { self.names.find(key.metric) };
-        Some(self.storage.hashed_key(key.device.as_bytes(), metric?))
+    pub(super) fn hashed_key<'a>(&mut self, key: SeriesKey<'a>, has_value: bool) -> Option<HashedKey<'a>> {
+        let metric =
+            if has_value { self.storage.names.intern(key.metric) } else { self.storage.names.find(key.metric) };
+        Some(self.hash(key.device.as_bytes(), metric?))
     }
 
     /// Prefetches the series with these hashes. Each lookup stage runs for all series before the next stage, so that
@@ -254,175 +189,106 @@ impl SeriesTable {
             return;
         }
         let PrefetchPipeline { hash, slot, series } = self.pipeline;
-        if let Some(Slot::Loaded(index)) = self.storage.slots.get(series as usize) {
-            self.storage.copies[*index as usize].prefetch_buffers();
+        if let Some(series) = self.storage.get(SeriesId(series)) {
+            series.prefetch_buffers();
         }
         self.storage.prefetch(slot);
         let found = self.index.find(hash, |_| true).map_or(u32::MAX, |found| found.slot);
         if let Some(location) = self.storage.slots.get(found as usize) {
             prefetch(location);
         }
-        let HashedKey { hash, .. } = self.storage.hashed_key(device, 0);
+        let HashedKey { hash, .. } = self.hash(device, 0);
         self.index.prefetch(hash);
         self.pipeline = PrefetchPipeline { hash, slot: found, series: slot };
     }
 
-    /// Replaces or deletes a window directly in the encoded series, and passes the old value to the callback. Only for settings
-    /// that store no series metadata in the changelog.
-    pub(super) fn put_window(
+    /// Changes a committed entry (`None` for the metadata), and passes the old value to `replaced`. An empty value deletes the
+    /// entry. No series may be loaded.
+    pub(super) fn put(
         &mut self,
         hashed: HashedKey<'_>,
-        (definition, start_ms): WindowId,
-        value: Option<&[u8]>,
-        old: impl FnOnce(&[u8]),
-    ) {
-        let Some(id) = self.find_hashed(hashed) else {
-            if let Some(value) = value {
-                self.insert(hashed, Some(EncodedWindow { definition, start_ms, value }));
-            }
-            return;
+        entry: Option<EntryId>,
+        value: &[u8],
+        replaced: impl FnOnce(&[u8]),
+    ) -> Option<SeriesId> {
+        let id = match (self.find_hashed(hashed), entry) {
+            (Some(id), _) => id,
+            (None, _) if value.is_empty() => return None,
+            (None, Some(entry)) if value.len() < PAGE_BYTES / 2 => return self.insert(hashed, Some((entry, value))),
+            (None, _) => self.insert(hashed, None)?,
         };
-        let SeriesStorage { slots, arena, .. } = &mut self.storage;
-        let Some(slot) = slots.get_mut(id.index()) else { return };
-        let Slot::Encoded { size, cell } = *slot else { return };
-        let location = Location { size, cell };
-        let Some(encoded) = EncodedSeries::read(arena.get(location)) else { return };
-        self.scratch.clear();
-        if let Some(value) = encoded.write_with((definition, start_ms), value, &mut self.scratch) {
-            old(value);
-        }
-        let Location { size, cell } = arena.replace(location, &self.scratch, PADDING);
-        *slot = Slot::Encoded { size, cell };
-        if value.is_none() {
+        if self.storage.put(id, entry, value, replaced) {
             self.emptied.push(id);
         }
+        Some(id)
     }
 
-    /// Removes the series that [`SeriesTable::put_window`] left empty.
-    pub(super) fn remove_emptied(&mut self) {
-        while let Some(id) = self.emptied.pop() {
-            if self.storage.encoded(id.0).is_some_and(|encoded| encoded.is_empty()) {
-                self.remove(id);
-            }
-        }
+    pub(super) fn remove_later_if_empty(&mut self, id: SeriesId) {
+        self.emptied.extend(self.storage.encoded(id).filter(EncodedSeries::is_empty).map(|_| id));
     }
 
     /// Loads a series if necessary, and marks it as accessed by the open batch.
+    #[inline]
     pub(super) fn load(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
-        let SeriesStorage { series_since_ms, slots, arena, copies, spare, used, .. } = &mut self.storage;
-        let slot = slots.get_mut(id.0 as usize)?;
-        if let Slot::Encoded { size, cell } = *slot {
-            let index = spare.pop().map_or_else(|| u32::try_from(copies.len()), Ok).ok()?;
-            if index as usize == copies.len() {
-                copies.push(Series::default());
-            }
-            let since_ms = series_since_ms.unwrap_or(i64::MIN);
-            copies.get_mut(index as usize)?.load((id, Location { size, cell }), arena, &self.names, since_ms, rules);
-            *slot = Slot::Loaded(index);
-        }
-        let Slot::Loaded(index) = *slot else { return None };
-        let series = copies.get_mut(index as usize)?;
-        if !std::mem::replace(&mut series.is_used, true) {
-            used.push(index);
-        }
-        Some(series)
+        self.storage.load(id, rules)
     }
 
-    /// Returns the decoded working copy of a series, if it has one.
+    /// Passes a series to the callback without adding it to the open batch.
+    pub(super) fn inspect<T>(
+        &mut self,
+        id: SeriesId,
+        rules: &[WindowRules],
+        read: impl FnOnce(&Series) -> T,
+    ) -> Option<T> {
+        self.storage.inspect(id, rules, read)
+    }
+
+    /// Returns the working copy of a series, if it has one.
+    #[inline]
     pub(super) fn get(&self, id: SeriesId) -> Option<&Series> {
-        match *self.storage.slots.get(id.0 as usize)? {
-            Slot::Loaded(index) => self.storage.copies.get(index as usize),
-            _ => None,
-        }
+        self.storage.get(id)
     }
 
+    #[inline]
     pub(super) fn get_mut(&mut self, id: SeriesId) -> Option<&mut Series> {
-        match *self.storage.slots.get(id.0 as usize)? {
-            Slot::Loaded(index) => self.storage.copies.get_mut(index as usize),
-            _ => None,
-        }
+        self.storage.get_mut(id)
     }
 
     /// The series that the open batch accessed, in order of first access.
     pub(super) fn touched(&self) -> impl ExactSizeIterator<Item = &Series> {
-        let SeriesStorage { used, copies, .. } = &self.storage;
-        prefetching(used.len(), |number| &copies[used[number] as usize])
+        self.storage.touched()
     }
 
-    /// Ends a batch. The first callback returns the new encoding for each index of [`SeriesTable::touched`], or `None`
-    /// to discard the changes. Empty series are removed unless `is_needed` returns `true`.
-    pub(super) fn end_batch<'a>(
-        &mut self,
-        content: impl Fn(usize) -> Option<&'a [u8]>,
-        is_needed: impl Fn(SeriesId) -> bool,
-    ) {
-        let mut used = std::mem::take(&mut self.storage.used);
-        for (number, index) in used.iter().enumerate() {
-            if let Some(next) = used.get(number + SERIES_AHEAD) {
-                let next = &self.storage.copies[*next as usize];
-                prefetch(next);
-            }
-            if let Some(next) = used.get(number + BUFFERS_AHEAD) {
-                let next = &self.storage.copies[*next as usize];
-                prefetch(self.storage.arena.get(next.location));
-                next.prefetch_buffers();
-            }
-            let SeriesStorage { slots, arena, copies, spare, .. } = &mut self.storage;
-            let series = &mut copies[*index as usize];
-            let (id, content) = (series.id, content(number));
-            let location = content.map_or(series.location, |content| arena.replace(series.location, content, PADDING));
-            let is_empty = EncodedSeries::read(arena.get(location)).is_none_or(|encoded| encoded.is_empty());
-            if content.is_some() && !is_empty {
-                series.mark_committed(location, arena);
-                continue;
-            }
-            if let Some(slot) = slots.get_mut(id.index()) {
-                *slot = Slot::Encoded { size: location.size, cell: location.cell };
-            }
-            spare.push(*index);
-            if is_empty && !is_needed(id) {
+    /// Ends a batch: commits the staged changes or, without them, discards all changes. Empty series are removed unless
+    /// `is_needed` returns `true`.
+    pub(super) fn end_batch(&mut self, staged: Option<&StagedSeries>, is_needed: impl Fn(SeriesId) -> bool) {
+        self.storage.end_batch(staged, &mut self.emptied);
+        for id in std::mem::take(&mut self.emptied) {
+            if self.storage.encoded(id).is_some_and(|encoded| encoded.is_empty()) && !is_needed(id) {
                 self.remove(id);
             }
         }
-        used.clear();
-        self.storage.used = used;
-        if self.storage.copies.len() > LOADED_MAX {
-            self.unload_all();
+        if self.storage.compact() {
+            self.index.shrink();
         }
     }
 
     /// Drops all working copies. There must be no open batch.
+    #[inline]
     pub(super) fn unload_all(&mut self) {
-        let SeriesStorage { slots, copies, spare, .. } = &mut self.storage;
-        if spare.len() == copies.len() {
-            return;
-        }
-        for (index, series) in (0..).zip(&*copies) {
-            let slot = slots.get_mut(series.id.index());
-            if let Some(slot) = slot.filter(|slot| matches!(slot, Slot::Loaded(copy) if *copy == index)) {
-                *slot = Slot::Encoded { size: series.location.size, cell: series.location.cell };
-            }
-        }
-        copies.truncate(SPARE_MAX);
-        spare.clear();
-        spare.extend((0..).zip(&*copies).map(|(index, _)| index));
+        self.storage.unload_all();
     }
 
     /// Removes a series that is not loaded.
     fn remove(&mut self, id: SeriesId) {
-        let Some(EncodedSeries { device, metric, .. }) = self.storage.encoded(id.0) else { return };
-        let hash = self.storage.hashed_key(device, metric).hash;
+        let Some(EncodedSeries { device, metric, .. }) = self.storage.encoded(id) else { return };
+        let hash = self.hash(device, metric).hash;
         self.index.remove(hash, |it| it.slot == id.0);
         if let Some(events) = &mut self.events {
             events.push(SeriesEvent { device_hash: xxh3_64(device), series: id, is_added: false });
         }
-        self.names.release(metric);
-        if let Some(slot) = self.storage.slots.get_mut(id.index())
-            && let Slot::Encoded { size, cell } = std::mem::replace(slot, Slot::Free)
-        {
-            self.storage.arena.free(Location { size, cell });
-        }
-        self.free.push(id.0);
+        self.storage.names.release(metric);
+        self.storage.remove(id);
     }
 
     /// Starts recording added and removed series. Existing series count as added. Further calls do nothing.
@@ -430,11 +296,11 @@ impl SeriesTable {
         if self.events.is_some() {
             return;
         }
-        let added = |(slot, _): (u32, &Slot)| {
-            let (device, _) = self.storage.name(slot)?;
+        let added = |slot| {
+            let (device, _) = self.storage.name(SeriesId(slot))?;
             Some(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true })
         };
-        self.events = Some((0..).zip(&self.storage.slots).filter_map(added).collect());
+        self.events = Some((0..self.slots()).filter_map(added).collect());
     }
 
     pub(super) fn take_events(&mut self) -> Vec<SeriesEvent> {
@@ -442,17 +308,13 @@ impl SeriesTable {
     }
 
     pub(super) fn metric_number(&self, metric: &str) -> Option<u32> {
-        self.names.find(metric)
-    }
-
-    pub(super) fn metric_name(&self, number: u32) -> Option<&Arc<str>> {
-        self.names.get(number)
+        self.storage.names.find(metric)
     }
 
     /// Returns the series of a device, optionally restricted to one metric.
     pub(super) fn of_device(&self, device: &str, metric: Option<u32>) -> Vec<SeriesId> {
-        let metrics = metric.map_or(0..self.names.number_limit(), |metric| metric..metric + 1);
-        metrics.filter_map(|metric| self.find_hashed(self.storage.hashed_key(device.as_bytes(), metric))).collect()
+        let metrics = metric.map_or(0..self.storage.names.number_limit(), |metric| metric..metric + 1);
+        metrics.filter_map(|metric| self.find_hashed(self.hash(device.as_bytes(), metric))).collect()
     }
 
     /// An exclusive upper bound on series ids.
@@ -460,51 +322,38 @@ impl SeriesTable {
         self.storage.slots.len().try_into().unwrap_or(u32::MAX)
     }
 
-    /// Returns the encoded series as of the last commit, ignoring the open batch.
-    pub(super) fn committed_bytes(&self, slot: u32) -> Option<&[u8]> {
-        let location = match *self.storage.slots.get(slot as usize)? {
-            Slot::Free => return None,
-            Slot::Encoded { size, cell } => Location { size, cell },
-            Slot::Loaded(index) => self.storage.copies.get(index as usize)?.location,
-        };
-        Some(self.storage.arena.get(location))
+    /// Returns an independent copy of a series as of the last commit.
+    pub(super) fn snapshot(&self, slot: u32, rules: &[WindowRules]) -> Option<Series> {
+        self.storage.snapshot(SeriesId(slot), rules)
     }
 
-    pub(super) fn device(&self, id: SeriesId) -> Option<&str> {
-        self.storage.name(id.0).and_then(|(device, _)| std::str::from_utf8(device).ok())
+    pub(super) fn metric_of(&self, slot: u32) -> Option<u32> {
+        self.storage.name(SeriesId(slot)).map(|(_, metric)| metric)
     }
 
-    /// Calls `each` with every series in encoded form, in arbitrary order. Includes the open batch.
-    pub(super) fn for_each(&self, mut each: impl FnMut(SeriesId, SeriesKey<'_>, &EncodedSeries<'_>)) {
-        let (mut content, mut value) = (Vec::new(), Vec::new());
-        for (id, slot) in (0..).zip(&self.storage.slots) {
-            let content = match *slot {
-                Slot::Free => continue,
-                Slot::Encoded { size, cell } => self.storage.arena.get(Location { size, cell }),
-                Slot::Loaded(index) => {
-                    let series = &self.storage.copies[index as usize];
-                    if series.is_used {
-                        content.clear();
-                        series.write(&mut content, &mut value, |_, _, _| {});
-                        &content
-                    } else {
-                        self.storage.arena.get(series.location)
-                    }
-                }
-            };
-            let Some(encoded) = EncodedSeries::read(content) else { continue };
-            let Some(metric) = self.names.get(encoded.metric) else { continue };
-            each(SeriesId(id), SeriesKey { device: encoded.device(), metric }, &encoded);
+    pub(super) fn names_of(&self, id: SeriesId) -> Option<SeriesKey<'_>> {
+        let (device, metric) = self.storage.name(id)?;
+        Some(SeriesKey { device: std::str::from_utf8(device).ok()?, metric: self.storage.names.get(metric)? })
+    }
+
+    /// Calls `each` with every series, in arbitrary order. Includes the open batch.
+    pub(super) fn for_each_series(&self, rules: &[WindowRules], mut each: impl FnMut(&Series)) {
+        for slot in 0..self.slots() {
+            match self.get(SeriesId(slot)) {
+                Some(series) => each(series),
+                None => self.snapshot(slot, rules).iter().for_each(&mut each),
+            }
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::Slot;
-
-    #[test]
-    fn a_slot_takes_eight_bytes() {
-        assert_eq!(size_of::<Slot>(), 8);
+    /// Calls `each` with the encoded metadata and entries of every series, in arbitrary order. Includes the open batch.
+    pub(super) fn for_each_encoded(&self, mut each: impl FnMut(SeriesId, SeriesKey<'_>, Option<&[u8]>, Entries<'_>)) {
+        for id in (0..self.slots()).map(SeriesId) {
+            self.storage.with_entries(id, |encoded, entries| {
+                if let Some(metric) = self.storage.names.get(encoded.metric) {
+                    each(id, SeriesKey { device: encoded.device(), metric }, encoded.metadata, entries);
+                }
+            });
+        }
     }
 }

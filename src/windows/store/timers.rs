@@ -4,13 +4,18 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::ids::SeriesId;
+use super::work;
 use crate::formats::Identity;
 
 /// The expiry deadlines. A timer may be stale, so the series is checked again when its timer fires.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     /// Each timer fires at or before the next deadline of its series.
-    pub(super) series: BinaryHeap<Reverse<(i64, SeriesId)>>,
+    series: BinaryHeap<Reverse<(i64, SeriesId)>>,
+    /// The timers of the millisecond `firing_ms`, in reverse order of their series' names. They are sorted once, even if they
+    /// take many commits.
+    firing: Vec<SeriesId>,
+    firing_ms: i64,
     /// The current timer of each series, or `i64::MAX` for none. Other heap entries of the series are stale.
     scheduled_ms: Vec<i64>,
     /// A min-heap of deduplication keys, ordered by the log time at which they were added.
@@ -20,9 +25,10 @@ pub(super) struct Timers {
 impl Timers {
     /// The approximate memory use.
     pub(super) fn bytes(&self) -> usize {
-        self.series.len() * size_of::<(i64, SeriesId)>()
+        self.series.capacity() * size_of::<(i64, SeriesId)>()
+            + self.firing.capacity() * size_of::<SeriesId>()
             + self.scheduled_ms.len() * size_of::<i64>()
-            + self.identities.len() * size_of::<(i64, SeriesId, Identity)>()
+            + self.identities.capacity() * size_of::<(i64, SeriesId, Identity)>()
     }
 
     /// Ensures that the series is checked no later than at log time `due_ms`.
@@ -41,10 +47,47 @@ impl Timers {
         self.schedule(i64::MIN, id);
     }
 
+    /// Replaces the timer of a series with a later one. `i64::MAX` cancels it.
+    pub(super) fn postpone(&mut self, due_ms: i64, id: SeriesId) {
+        self.scheduled_ms[id.index()] = i64::MAX;
+        self.schedule(due_ms, id);
+    }
+
+    /// Returns the first timer by time and `name`, if it is due at `until_ms`. It stays the first until it is postponed.
+    pub(super) fn first_due<K: Ord>(&mut self, until_ms: i64, name: impl Fn(SeriesId) -> K) -> Option<(i64, SeriesId)> {
+        loop {
+            while self.firing.pop_if(|id| self.scheduled_ms.get(id.index()) != Some(&self.firing_ms)).is_some() {}
+            let next_ms = self.series.peek().map(|Reverse((due_ms, _))| *due_ms);
+            if let Some(id) = self.firing.last().filter(|_| next_ms.is_none_or(|next_ms| self.firing_ms < next_ms)) {
+                return (self.firing_ms <= until_ms).then_some((self.firing_ms, *id));
+            }
+            let next_ms = next_ms.filter(|next_ms| *next_ms <= until_ms)?;
+            self.firing = self.pop_due(next_ms);
+            self.firing_ms = next_ms;
+            self.firing.iter().for_each(|id| self.scheduled_ms[id.index()] = next_ms);
+            self.firing.sort_by_cached_key(|id| Reverse(name(*id)));
+        }
+    }
+
+    /// Releases the memory of timers that are gone. `slots` is an exclusive upper bound on series ids.
+    pub(super) fn shrink(&mut self, slots: u32) {
+        if self.scheduled_ms.len() > slots as usize {
+            self.scheduled_ms.truncate(slots as usize);
+            self.scheduled_ms.shrink_to_fit();
+        }
+        if self.firing.is_empty() {
+            self.firing = Vec::new();
+        }
+        shrink(&mut self.series);
+        shrink(&mut self.identities);
+    }
+
     /// Removes and returns the series whose timers have fired. The caller must reschedule them.
     pub(super) fn pop_due(&mut self, log_time_ms: i64) -> Vec<SeriesId> {
+        self.series.extend(self.firing.drain(..).map(|id| Reverse((self.firing_ms, id))));
         let mut popped = Vec::new();
         while let Some(Reverse((due_ms, id))) = self.series.peek().copied().filter(|it| it.0.0 <= log_time_ms) {
+            work::step(0);
             self.series.pop();
             if let Some(scheduled_ms) = self.scheduled_ms.get_mut(id.index()).filter(|it| **it == due_ms) {
                 *scheduled_ms = i64::MAX;
@@ -56,5 +99,11 @@ impl Timers {
 
     pub(super) fn schedule_identity(&mut self, since_ms: i64, id: SeriesId, identity: Identity) {
         self.identities.push(Reverse((since_ms, id, identity)));
+    }
+}
+
+fn shrink<T>(heap: &mut BinaryHeap<T>) {
+    if heap.len() < heap.capacity() / 4 {
+        heap.shrink_to(2 * heap.len());
     }
 }

@@ -160,7 +160,8 @@ fn reported_memory_follows_series_and_aggregates() {
             }
             store.batch(Epoch(1), Offset(i64::try_from(offset).expect("small")));
             store.committed();
-            store.bytes()
+            assert!(store.bytes() > store.engine.bytes());
+            store.engine.bytes()
         };
         [at(&mut store, 1, 0), at(&mut store, 2_000, 1), at(&mut store, 1, 600)]
     };
