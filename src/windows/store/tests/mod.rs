@@ -1,6 +1,7 @@
 mod crashes;
 mod expiry;
 mod order;
+mod pages;
 mod query;
 
 use std::sync::Arc;
