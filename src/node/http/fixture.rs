@@ -32,7 +32,15 @@ use crate::replication::{DatedResponse, ReplicaStatus};
 
 fn counters() -> Counters {
     use formats::{Outcome, Reason};
-    let mut counters = Counters { records: 5, windows_final: 2, dead_letters: 3, lost: 9, ..Counters::default() };
+    let mut counters = Counters {
+        records: 5,
+        windows_final: 2,
+        dead_letters: 3,
+        lost: 9,
+        meter_restarts: 4,
+        steps_dropped: 6,
+        ..Counters::default()
+    };
     for outcome in [
         Outcome::Counted,
         Outcome::Counted,

@@ -160,6 +160,8 @@ catalogue! {
     INPUT_RECORDS = "input_records_total", Counter, Progress, ["partition": ANY], "Records of the input topic.";
     INPUT_LOST = "input_lost_records_total", Counter, Progress, ["partition": ANY], "Input records that were deleted before they were read.";
     WINDOWS_FINAL = "windows_final_total", Counter, Progress, ["partition": ANY], "Final windows.";
+    METER_RESTARTS = "increase_restarts_total", Counter, Progress, ["partition": ANY], "Times that increase saw a counter start again from 0; counted at the latest when the window closes.";
+    STEPS_DROPPED = "increase_steps_dropped_total", Counter, Progress, ["partition": ANY], "Counter steps that increase left out, as above max_step or max_rate or as a replaced meter.";
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Potential readings and null records consumed; equals the sum of readings_total.";
     READINGS = "readings_total", Counter, Progress, ["partition": ANY, "outcome": OUTCOMES], "Consumed readings by outcome; each has exactly one.";

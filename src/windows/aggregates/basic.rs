@@ -73,6 +73,18 @@ impl Basic {
         sink.field(name!("last_ms"), Value::Time(self.last_ms));
     }
 
+    /// Writes the fields of a window without a reading.
+    pub(super) fn write_empty<'a>(sink: &mut impl FieldSink<'a>) {
+        sink.field(name!("count"), Value::Integer(0));
+        sink.field(name!("sum"), Value::Double(Some(0.0)));
+        for name in [name!("mean"), name!("min"), name!("max"), name!("first")] {
+            sink.field(name, Value::Undefined);
+        }
+        sink.field(name!("first_ms"), Value::OptionalTime(None));
+        sink.field(name!("last"), Value::Undefined);
+        sink.field(name!("last_ms"), Value::OptionalTime(None));
+    }
+
     #[inline]
     pub(crate) fn encode(&self, out: &mut Vec<u8>, start_ms: i64) {
         write_varint(out, self.count);

@@ -12,6 +12,8 @@ pub(crate) enum Value<'a> {
     Integer(u64),
     /// Milliseconds since the Unix epoch.
     Time(i64),
+    /// The time of a reading, where a window may have none.
+    OptionalTime(Option<i64>),
     /// `None` if the result overflows a double, which also sets the `overflow` field of the output.
     Double(Option<f64>),
     /// A number that is not defined, such as the sample variance of one reading.

@@ -7,13 +7,11 @@ use super::part::{Part, Sample};
 
 /// The label values, separated by the byte 0xFF, which never occurs in UTF-8.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Labels(Box<[u8]>);
+pub(crate) struct Labels(pub(crate) Box<[u8]>);
 
-impl Labels {
-    pub(super) fn write_fields<'a>(&'a self, sink: &mut impl FieldSink<'a>, names: &'a [OwnedName]) {
-        for (name, label) in names.iter().zip(self.0.split(|byte| *byte == 0xFF)) {
-            sink.field(name.as_name(), Value::Label(str::from_utf8(label).ok().filter(|text| !text.is_empty())));
-        }
+pub(super) fn write_fields<'a>(sink: &mut impl FieldSink<'a>, names: &'a [OwnedName], labels: &'a [u8]) {
+    for (name, label) in names.iter().zip(labels.split(|byte| *byte == 0xFF).chain(std::iter::repeat(&[][..]))) {
+        sink.field(name.as_name(), Value::Label(str::from_utf8(label).ok().filter(|text| !text.is_empty())));
     }
 }
 

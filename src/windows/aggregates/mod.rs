@@ -27,7 +27,6 @@ pub(crate) use ordered::{LOOKAHEAD, OrderedSettings, OrderedTotals, Totals};
 use part::Part;
 pub(crate) use part::Sample;
 use per_metric::PerMetric;
-use timeline::Fold;
 pub(crate) use timeline::{Bounds, Point};
 
 /// The compiled settings of the optional aggregates.
@@ -83,8 +82,15 @@ impl Aggregates {
             || self.percentiles.as_ref().is_some_and(|percentiles| percentiles.settings.has_field(field))
     }
 
-    /// Writes the optional fields of a window without a reading, except for the labels.
-    pub(crate) fn write_empty<'a>(&'a self, sink: &mut impl FieldSink<'a>, metric: &str, totals: Option<&Totals>) {
+    /// Writes all aggregates of a window without a reading.
+    pub(crate) fn write_empty<'a>(
+        &'a self,
+        sink: &mut impl FieldSink<'a>,
+        metric: &str,
+        totals: Option<&Totals>,
+        labels: &'a [u8],
+    ) {
+        Basic::write_empty(sink);
         if self.variance != variance::Variance::None {
             sink.field(name!("variance"), Value::Undefined);
             sink.field(name!("stddev"), Value::Undefined);
@@ -98,25 +104,25 @@ impl Aggregates {
         if let Some(settings) = PerMetric::get(&self.percentiles, metric) {
             settings.write_empty(sink);
         }
+        labels::write_fields(sink, &self.labels, labels);
     }
 
-    /// Writes the optional fields of a window. `closed` holds the bounds of a final window, and is `None` for an open one.
+    /// Writes the optional fields of a window. The time-ordered aggregates are omitted without `totals`.
     pub(crate) fn write_fields<'a>(
         &'a self,
         sink: &mut impl FieldSink<'a>,
         metric: &str,
         basic: &Basic,
         parts: &'a Parts,
-        closed: Option<Bounds>,
+        totals: Option<&Totals>,
     ) {
         if let Some(squares) = &parts.squares {
             self.variance.write_fields(sink, basic, squares);
         }
-        // Open windows omit the time-ordered aggregates, because a reading in an earlier window can still change them.
-        if let (Some(timeline), Some(bounds)) = (&parts.timeline, closed)
+        if let Some(totals) = totals
             && let Some(settings) = self.ordered(metric)
         {
-            timeline.totals(bounds, settings).write_fields(sink, settings);
+            totals.write_fields(sink, settings);
         }
         parts.degrees.iter().for_each(|directions| directions.write_fields(sink, basic.count));
         parts.radians.iter().for_each(|directions| directions.write_fields(sink, basic.count));
@@ -124,7 +130,7 @@ impl Aggregates {
             settings.write_fields(sink, basic, histogram);
         }
         if let Some(labels) = &parts.labels {
-            labels.write_fields(sink, &self.labels);
+            labels::write_fields(sink, &self.labels, &labels.0);
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Sample<'a> {
 pub(super) trait Part: Default {
     fn add_sample(&mut self, sample: Sample<'_>);
 
-    /// Merges the state of another session, which lies entirely after this one if `is_later`, and otherwise before it.
+    /// Merges the state of another session or pane, which lies entirely after this one if `is_later`, and otherwise before it.
     fn merge(&mut self, other: &Self, is_later: bool);
 
     /// Encodes the state. Times can be written relative to the window start `start_ms`.
@@ -62,12 +62,18 @@ macro_rules! define_parts {
         }
 
         impl Parts {
+            pub(crate) const NONE: &Self = &Self { $($name: None,)* };
+
             pub(crate) fn new(set: PartSet) -> Self {
                 Self { $($name: set.$name.then(Default::default),)* }
             }
 
             pub(crate) fn present(&self) -> PartSet {
                 PartSet { $($name: self.$name.is_some(),)* }
+            }
+
+            pub(crate) fn retain(&mut self, set: PartSet) {
+                $(self.$name.take_if(|_| !set.$name);)*
             }
 
             pub(crate) fn add_sample(&mut self, sample: Sample<'_>) {

@@ -80,6 +80,9 @@ impl Settings {
 /// bits.
 const IGNORED_BITS: u32 = 45;
 
+/// The most buckets that a histogram keeps, apart from those of 0 and of the largest doubles. This bounds its changelog entry.
+const BUCKETS_MAX: usize = 1 << 15;
+
 /// The number of values in each non-empty bucket, sorted by bucket. The result does not depend on insertion order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Histogram(Vec<(i32, u64)>);
@@ -105,6 +108,31 @@ impl Histogram {
         match self.0.binary_search_by_key(&bucket, |(bucket, _)| *bucket) {
             Ok(index) => self.0[index].1 = self.0[index].1.saturating_add(count),
             Err(index) => self.0.insert(index, (bucket, count)),
+        }
+    }
+
+    /// Moves the surplus buckets whose magnitude is furthest from 1 into those of 0 and of the largest doubles. The result does
+    /// not depend on how often this is called.
+    pub(crate) fn collapse(&mut self) {
+        if self.0.len() <= BUCKETS_MAX {
+            return;
+        }
+        let (one, largest) = (bucket_of(1.0), bucket_of(f64::MAX));
+        let position = |buckets: &[(i32, u64)], bucket: i32| buckets.partition_point(|(other, _)| *other < bucket);
+        loop {
+            let sides =
+                [-largest..0, 1..largest].map(|side| position(&self.0, side.start)..position(&self.0, side.end));
+            if sides[0].len() + sides[1].len() <= BUCKETS_MAX {
+                return;
+            }
+            let magnitude = |bucket: i32| bucket.max(-1 - bucket);
+            let ends = sides.into_iter().filter(|side| !side.is_empty()).flat_map(|side| [side.start, side.end - 1]);
+            let Some(index) = ends.max_by_key(|index| (magnitude(self.0[*index].0).abs_diff(one), *index)) else {
+                return;
+            };
+            let (bucket, count) = self.0.remove(index);
+            let extreme = if bucket < 0 { -1 - largest } else { largest };
+            self.add_count(if magnitude(bucket) < one { 0 } else { extreme }, count);
         }
     }
 
@@ -182,6 +210,20 @@ mod tests {
         let found = [1.0, 20.0, 20.1, 50.0, 100.0].map(|percent| histogram.percentile(percent));
         let near = [-8.0, -8.0, 0.0, 1.0, 4.0].map(|value: f64| value * (1.0 + 1.0 / 256.0));
         assert_eq!(found, near);
+    }
+
+    #[test]
+    fn values_from_the_whole_range_keep_a_bounded_histogram_and_the_usual_percentiles() {
+        let values: Vec<_> = (0..34_000u64).map(|number| f64::from_bits((number * 7) << 45)).collect();
+        let (mut at_once, mut each_time) = (of(&values), Histogram::default());
+        let median = at_once.percentile(50.0);
+        at_once.collapse();
+        for value in values.iter().rev() {
+            each_time.add_count(bucket_of(*value), 1);
+            each_time.collapse();
+        }
+        assert!(at_once == each_time && at_once.0.len() <= super::BUCKETS_MAX + 3);
+        assert_eq!((at_once.count(), at_once.percentile(50.0)), (34_000, median));
     }
 
     proptest! {

@@ -1,4 +1,4 @@
-//! Sorts the readings of a window by event time, for the aggregates that need this order. SEMANTICS 6.
+//! The timeline of rules version 1: the readings of one window, sorted by event time.
 //!
 //! Readings more than the grace behind the watermark are late. Older points therefore have a final order, and are folded
 //! into running totals.
@@ -51,6 +51,10 @@ impl<Totals: Fold> Timeline<Totals> {
             Some(other) if other.time_ms == point.time_ms => *other = point,
             _ => self.pending.insert(index, point),
         }
+        self.fold_before(final_ms, bounds, settings);
+    }
+
+    fn fold_before(&mut self, final_ms: i64, bounds: Bounds, settings: Totals::Settings) {
         let settled = self.pending.partition_point(|point| point.time_ms < final_ms);
         for point in self.pending.drain(..settled) {
             if let Some(from) = self.previous.replace(point) {
@@ -71,8 +75,24 @@ impl<Totals: Fold> Timeline<Totals> {
         self.previous.iter().chain(&self.pending).rfind(|point| point.time_ms < time_ms).copied()
     }
 
+    /// The window's last reading that is part of the totals.
+    pub(crate) fn last_folded(&self, bounds: Bounds) -> Option<Point> {
+        self.previous.filter(|point| point.time_ms >= bounds.start_ms)
+    }
+
+    /// Returns the totals of the readings up to `last_ms`, and the later readings.
+    pub(crate) fn split_after(
+        mut self,
+        last_ms: i64,
+        bounds: Bounds,
+        settings: Totals::Settings,
+    ) -> (Totals, Vec<Point>) {
+        self.fold_before(last_ms + 1, bounds, settings);
+        (self.totals, self.pending)
+    }
+
     /// Returns the totals of the whole window, including the readings that have not been folded in yet.
-    pub(super) fn totals(&self, bounds: Bounds, settings: Totals::Settings) -> Totals {
+    pub(crate) fn totals(&self, bounds: Bounds, settings: Totals::Settings) -> Totals {
         let (mut totals, mut previous) = (self.totals.clone(), self.previous);
         for point in &self.pending {
             if let Some(from) = previous.replace(*point) {

@@ -25,6 +25,10 @@ pub struct Counters {
     /// Input records that Kafka deleted before they were read, and that an operator chose to skip. Not included in
     /// `records`.
     pub lost: u64,
+    /// The times that `increase` saw a counter start again from 0.
+    pub meter_restarts: u64,
+    /// The counter steps that `increase` left out as too large.
+    pub steps_dropped: u64,
 }
 
 /// The number of rejections for each reason.

@@ -23,6 +23,8 @@ pub struct WindowKey<'a> {
 pub enum EntryKey<'a> {
     Progress,
     Window(WindowKey<'a>),
+    /// An entry in a lane of this kind, such as a pane or a chunk of pending points.
+    Auxiliary(u8, WindowKey<'a>),
     Series(SeriesKey<'a>),
     /// A log-time fact that applies just before this input offset.
     LogTime(Offset),
@@ -36,7 +38,12 @@ pub enum EntryKey<'a> {
 /// Writes the key: kind byte, `[[window]]` index, device, metric, window start. The start's sign bit is flipped, so that keys
 /// sort by time.
 fn write_window_key(out: &mut Vec<u8>, key: &WindowKey<'_>) {
-    out.extend_from_slice(&[kind::WINDOW, key.definition]);
+    write_lane_key(out, kind::WINDOW, key);
+}
+
+#[inline]
+fn write_lane_key(out: &mut Vec<u8>, kind: u8, key: &WindowKey<'_>) {
+    out.extend_from_slice(&[kind, key.definition]);
     write_bytes(out, key.device.as_bytes());
     write_bytes(out, key.metric.as_bytes());
     out.extend_from_slice(&(key.start_ms ^ i64::MIN).to_be_bytes());
@@ -48,6 +55,10 @@ impl<'a> EntryKey<'a> {
         match self {
             EntryKey::Progress => out.push(kind::PROGRESS),
             EntryKey::Window(key) => write_window_key(out, key),
+            EntryKey::Auxiliary(lane, key) => {
+                out.push(kind::AUXILIARY);
+                write_lane_key(out, *lane, key);
+            }
             EntryKey::Series(key) => series::write_series_key(out, *key),
             EntryKey::LogTime(before) => series::write_fact_key(out, *before),
             EntryKey::Identity(key, identity) => series::write_identity_key(out, *key, identity),
@@ -62,6 +73,9 @@ impl<'a> EntryKey<'a> {
         match key.split_first()? {
             (&kind::PROGRESS, rest) => rest.is_empty().then_some(EntryKey::Progress),
             (&kind::WINDOW, rest) => read_window_key(&mut Reader::new(rest)).map(EntryKey::Window),
+            (&kind::AUXILIARY, [lane @ 1..=14, rest @ ..]) => {
+                read_window_key(&mut Reader::new(rest)).map(|key| EntryKey::Auxiliary(*lane, key))
+            }
             (&kind::SERIES, rest) => series::read_series_key(rest).map(EntryKey::Series),
             (&kind::LOG_TIME, rest) => series::read_fact_key(rest).map(EntryKey::LogTime),
             (&kind::IDENTITY, rest) => {
@@ -160,6 +174,8 @@ pub(crate) fn decode_window<'a>(
         .filter(|window| {
             let EncodedBasic { first_ms, last_ms, .. } = window.basic;
             let is_inside = start_ms <= first_ms && last_ms < shape.end_of(start_ms, last_ms);
+            // Only rules version 1 keeps a timeline in the window.
+            let parts = PartSet { timeline: parts.timeline && window.set.timeline, ..parts };
             is_inside && window.set == parts && window.is_consistent()
         })
         .ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid value for this window"))
@@ -259,7 +275,7 @@ mod tests {
             degrees: true,
             radians: true,
         });
-        let points = aggregate.timeline_mut().expect("points");
+        let points = aggregate.parts.as_mut().and_then(|parts| parts.timeline.as_mut()).expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });
         let (bounds, rules) = (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, OrderedSettings::default());
         for (after_ms, value) in [(300, 21.5), (1000, -1.0)] {

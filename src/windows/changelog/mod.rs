@@ -8,6 +8,7 @@
 //! | 3 log time | input offset | the log time reached just before that offset |
 //! | 4 identity | device, metric, 16-byte deduplication key | the log time at which the reading was counted |
 //! | 5 reseed | empty | empty; marks an unfinished reseed and is not part of the state |
+//! | 7 auxiliary | lane, `[[window]]` index, device, metric, time | a pane, encoded as a window, or see `auxiliary.rs` |
 //! | 16 schema | the id in the schema registry | input offset of its first use, texts (`store/schemas.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
@@ -17,16 +18,18 @@
 //! The last tumbling, hopping or calendar window that contains this time is always open, because it ends after the
 //! watermark. Its `last_ms` therefore equals the watermark. `closed_end` is redundant too: a window closes when the
 //! watermark reaches its end plus grace, and the watermark never falls. This argument fails for sessions, `idle_close`,
-//! `retention`, deduplication and time-ordered aggregates, so only these write series entries.
+//! `retention`, deduplication, panes and time-ordered aggregates, so only these write series entries.
 
+mod auxiliary;
 mod counters;
 mod entry;
 mod progress;
 mod series;
 
+pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
-pub(crate) use entry::{WindowValue, decode_window, last_ms_of, read_window_value, write_window_value};
+pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use progress::Progress;
 pub(crate) use series::{
@@ -41,6 +44,8 @@ pub mod kind {
     pub const LOG_TIME: u8 = 3;
     /// The deduplication key of an aggregated reading.
     pub const IDENTITY: u8 = 4;
+    /// What a series keeps beside its windows and metadata.
+    pub const AUXILIARY: u8 = 7;
     /// Marks an unfinished reseed.
     pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
     pub const SCHEMA: u8 = 16;
@@ -51,6 +56,7 @@ const EXTENDED_VERSION: u8 = 2;
 
 /// Checks the version byte of an entry's value and returns the bytes after it.
 fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], ChangelogError> {
-    let newest = if matches!(key, [kind::WINDOW | kind::SERIES, ..]) { EXTENDED_VERSION } else { VERSION };
+    let newest =
+        if matches!(key, [kind::WINDOW | kind::SERIES | kind::AUXILIARY, ..]) { EXTENDED_VERSION } else { VERSION };
     hotspare_types::changelog::strip_version(key, value, newest)
 }

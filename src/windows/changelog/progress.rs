@@ -10,7 +10,7 @@ pub type Progress = hotspare_types::changelog::Progress<Counters>;
 
 impl ProgressCounters for Counters {
     /// Writes the counters as varints: the fixed fields, a (reason code, count) pair per rejection reason that occurred, and
-    /// `lost` unless it is 0.
+    /// the optional counters up to the last one that is not 0.
     fn encode(&self, out: &mut Vec<u8>) {
         for counter in [
             self.records,
@@ -30,9 +30,9 @@ impl ProgressCounters for Counters {
             out.push(reason.code());
             write_varint(out, count);
         }
-        if self.lost > 0 {
-            write_varint(out, self.lost);
-        }
+        let optional = [self.lost, self.meter_restarts, self.steps_dropped];
+        let length = optional.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
+        optional[..length].iter().for_each(|count| write_varint(out, *count));
     }
 
     fn decode(reader: &mut Reader<'_>) -> Option<Self> {
@@ -56,8 +56,11 @@ impl ProgressCounters for Counters {
             counters.rejected.set(reason, count);
             before = Some(reason);
         }
-        if !reader.is_at_end() {
-            counters.lost = reader.varint().filter(|count| (1..=COUNTER_MAX).contains(count))?;
+        for counter in [&mut counters.lost, &mut counters.meter_restarts, &mut counters.steps_dropped] {
+            if !reader.is_at_end() {
+                *counter =
+                    reader.varint().filter(|count| *count <= COUNTER_MAX && (*count > 0 || !reader.is_at_end()))?;
+            }
         }
         Some(counters)
     }

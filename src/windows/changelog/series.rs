@@ -76,6 +76,11 @@ impl SeriesMetadata {
         }
     }
 
+    /// Removes the latest reading of the closed windows, which only rules version 1 keeps here.
+    pub(crate) fn take_last(&mut self, definition: u8) -> Option<Point> {
+        std::iter::once(&mut self.first).chain(&mut self.others).nth(definition.into())?.last.take()
+    }
+
     /// The latest end of any closed window, across all `[[window]]` tables.
     pub(crate) fn closed_end_ms(&self) -> i64 {
         self.others.iter().fold(self.first.closed_end_ms, |end_ms, closed| end_ms.max(closed.closed_end_ms))

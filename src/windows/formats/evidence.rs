@@ -5,6 +5,7 @@ use super::identity::Identity;
 use super::outcome::{Outcome, Reason};
 use super::rules::{InputRules, Source};
 use super::value::{Content, ValueError};
+use crate::aggregates::Point;
 
 /// A decoded sensor value that passed all stateless checks.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -23,6 +24,12 @@ pub(crate) struct Reading<'a> {
     pub(crate) since_ms: i64,
 }
 
+impl Reading<'_> {
+    pub(crate) fn point(&self) -> Point {
+        Point { time_ms: self.time_ms, value: self.value }
+    }
+}
+
 /// A candidate reading: one value of a record, decoded to a reading or to the reason why it is not one.
 #[derive(Clone, Copy)]
 pub(crate) struct Candidate<'a> {
@@ -36,6 +43,14 @@ pub(crate) struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
+    /// The series and time of a candidate that is valid except that its value is missing. The value in the result is 0.
+    pub(crate) fn missing_value(&self) -> Option<Reading<'_>> {
+        let Evidence::Body(BodyEvidence { device, time_ms, value, .. }) = self.evidence else { return None };
+        value?.error.filter(|error| error.outcome() == Outcome::Missing)?;
+        let (device, metric, time_ms) = (device.ok()?, self.metric?, time_ms.ok()?);
+        Some(Reading { device, metric, time_ms, value: 0.0, identity: None, labels: &[], since_ms: i64::MIN })
+    }
+
     /// The byte offset of the syntax error, if one caused the rejection.
     pub(super) fn error_offset(&self) -> Option<usize> {
         let Evidence::Fault(Fault::Malformed { at: Position::Byte(offset), .. }) = self.evidence else { return None };

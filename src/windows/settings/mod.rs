@@ -19,13 +19,14 @@ use serde::Deserialize;
 pub use tables::Difference;
 pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
 
-use crate::aggregates::Aggregates;
+use crate::aggregates::{Aggregates, PartSet};
 pub use crate::checks::SemanticsError;
 pub use crate::formats::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, InputStart, LabelSection,
     LimitsSection, Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
 use crate::formats::{Input, Outcome};
+use crate::window::Hops;
 pub use crate::window::{CalendarUnit, OutputFormat};
 use crate::zones;
 
@@ -144,7 +145,8 @@ impl Semantics {
     pub(crate) fn has_series_entries(&self) -> bool {
         let has_sessions = self.windows.iter().any(|rules| rules.shape.is_session());
         let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.aggregates().has_timelines();
-        has_sessions || is_needed || self.series_since_ms.is_some()
+        let has_panes = !self.is_legacy() && self.windows.iter().any(|rules| Hops::of(&rules.shape).is_some());
+        has_sessions || has_panes || is_needed || self.series_since_ms.is_some()
     }
 
     /// The log time from which series can count as idle (`i64::MIN` for always), or `None` if series metadata is not written to
@@ -164,6 +166,19 @@ impl Semantics {
 
     pub(crate) fn aggregates(&self) -> &Aggregates {
         &self.output.aggregates
+    }
+
+    /// Whether rules version 1 applies, whose state has neither panes nor pending points.
+    #[inline]
+    pub(crate) fn is_legacy(&self) -> bool {
+        self.rules_version() == 1
+    }
+
+    /// The optional aggregate states of a new window or pane.
+    #[inline]
+    pub(crate) fn parts_at(&self, start_ms: i64, metric: &str) -> PartSet {
+        let parts = self.aggregates_at(start_ms).parts_of(metric);
+        PartSet { timeline: parts.timeline && self.is_legacy(), ..parts }
     }
 
     pub fn windows(&self) -> &[WindowRules] {

@@ -115,7 +115,7 @@ impl Engine {
         self.open.prepared = Some((progress.clone(), staged));
         let outputs = Arc::make_mut(&mut written.outputs);
         outputs.copy_from(&self.open.outputs);
-        if semantics.emit() == Emit::Changes {
+        if semantics.emit() != Emit::Final {
             self.emit_changes(semantics, outputs);
         }
         self.open.written = written.clone();

@@ -1,6 +1,8 @@
 //! Explains why each reading was or was not aggregated, for `hotspare try --explain`.
 
-use super::engine::{Engine, LateReason};
+use super::definition::Definition;
+use super::engine::Engine;
+use super::lateness::{Arrival, LateReason};
 use crate::formats::{Candidate, Outcome, Reading};
 use crate::settings::Semantics;
 
@@ -34,6 +36,9 @@ impl AppliedCandidate<'_> {
             Ok(reading) => self.why(reading),
             Err(_) => self.candidate.why_no_reading().unwrap_or_default(),
         };
+        if self.candidate.missing_value().is_some() && !self.engine.targets.is_empty() {
+            text += "; it ends the hold";
+        }
         if let Some(hint) = self.candidate.hint(self.semantics.input(), self.value) {
             text += &format!(" ({hint})");
         }
@@ -45,11 +50,22 @@ impl AppliedCandidate<'_> {
             Outcome::Duplicate => self.why_duplicate(reading),
             Outcome::Late => self.why_late(reading),
             Outcome::Missing => "its windows started before these settings took effect".to_owned(),
-            _ => {
-                let windows = self.engine.last_targets().map(|(start_ms, end_ms)| format!("[{start_ms}, {end_ms})"));
-                format!("in {}", join_truncated(windows))
-            }
+            _ => self.where_counted(reading),
         }
+    }
+
+    /// Session bounds are those before merging.
+    fn where_counted(&self, reading: &Reading<'_>) -> String {
+        let windows = Definition::all(self.semantics).flat_map(|definition| {
+            let targets = self.engine.targets.iter().filter(move |(index, _)| *index == definition.index);
+            let starts = targets.flat_map(move |&(_, first_ms)| {
+                let later = definition.hops().map(|hops| hops.starts(first_ms..reading.time_ms + 1).skip(1));
+                std::iter::once(first_ms).chain(later.into_iter().flatten())
+            });
+            starts.map(move |start_ms| format!("[{start_ms}, {})", definition.bounds(start_ms).end_ms))
+        });
+        let steps = self.engine.explained_steps.iter().flatten();
+        steps.fold(format!("in {}", join_truncated(windows)), |text, step| format!("{text}; increase: {step}"))
     }
 
     fn why_duplicate(&self, reading: &Reading<'_>) -> String {
@@ -64,9 +80,19 @@ impl AppliedCandidate<'_> {
 
     fn why_late(&self, reading: &Reading<'_>) -> String {
         let mut refusals = Vec::new();
-        self.engine.why_late(self.semantics, reading, &mut |start_ms, end_ms, reason| {
-            refusals.push(format!("window [{start_ms}, {end_ms}): {}", describe_late_reason(reason)));
-        });
+        let (state, log_time_ms) = (&self.engine.state, self.engine.totals.log_time_ms);
+        let series = state.find(reading.device, reading.metric).and_then(|id| state.get(id));
+        for definition in Definition::all(self.semantics) {
+            Arrival { definition, series, reading, log_time_ms }.for_each_window(|window, late| {
+                let by_idle =
+                    matches!(late, Some(LateReason::FinalOutputs { .. })) && definition.rules.idle_close_ms.is_some();
+                let cause = if by_idle { " (idle_close closes the windows of a silent series)" } else { "" };
+                let reason = late.map(describe_late_reason);
+                refusals.extend(
+                    reason.map(|reason| format!("window [{}, {}): {reason}{cause}", window.start_ms, window.end_ms)),
+                );
+            });
+        }
         join_truncated(refusals.into_iter())
     }
 }
@@ -79,6 +105,11 @@ fn describe_late_reason(reason: LateReason) -> String {
         LateReason::Order { watermark_ms, grace_ms } => format!(
             "it is more than the grace of {grace_ms} ms behind the watermark {watermark_ms}, and a time-ordered aggregate is enabled"
         ),
+        LateReason::Folded { folded_ms } => {
+            format!(
+                "the later reading at {folded_ms} is part of a final output, and a time-ordered aggregate is enabled"
+            )
+        }
         LateReason::FinalOutputs { closed_end_ms } => {
             format!("windows up to {closed_end_ms} have given their final outputs")
         }

@@ -10,9 +10,6 @@ impl SeriesId {
     }
 }
 
-/// Identifies a window within its series by the index of its `[[window]]` table and its start time.
-pub(super) type WindowId = (u8, i64);
-
 /// The entries of one kind that a series holds for one `[[window]]` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Lane {

@@ -5,21 +5,30 @@
 
 mod allocator;
 mod arena;
+mod closing;
 mod commit;
 mod dead_letter;
+mod definition;
 mod encoded;
 mod engine;
 mod expiry;
 mod explain;
+mod fold;
 mod identities;
 mod ids;
+mod lateness;
+mod legacy;
 mod log_time;
 mod names;
 mod open_batch;
 mod pages;
+mod panes;
+mod points;
 mod query;
+mod readings;
 mod restore;
 mod restore_buffer;
+mod revisions;
 mod schema_table;
 mod schemas;
 mod series;
@@ -143,7 +152,9 @@ impl Store {
     /// Like [`Store::apply`], but calls `each` for every reading, valid or not, with its position in the record (such as the
     /// array index; `None` for the whole record) and an explanation of its outcome.
     pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
+        self.engine.explained_steps = Some(Vec::new());
         self.apply_watched(record, |applied| each(applied.candidate.body, applied.explain()));
+        self.engine.explained_steps = None;
     }
 
     fn apply_watched(&mut self, record: &InputRecord<'_>, mut watch: impl FnMut(AppliedCandidate<'_>)) {
@@ -429,7 +440,10 @@ fn apply_candidate(
 ) -> Outcome {
     let outcome = match &candidate.reading {
         Ok(reading) => engine.apply_reading(semantics, reading),
-        Err(outcome) => *outcome,
+        Err(outcome) => {
+            candidate.missing_value().iter().for_each(|missing| engine.apply_missing(semantics, missing));
+            *outcome
+        }
     };
     engine.count(outcome);
     if semantics.is_dead_letter(outcome) {

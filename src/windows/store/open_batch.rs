@@ -30,6 +30,8 @@ pub(super) struct OpenBatch {
     pub(super) identities: Vec<(SeriesId, Identity, Option<i64>)>,
     /// The changed log-time facts, each with its committed value.
     pub(super) facts: BTreeMap<Offset, Option<i64>>,
+    /// For each series and window definition, the first and last starts of runs of windows that get a non-final output.
+    pub(super) revised: BTreeMap<(SeriesId, u8), Vec<(i64, i64)>>,
     pub(super) outputs: Records,
     pub(super) dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) records: u64,
@@ -74,6 +76,7 @@ impl OpenBatch {
         self.identities.shrink_to(KEPT_BYTES_MAX / size_of::<(SeriesId, Identity, Option<i64>)>());
         self.growth = 0;
         self.facts.clear();
+        self.revised.clear();
         self.outputs.clear();
         self.dead_letters.clear();
         (self.entries, self.records, self.bytes, self.prepared) = (0, 0, 0, None);

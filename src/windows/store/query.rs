@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use hotspare_types::PartitionId;
 
-use super::ids::Lane;
+use super::definition::Definition;
 use super::series::Series;
 use super::series_table::SeriesTable;
-use super::windows::window_view;
 use super::{SeriesId, Store};
-use crate::settings::{Semantics, WindowRules};
+use crate::settings::Semantics;
 use crate::text::as_string;
-use crate::window::{OutputFormat, WindowView};
+use crate::window::{Content, OutputFormat, WindowView};
 
 /// Selects open windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,25 +75,25 @@ fn views<T>(
     series: &Series,
     render: impl Fn(&WindowView<'_>) -> T + Copy,
 ) -> impl Iterator<Item = T> {
-    (0u8..).zip(semantics.windows()).flat_map(move |(definition, rules)| {
-        series.range(Lane::windows(definition), i64::MIN..=i64::MAX).map(move |(start_ms, window)| {
-            let end_ms = rules.shape.end_of(start_ms, window.accumulator().basic.last_ms);
-            render(&window_view(
-                semantics,
-                partition,
-                series.key(),
-                ((definition, start_ms), end_ms),
-                window.accumulator(),
-            ))
+    Definition::all(semantics).flat_map(move |definition| {
+        series.open_windows(definition, i64::MIN).filter_map(move |bounds| {
+            let accumulator = series.window(definition, bounds.start_ms)?;
+            Some(render(&series.view(definition, partition, bounds, Content::Readings(&accumulator))))
         })
     })
+}
+
+fn count_open(semantics: &Semantics, series: &Series) -> usize {
+    Definition::all(semantics).map(|definition| series.open_windows(definition, i64::MIN).count()).sum()
 }
 
 impl Store {
     #[must_use]
     pub fn windows_open(&self) -> u64 {
         let mut open = 0;
-        self.engine.state.for_each_encoded(|_, _, _, entries| open += entries.count() as u64);
+        self.engine
+            .state
+            .for_each_series(self.semantics.windows(), |series| open += count_open(&self.semantics, series) as u64);
         open
     }
 
@@ -121,7 +120,7 @@ impl Store {
             return Err(StaleCursor);
         }
         let begin = query.from.map_or(0, |from| from.series);
-        let found = self.engine.state.find_open(query, begin, self.semantics.windows());
+        let found = self.engine.state.find_open(query, begin, &self.semantics);
         let next = found.next.map(|series| Cursor { state, series });
         let semantics = Arc::clone(&self.semantics);
         Ok(QueryPage { semantics, partition: self.partition(), series: found.series, next })
@@ -140,7 +139,7 @@ struct ScanResult {
 }
 
 impl SeriesTable {
-    fn find_open(&self, query: &Query, begin: u32, rules: &[WindowRules]) -> ScanResult {
+    fn find_open(&self, query: &Query, begin: u32, semantics: &Semantics) -> ScanResult {
         let metric = match &query.metric {
             // No series has this metric.
             Some(metric) if self.metric_number(metric).is_none() => return ScanResult::default(),
@@ -151,9 +150,14 @@ impl SeriesTable {
                 let mut series = self.of_device(device, metric);
                 series.retain(|SeriesId(series)| *series >= begin);
                 series.sort_unstable();
-                self.collect_open(series.into_iter().map(|SeriesId(series)| series), query.windows_max, metric, rules)
+                self.collect_open(
+                    series.into_iter().map(|SeriesId(series)| series),
+                    query.windows_max,
+                    metric,
+                    semantics,
+                )
             }
-            None => self.collect_open(begin..self.slots(), query.windows_max, metric, rules),
+            None => self.collect_open(begin..self.slots(), query.windows_max, metric, semantics),
         }
     }
 
@@ -162,7 +166,7 @@ impl SeriesTable {
         series: impl Iterator<Item = u32>,
         windows_max: usize,
         metric: Option<u32>,
-        rules: &[WindowRules],
+        semantics: &Semantics,
     ) -> ScanResult {
         let (mut found, mut windows) = (ScanResult::default(), 0);
         // Also limit the number of scanned series, so that a selective query cannot block the partition thread.
@@ -174,8 +178,10 @@ impl SeriesTable {
             if metric.is_some() && metric != self.metric_of(series) {
                 continue;
             }
-            let Some(series) = self.snapshot(series, rules).filter(|series| series.len() > 0) else { continue };
-            windows += series.len();
+            let Some(series) = self.snapshot(series, semantics.windows()).filter(|series| series.len() > 0) else {
+                continue;
+            };
+            windows += count_open(semantics, &series);
             found.series.push(series);
         }
         found

@@ -164,10 +164,6 @@ impl Series {
         self.stored.get(id).filter(|_| run_of(&self.removed, id).is_none())
     }
 
-    pub(super) fn contains(&self, id: EntryId) -> bool {
-        self.decoded.get(id).is_some() || self.remaining(id).is_some()
-    }
-
     pub(super) fn get(&self, id: EntryId) -> Option<Cow<'_, Value>> {
         work::step(0);
         match self.decoded.get(id) {
@@ -251,6 +247,11 @@ impl Series {
             None => self.removed.insert(index, id..end),
         }
         Some(entry.value)
+    }
+
+    /// Removes all entries.
+    pub(super) fn clear(&mut self, open: &mut OpenBatch) {
+        while Some(self.next_id(FIRST_ID)).filter(|id| *id != END_ID).and_then(|id| self.remove(id, open)).is_some() {}
     }
 
     /// The entries that the open batch has marked, in order.

@@ -152,6 +152,9 @@ impl StateMachine for Store {
     fn describe_key(key: &[u8]) -> Option<String> {
         let (kind, device, metric) = match EntryKey::decode(key)? {
             EntryKey::Window(window) => (format!("window from {} ms", window.start_ms), window.device, window.metric),
+            EntryKey::Auxiliary(lane, key) => {
+                (format!("entry of lane {lane} at {} ms", key.start_ms), key.device, key.metric)
+            }
             EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
             EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
             EntryKey::LogTime(before) => return Some(format!("log-time fact before input offset {before}")),

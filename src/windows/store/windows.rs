@@ -1,115 +1,176 @@
-//! The open windows of a series, and their non-final outputs.
+//! The open windows of a series, whether they have entries of their own or come from panes.
+
+use std::borrow::Cow;
 
 use hotspare_types::PartitionId;
-use hotspare_types::batch::Records;
 
-use super::engine::Engine;
-use super::ids::{Lane, WindowId};
-use super::series::{Series, prefetching};
-use crate::aggregates::{Bounds, Point};
-use crate::changelog::{SeriesKey, last_ms_of};
+use super::definition::{Definition, lane};
+use super::ids::{EntryId, Lane};
+use super::open_batch::OpenBatch;
+use super::series::Series;
+use super::value::Value;
+use crate::aggregates::Bounds;
+use crate::changelog::{Bookmark, SeriesKey, last_ms_of};
+use crate::formats::Reading;
 use crate::settings::{Semantics, WindowRules};
-use crate::window::{Accumulator, WindowView};
+use crate::window::{Accumulator, Content, WindowView};
 
 impl Series {
     /// Computes what a freshly loaded series does not store. Without stored metadata, it counts as idle since `since_ms`.
     pub(super) fn derive(&mut self, since_ms: i64, rules: &[WindowRules]) {
+        if self.has_entry {
+            self.due_ms = i64::MIN;
+            return;
+        }
         for (definition, rules) in (0u8..).zip(rules) {
             let lane = Lane::windows(definition);
             let Some(start_ms) = self.first(lane) else { continue };
-            self.due_ms = self.due_ms.min(rules.due_ms(start_ms, self.end_of(lane, start_ms, rules)));
-            if !self.has_entry
-                && let Some(last_ms) = self.last(lane).and_then(|ms| last_ms_of(self.stored.get((lane, ms))?, ms))
-            {
+            self.due_ms = self.due_ms.min(rules.due_ms(start_ms, rules.shape.end_of(start_ms, start_ms)));
+            if let Some(last_ms) = self.last(lane).and_then(|ms| last_ms_of(self.stored.get((lane, ms))?, ms)) {
                 self.metadata.watermark_ms = self.metadata.watermark_ms.max(last_ms);
                 self.metadata.active_ms = since_ms;
             }
         }
     }
 
-    /// Returns the end of an open window.
-    pub(super) fn end_of(&self, lane: Lane, start_ms: i64, rules: &WindowRules) -> i64 {
-        let session = if rules.shape.is_session() { self.get((lane, start_ms)) } else { None };
-        rules.shape.end_of(start_ms, session.map_or(start_ms, |session| session.accumulator().basic.last_ms))
+    /// The aggregates of an open window.
+    pub(super) fn window(&self, definition: Definition<'_>, start_ms: i64) -> Option<Cow<'_, Accumulator>> {
+        let merged = || self.merge_panes((definition, definition.hops()?), start_ms).map(Cow::Owned);
+        self.get((definition.windows(), start_ms)).and_then(Value::window).or_else(merged)
     }
 
-    /// Returns the latest reading before `time_ms` in any window of one `[[window]]` table. Only time-ordered aggregates keep
-    /// such readings.
-    pub(super) fn last_before(&self, definition: u8, time_ms: i64) -> Option<Point> {
-        let windows = self.range(Lane::windows(definition), i64::MIN..=i64::MAX);
-        let open = windows.filter_map(|(_, window)| window.accumulator().timeline()?.last_before(time_ms));
-        let closed = self.metadata.closed(definition).last.filter(|last| last.time_ms < time_ms);
-        closed.into_iter().chain(open).max_by_key(|point| point.time_ms)
+    #[inline]
+    pub(super) fn bounds(&self, definition: Definition<'_>, start_ms: i64) -> Bounds {
+        let shape = &definition.rules.shape;
+        let session = || Some(self.window(definition, start_ms)?.basic.last_ms);
+        let last_ms = if shape.is_session() { session().unwrap_or(start_ms) } else { start_ms };
+        Bounds { start_ms, end_ms: shape.end_of(start_ms, last_ms) }
+    }
+
+    /// The first open window that starts at or after `from_ms`.
+    #[inline]
+    pub(super) fn next_window(&self, definition: Definition<'_>, from_ms: i64) -> Option<Bounds> {
+        let from_panes = || self.next_pane_window((definition, definition.hops()?), from_ms);
+        Some(self.bounds(definition, self.first_from(definition.windows(), from_ms).or_else(from_panes)?))
+    }
+
+    pub(super) fn open_windows(&self, definition: Definition<'_>, from_ms: i64) -> impl Iterator<Item = Bounds> {
+        let next = move |window: &Bounds| self.next_window(definition, window.start_ms.checked_add(1)?);
+        std::iter::successors(self.next_window(definition, from_ms), next)
+    }
+
+    pub(super) fn has_open_windows(&self, definition: Definition<'_>) -> bool {
+        self.next_window(definition, i64::MIN).is_some()
     }
 
     /// The latest end of any open or closed window, or `i64::MIN` if there was none.
-    pub(super) fn newest_end_ms(&self, rules: &[WindowRules]) -> i64 {
-        let lanes = (0u8..).map(Lane::windows).zip(rules);
-        let open = lanes.filter_map(|(lane, rules)| Some(self.end_of(lane, self.last(lane)?, rules)));
+    pub(super) fn newest_end_ms(&self, semantics: &Semantics) -> i64 {
+        let open = Definition::all(semantics).filter_map(|definition| {
+            let pane =
+                definition.hops().and_then(|hops| Some(hops.newest_start(self.last(definition.lane(lane::PANES))?)));
+            Some(self.bounds(definition, pane.or_else(|| self.last(definition.windows()))?).end_ms)
+        });
         open.fold(self.metadata.closed_end_ms(), i64::max)
     }
 
-    pub(super) fn has_open_windows(&self, definition: u8) -> bool {
-        self.first(Lane::windows(definition)).is_some()
+    /// The start of the last open session that overlaps a range.
+    pub(super) fn overlapping(&self, definition: Definition<'_>, range: Bounds) -> Option<i64> {
+        let found = self.last_until(definition.windows(), range.end_ms - 1);
+        found.filter(|start_ms| range.start_ms < self.bounds(definition, *start_ms).end_ms)
     }
-}
 
-/// Prepares a window for rendering as a non-final output.
-pub(super) fn window_view<'a>(
-    semantics: &'a Semantics,
-    partition: PartitionId,
-    SeriesKey { device, metric }: SeriesKey<'a>,
-    ((definition, start_ms), end_ms): (WindowId, i64),
-    accumulator: &'a Accumulator,
-) -> WindowView<'a> {
-    let name = semantics.windows().get(usize::from(definition)).and_then(|rules| rules.name.as_deref());
-    let (bounds, aggregates) = (Bounds { start_ms, end_ms }, semantics.aggregates());
-    WindowView { device, metric, partition, name, bounds, accumulator, aggregates, is_final: false }
-}
-
-/// Returns the first 16 bytes of a device name as an integer that sorts like the name.
-fn sort_prefix(device: &str) -> u128 {
-    let mut prefix = [0; 16];
-    for (prefix, byte) in prefix.iter_mut().zip(device.bytes()) {
-        *prefix = byte;
-    }
-    u128::from_be_bytes(prefix)
-}
-
-impl Engine {
-    /// Writes a non-final output for each open window that received a reading, sorted by device, metric and start.
-    pub(super) fn emit_changes(&self, semantics: &Semantics, outputs: &mut Records) {
-        let mut changed: Vec<_> = self.state.touched().map(|series| (sort_prefix(series.device()), series)).collect();
-        changed.sort_unstable_by(|(prefix, series), (other_prefix, other)| {
-            prefix.cmp(other_prefix).then_with(|| series.key().cmp(&other.key()))
-        });
-        for series in prefetching(changed.len(), |number| changed[number].1) {
-            for ((Lane { definition, .. }, start_ms), window) in series.marked() {
-                let end_ms = semantics.windows()[usize::from(definition)].shape.end_of(start_ms, start_ms);
-                let view = window_view(
-                    semantics,
-                    self.partition,
-                    series.key(),
-                    ((definition, start_ms), end_ms),
-                    window.accumulator(),
-                );
-                outputs.put(series.device().as_bytes(), |text| semantics.output().format.write(text, &view));
-            }
+    /// Adds a reading to the window at `start_ms` and, if windows come from panes, to its later windows.
+    #[inline]
+    pub(super) fn add_to_windows(
+        &mut self,
+        definition: Definition<'_>,
+        mut start_ms: i64,
+        reading: &Reading<'_>,
+        open: &mut OpenBatch,
+    ) {
+        if let Some(hops) = definition.hops() {
+            return self.add_to_hops((definition, hops), start_ms, reading, open);
         }
+        if definition.rules.shape.is_session() {
+            start_ms = self.merge_sessions(definition, start_ms, open);
+        }
+        self.add_reading((definition.windows(), start_ms), definition.semantics, reading, open);
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
+    /// Merges the open sessions that a reading at `time_ms` overlaps. Returns the start of the reading's session.
+    fn merge_sessions(&mut self, definition: Definition<'_>, time_ms: i64, open: &mut OpenBatch) -> i64 {
+        let (mut start_ms, mut merged) = (time_ms, None::<Accumulator>);
+        while let Some(found_ms) = self.overlapping(definition, definition.bounds(time_ms)) {
+            if merged.is_none() && found_ms <= time_ms {
+                return found_ms;
+            }
+            let Some(Value::Window(mut session)) = self.remove((definition.windows(), found_ms), open) else { break };
+            merged.iter().for_each(|later| session.merge(later));
+            (start_ms, merged) = (start_ms.min(found_ms), Some(session));
+        }
+        if let Some(merged) = merged {
+            self.insert((definition.windows(), start_ms), Value::Window(merged), open);
+        }
+        start_ms
+    }
 
-    use super::sort_prefix;
+    /// Adds a reading to the entry of a window or pane.
+    #[inline]
+    pub(super) fn add_reading(
+        &mut self,
+        id: EntryId,
+        semantics: &Semantics,
+        reading: &Reading<'_>,
+        open: &mut OpenBatch,
+    ) {
+        if let Some(Value::Window(accumulator)) = self.get_mut_marked(id, open) {
+            accumulator.add(reading.point(), reading.labels);
+            if accumulator.parts.is_some() && !semantics.is_legacy() {
+                accumulator.collapse();
+            }
+            return;
+        }
+        let accumulator = Accumulator::new(reading.point(), reading.labels, semantics.parts_at(id.1, reading.metric));
+        self.insert_marked(id, Value::Window(accumulator), open);
+        // The windows that this entry opens end after the reading.
+        self.due_ms = self.due_ms.min(reading.time_ms + 1);
+    }
 
-    proptest! {
-        #![proptest_config(hotspare_types::testing::cases(256))]
-        #[test]
-        fn prefixes_sort_like_their_names(one in "[a\u{0}b]{0,20}", other in "[a\u{0}b]{0,20}") {
-            prop_assert!(sort_prefix(&one) == sort_prefix(&other) || (sort_prefix(&one) < sort_prefix(&other)) == (one < other));
+    /// The time of a bookmark, or `i64::MIN` if there is none.
+    pub(super) fn bookmark_ms(&self, id: EntryId) -> i64 {
+        if let Some(Value::Bookmark(bookmark)) = self.get(id).as_deref() { bookmark.time_ms } else { i64::MIN }
+    }
+
+    pub(super) fn set_bookmark(&mut self, id: EntryId, time_ms: i64, labels: &[u8], open: &mut OpenBatch) {
+        self.insert(id, Value::Bookmark(Bookmark { time_ms, labels: labels.into() }), open);
+    }
+
+    /// Removes the entries of a lane up to and including `last_ms`.
+    pub(super) fn remove_until(&mut self, lane: Lane, last_ms: i64, open: &mut OpenBatch) {
+        while self.first(lane).filter(|it| *it <= last_ms).and_then(|it| self.remove((lane, it), open)).is_some() {}
+    }
+
+    /// Prepares a window for rendering as a non-final output.
+    #[inline]
+    pub(super) fn view<'a>(
+        &'a self,
+        definition: Definition<'a>,
+        partition: PartitionId,
+        bounds: Bounds,
+        content: Content<'a>,
+    ) -> WindowView<'a> {
+        let SeriesKey { device, metric } = self.key();
+        WindowView {
+            device,
+            metric,
+            partition,
+            name: definition.rules.name.as_deref(),
+            bounds,
+            content,
+            totals: None,
+            aggregates: definition.semantics.aggregates_at(bounds.start_ms),
+            has_optional_times: definition.semantics.windows().iter().any(|rules| rules.fill_ms.is_some()),
+            is_final: false,
         }
     }
 }

@@ -27,7 +27,7 @@ impl Accumulator {
         }
     }
 
-    /// Merges a session that does not overlap this one.
+    /// Merges a session or pane that does not overlap this one.
     pub(crate) fn merge(&mut self, other: &Self) {
         if let (Some(parts), Some(others)) = (&mut self.parts, &other.parts) {
             parts.merge(others, other.basic.first_ms > self.basic.first_ms);
@@ -39,8 +39,22 @@ impl Accumulator {
         self.parts.as_ref()?.timeline.as_ref()
     }
 
-    pub(crate) fn timeline_mut(&mut self) -> Option<&mut Timeline> {
-        self.parts.as_mut()?.timeline.as_mut()
+    /// Drops the optional aggregates that are not in `set`.
+    pub(crate) fn restricted_to(mut self, set: PartSet) -> Self {
+        self.parts.iter_mut().for_each(|parts| parts.retain(set));
+        self
+    }
+
+    /// Bounds the size of the encoded state.
+    pub(crate) fn collapse(&mut self) {
+        if let Some(histogram) = self.parts.as_mut().and_then(|parts| parts.histogram.as_mut()) {
+            histogram.collapse();
+        }
+    }
+
+    /// The encoded labels of the latest reading.
+    pub(crate) fn labels(&self) -> &[u8] {
+        self.parts.as_ref().and_then(|parts| parts.labels.as_ref()).map_or(&[], |labels| &labels.0)
     }
 
     pub(crate) fn last_point(&self) -> Point {

@@ -2,11 +2,13 @@
 
 mod accumulator;
 mod calendar;
+mod hops;
 mod output;
 mod shape;
 
 pub(crate) use accumulator::Accumulator;
 pub use calendar::{Calendar, CalendarUnit};
-pub(crate) use output::WindowView;
-pub use output::{OutputFormat, OutputKey, is_final};
+pub(crate) use hops::Hops;
+pub(crate) use output::{Content, WindowView};
+pub use output::{OutputFormat, OutputKey, is_final, without_provisional};
 pub use shape::Shape;

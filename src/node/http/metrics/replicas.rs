@@ -119,6 +119,8 @@ fn progress(page: &mut Page, facts: &ScrapeInput<'_>) {
     counter(&all::INPUT_RECORDS, &|progress| progress.counters.records);
     counter(&all::INPUT_LOST, &|progress| progress.counters.lost);
     counter(&all::WINDOWS_FINAL, &|progress| progress.counters.windows_final);
+    counter(&all::METER_RESTARTS, &|progress| progress.counters.meter_restarts);
+    counter(&all::STEPS_DROPPED, &|progress| progress.counters.steps_dropped);
     counter(&all::DEAD_LETTERS, &|progress| progress.counters.dead_letters);
     each(page, facts, &all::CONSUMED, |status| exported_progress(status).map(|_| number(status.consumed)));
     each(page, facts, &all::READINGS_UNACCOUNTED, |status| {

@@ -110,6 +110,12 @@ impl WindowRules {
         self.eras.get(self.era_of(start_ms)).map_or(self.grace_ms, |era| era.grace_ms)
     }
 
+    /// The longest grace of any window that may still accept readings at this watermark.
+    pub(crate) fn longest_grace_ms(&self, watermark_ms: i64) -> i64 {
+        let current = self.eras.iter().filter(|era| era.last_due_ms > watermark_ms);
+        current.fold(self.grace_ms, |longest_ms, era| longest_ms.max(era.grace_ms))
+    }
+
     /// The watermark at which a window closes.
     #[inline]
     pub fn due_ms(&self, start_ms: i64, end_ms: i64) -> i64 {

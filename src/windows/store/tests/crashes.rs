@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::{BASE_MS, MINUTE_MS, Output, Record, is_final, outputs, semantics, store};
 use crate::changelog::Progress;
-use crate::settings::Semantics;
+use crate::settings::{Change, Semantics};
 use crate::store::{Batch, DeadLetter, RestoreOutcome, Store};
 
 /// A compacted changelog: the last value of each key.
@@ -57,10 +57,12 @@ enum Step {
     RevertAndReplay,
     /// The process dies before the commit.
     Restore,
+    /// The partition commits and switches to the newest rules.
+    Upgrade,
 }
 
 struct Run<'a> {
-    semantics: &'a Arc<Semantics>,
+    semantics: Arc<Semantics>,
     records: &'a [Record],
     store: Store,
     standby: Store,
@@ -73,7 +75,7 @@ impl<'a> Run<'a> {
     fn new(semantics: &'a Arc<Semantics>, records: &'a [Record]) -> Self {
         let (store, standby) = (store(semantics), store(semantics));
         Run {
-            semantics,
+            semantics: Arc::clone(semantics),
             records,
             store,
             standby,
@@ -95,7 +97,6 @@ impl<'a> Run<'a> {
 
     fn step(&mut self, done: usize, step: Step) {
         match step {
-            Step::Nothing => {}
             Step::Commit => self.commit(done),
             Step::CommitAndRestore => {
                 self.commit(done);
@@ -121,6 +122,14 @@ impl<'a> Run<'a> {
                 self.replay(done);
                 assert_eq!(self.uncommitted(), before);
             }
+            Step::Upgrade if self.semantics.has_rules_upgrade() => {
+                self.commit(done);
+                let change = Change { newest_ms: BASE_MS + 600 * MINUTE_MS, ..self.store.change_at(Offset(0)) };
+                self.semantics = Arc::new(self.semantics.upgraded(change).expect("newer rules"));
+                self.store.reconfigure(Arc::clone(&self.semantics));
+                self.standby.reconfigure(Arc::clone(&self.semantics));
+            }
+            Step::Nothing | Step::Upgrade => {}
             Step::Restore => {
                 self.restore(done);
                 self.replay(done);
@@ -177,7 +186,7 @@ impl<'a> Run<'a> {
     }
 
     fn restore(&mut self, done: usize) {
-        self.store = self.changelog.restore(self.semantics, done as u64);
+        self.store = self.changelog.restore(&self.semantics, done as u64);
     }
 
     fn replay(&mut self, done: usize) {
@@ -224,6 +233,9 @@ fn any_rules() -> impl Strategy<Value = Arc<Semantics>> {
         "kind = \"hopping\"\nsize = \"30m\"\nadvance = \"7m\"\nidle_close = \"10m\"\nretention = \"30m\"\n",
         "kind = \"session\"\ngap = \"15m\"\ngrace = \"30m\"\n",
         "kind = \"session\"\ngap = \"40m\"\ngrace = \"3h\"\nretention = \"1h\"\n",
+        "kind = \"hopping\"\nsize = \"165m\"\nadvance = \"5m\"\ngrace = \"1h\"\n",
+        "size = \"10m\"\ngrace = \"5m\"\nidle_close = \"5m\"\nfill = \"40m\"\nretention = \"70m\"\n",
+        "kind = \"hopping\"\nsize = \"20m\"\nadvance = \"8m\"\nidle_close = \"30m\"\nfill = \"1h\"\n",
         "size = \"10m\"\nretention = \"1m\"\n",
         "kind = \"calendar\"\nunit = \"hour\"\nzone = \"Asia/Kathmandu\"\nretention = \"2h\"\n",
         "kind = \"calendar\"\nunit = \"day\"\ngrace = \"30m\"\nidle_close = \"40m\"\n",
@@ -234,22 +246,30 @@ fn any_rules() -> impl Strategy<Value = Arc<Semantics>> {
         "",
         "",
         "[output.time_weighted_mean]\nhold = \"40m\"\n[output.increase]\nmetrics = [\"a\"]\n",
+        "[output.time_weighted_mean]\nhold = \"2h\"\nmissing_ends_hold = true\n[output.increase]\nrestarts = true\n",
         "[output.increase]\nmax_step = 20\n[output.percentiles]\nof = [50]\n[[input.label]]\nname = \"l\"\npointer = \"/b\"\n",
     ]);
     let other_window = prop::sample::select(vec!["", "", "size = \"5m\"\ngrace = \"20m\"\n", "size = \"3h\"\n"]);
-    let choices = (windows, other_window, dedup, variance, extra, any::<bool>());
-    choices.prop_map(|(window, other_window, dedup, variance, extra, changes)| {
-        let emit = if changes && !window.contains("session") { "changes" } else { "final" };
+    let emit = prop::sample::select(vec!["final", "changes", "on_time"]);
+    let choices = (windows, other_window, dedup, variance, extra, emit, any::<bool>());
+    choices.prop_map(|(window, other_window, dedup, variance, extra, emit, is_old)| {
+        let emit = if window.contains("session") { "final" } else { emit };
         let retention = window.lines().find(|line| line.starts_with("retention")).unwrap_or("");
         let windows = match other_window {
             "" => format!("[window]\n{window}"),
             other => format!("[[window]]\nname = \"one\"\n{window}[[window]]\nname = \"other\"\n{other}{retention}\n"),
         };
-        semantics(&format!(
+        let rules = semantics(&format!(
             "{extra}[input.dedup]\nby = \"{dedup}\"\nkeep = \"45m\"\n[input.limits]\nmax_future = \"off\"\n{windows}\
              [output]\nvariance = \"{variance}\"\nemit = \"{emit}\"\n\
              dead_letter = [\"late\", \"rejected\", \"missing\", \"duplicate\", \"null_record\"]\n"
-        ))
+        ));
+        let needs_version_2 = emit == "on_time" || window.contains("fill") || extra.contains("restarts");
+        if is_old && !needs_version_2 {
+            Arc::new(Arc::unwrap_or_clone(rules).with_rules_version(1).expect("version 1"))
+        } else {
+            rules
+        }
     })
 }
 
@@ -258,8 +278,11 @@ proptest! {
 
     #[test]
     fn crashes_failed_transactions_and_restoring_leave_no_trace(
-        rules in any_rules(), records in prop::collection::vec(any_record(), 1..80), steps in prop::collection::vec(any_step(), 80)
+        rules in any_rules(), mut records in prop::collection::vec(any_record(), 1..80), mut steps in prop::collection::vec(any_step(), 80),
+        upgrade_at in 0..60usize, disorder_minutes in prop::sample::select(vec![1, 30, 10_000]),
     ) {
+        records.sort_by_key(|record| record.timestamp_ms / (disorder_minutes * MINUTE_MS));
+        steps[upgrade_at] = Step::Upgrade;
         let harmless = |step: &Step| match step {
             Step::CommitAndRestore => Step::Commit,
             Step::UndoAndReplay | Step::RevertAndReplay | Step::Restore => Step::Nothing,
@@ -270,7 +293,8 @@ proptest! {
         prop_assert_eq!(&interrupted, &uninterrupted);
 
         // Batch boundaries may affect only the commit number and the non-final outputs.
-        let mut whole = Run::new(&rules, &records).all(std::iter::repeat(Step::Nothing));
+        let uncut = steps.iter().map(|step| if *step == Step::Upgrade { Step::Upgrade } else { Step::Nothing });
+        let mut whole = Run::new(&rules, &records).all(uncut);
         let mut cut = uninterrupted;
         for result in [&mut whole, &mut cut] {
             result.outputs.retain(is_final);
@@ -279,6 +303,21 @@ proptest! {
             }
         }
         prop_assert_eq!(whole, cut);
+    }
+
+    #[test]
+    fn a_changed_byte_in_any_entry_is_refused_or_harmless(
+        rules in any_rules(), records in prop::collection::vec(any_record(), 1..10), at in any::<prop::sample::Index>(), byte in any::<u8>()
+    ) {
+        let (mut active, mut standby) = (store(&rules), store(&rules));
+        records.iter().for_each(|record| active.apply(&record.borrowed(0)));
+        active.for_each_entry(|key, value| {
+            let mut bytes = [key, value].concat();
+            *at.get_mut(&mut bytes) = byte;
+            let _ = standby.apply_changelog(&bytes[..key.len()], Some(&bytes[key.len()..]));
+        });
+        standby.flush();
+        prop_assert_eq!(standby.digest(), standby.recompute_digest());
     }
 
     #[test]

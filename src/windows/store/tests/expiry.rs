@@ -28,7 +28,9 @@ fn keys(batch: &Batch) -> Vec<String> {
 
 #[test]
 fn mass_expiry_in_chunks_gives_the_same_result() {
-    let rules = semantics("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nretention = \"3h\"\n");
+    let rules = semantics(
+        "[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\nretention = \"3h\"\n",
+    );
     let (mut whole, mut parts) = (store(&rules), store(&rules));
     for store in [&mut whole, &mut parts] {
         for (offset, device) in ["e", "b", "d", "a", "c"].into_iter().enumerate() {
@@ -56,7 +58,8 @@ fn mass_expiry_in_chunks_gives_the_same_result() {
 
 #[test]
 fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
-    let rules = semantics("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\n");
+    let rules =
+        semantics("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\n");
     let mut store = store(&rules);
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);
@@ -79,7 +82,9 @@ fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
 
 #[test]
 fn an_undone_rise_of_log_time_is_due_again() {
-    let rules = semantics("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nretention = \"4h\"\n");
+    let rules = semantics(
+        "[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\nretention = \"4h\"\n",
+    );
     let mut store = store(&rules);
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);

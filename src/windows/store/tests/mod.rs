@@ -1,5 +1,6 @@
 mod crashes;
 mod expiry;
+mod layouts;
 mod order;
 mod pages;
 mod query;
@@ -229,7 +230,7 @@ fn window_sizes_match_the_docs() {
         "[[input.label]]\nname = \"site\"\npointer = \"/device_id\"\n",
     ]
     .map(bytes);
-    assert_eq!(found, [44, 62, 150, 145, 96, 47]);
+    assert_eq!(found, [44, 62, 44, 44, 96, 47]);
 }
 
 #[test]

@@ -32,6 +32,9 @@ fn schema_of(value: Value<'_>) -> &'static str {
         Value::Time(_) => {
             r#","type":"int64","name":"org.apache.kafka.connect.data.Timestamp","version":1,"optional":false}"#
         }
+        Value::OptionalTime(_) => {
+            r#","type":"int64","name":"org.apache.kafka.connect.data.Timestamp","version":1,"optional":true}"#
+        }
         Value::Double(_) | Value::Undefined => r#","type":"double","optional":true}"#,
         Value::Flag(_) => r#","type":"boolean","optional":false}"#,
     }

@@ -26,9 +26,14 @@ pub(super) fn write(text: &mut Vec<u8>, window: &WindowView<'_>) {
     let mut separator = b' ';
     for (name, value) in fields.iter().filter(|(name, _)| name.plain != "window_start_ms") {
         let suffix = match value {
-            Value::Integer(_) | Value::Time(_) => "i",
+            Value::Integer(_) | Value::Time(_) | Value::OptionalTime(Some(_)) => "i",
             Value::Double(Some(_)) | Value::Flag(_) => "",
-            Value::Key(_) | Value::Label(_) | Value::Partition(_) | Value::Double(None) | Value::Undefined => continue,
+            Value::Key(_)
+            | Value::Label(_)
+            | Value::Partition(_)
+            | Value::Double(None)
+            | Value::OptionalTime(None)
+            | Value::Undefined => continue,
         };
         text.push(std::mem::replace(&mut separator, b','));
         text.extend_from_slice(name.plain.as_bytes());

@@ -36,9 +36,11 @@ pub(super) fn write_value(text: &mut Vec<u8>, value: Value<'_>) {
         Value::Key(content) | Value::Label(Some(content)) => write_string(text, content),
         Value::Partition(number) => write_integer(text, number),
         Value::Integer(number) => write_integer(text, number),
-        Value::Time(time_ms) => write_integer(text, time_ms),
+        Value::Time(time_ms) | Value::OptionalTime(Some(time_ms)) => write_integer(text, time_ms),
         Value::Double(Some(number)) => write_double(text, number),
-        Value::Label(None) | Value::Double(None) | Value::Undefined => text.extend_from_slice(b"null"),
+        Value::Label(None) | Value::Double(None) | Value::OptionalTime(None) | Value::Undefined => {
+            text.extend_from_slice(b"null")
+        }
         Value::Flag(flag) => text.extend_from_slice(if flag { b"true" } else { b"false" }),
     }
 }

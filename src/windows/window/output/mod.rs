@@ -6,7 +6,7 @@ mod json;
 mod view;
 
 use serde::{Deserialize, Serialize};
-pub(crate) use view::WindowView;
+pub(crate) use view::{Content, WindowView};
 
 /// The format of the output records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +49,24 @@ pub fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
     }
 }
 
+/// Removes the time-ordered aggregates from a non-final output, or returns `None` if it has none. Their values depend on when
+/// the output was committed.
+pub fn without_provisional(format: OutputFormat, output: &[u8]) -> Option<Vec<u8>> {
+    let mut text = str::from_utf8(output).ok().filter(|_| is_final(format, output) == Some(false))?.to_owned();
+    let mut remove = |name: &str| {
+        let prefix = if format == OutputFormat::Influx { format!(",{name}=") } else { format!(",\"{name}\":") };
+        let start = text.rfind(&prefix)?;
+        let length = text[start + 1..].find(',')?;
+        text.replace_range(start..=start + length, "");
+        Some(())
+    };
+    remove("time_weighted_mean").or(remove("increase"))?;
+    for name in ["covered_ms", "integral", "restarts", "overflow"] {
+        remove(name);
+    }
+    Some(text.into_bytes())
+}
+
 /// Identifies one output among all outputs of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputKey<'a> {
@@ -77,7 +95,7 @@ impl<'a> OutputKey<'a> {
 mod tests {
     use hotspare_types::PartitionId;
 
-    use super::{OutputFormat, OutputKey, WindowView};
+    use super::{Content, OutputFormat, OutputKey, WindowView};
     use crate::aggregates::fields::OwnedName;
     use crate::aggregates::{Aggregates, Bounds, Point};
     use crate::text::as_string;
@@ -90,7 +108,18 @@ mod tests {
         let accumulator = &mut Accumulator::new(point(values[0]), labels, aggregates.parts_of(metric));
         values[1..].iter().for_each(|value| accumulator.add(point(*value), labels));
         let (partition, bounds) = (PartitionId(3), Bounds { start_ms, end_ms: 2000 });
-        let window = WindowView { device, metric, partition, name: None, bounds, accumulator, aggregates, is_final };
+        let window = WindowView {
+            device,
+            metric,
+            partition,
+            name: None,
+            bounds,
+            content: Content::Readings(accumulator),
+            totals: None,
+            has_optional_times: false,
+            aggregates,
+            is_final,
+        };
         as_string(|text| format.write(text, &window))
     }
 

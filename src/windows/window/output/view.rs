@@ -3,10 +3,19 @@
 use hotspare_types::PartitionId;
 
 use crate::aggregates::fields::{FieldSink, Name, Value, name};
-use crate::aggregates::{Aggregates, Bounds};
+use crate::aggregates::{Aggregates, Bounds, Parts, Totals};
 use crate::window::accumulator::Accumulator;
 
 pub(super) type Field<'a> = (Name<'a>, Value<'a>);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Content<'a> {
+    Readings(&'a Accumulator),
+    /// A window without a reading has the labels of the last reading before it.
+    Empty {
+        labels: &'a [u8],
+    },
+}
 
 /// Everything needed to render a window.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +26,11 @@ pub(crate) struct WindowView<'a> {
     /// The name of the window definition.
     pub(crate) name: Option<&'a str>,
     pub(crate) bounds: Bounds,
-    pub(crate) accumulator: &'a Accumulator,
+    pub(crate) content: Content<'a>,
+    /// The time-ordered aggregates, if the output shows them.
+    pub(crate) totals: Option<&'a Totals>,
+    /// Whether any output may lack a reading. A sink creates its columns from the first schema that it sees.
+    pub(crate) has_optional_times: bool,
     pub(crate) aggregates: &'a Aggregates,
     pub(crate) is_final: bool,
 }
@@ -38,10 +51,20 @@ impl<'a> WindowView<'a> {
         sink.field(name!("partition"), Value::Partition(self.partition.0));
         sink.field(name!("window_start_ms"), Value::Time(self.bounds.start_ms));
         sink.field(name!("window_end_ms"), Value::Time(self.bounds.end_ms));
-        let Accumulator { basic, parts } = self.accumulator;
-        basic.write_fields(sink);
-        if let Some(parts) = parts {
-            self.aggregates.write_fields(sink, self.metric, basic, parts, self.is_final.then_some(self.bounds));
+        match self.content {
+            Content::Readings(Accumulator { basic, parts }) => {
+                basic.write_fields(sink);
+                if parts.is_some() || self.totals.is_some() {
+                    self.aggregates.write_fields(
+                        sink,
+                        self.metric,
+                        basic,
+                        parts.as_deref().unwrap_or(Parts::NONE),
+                        self.totals,
+                    );
+                }
+            }
+            Content::Empty { labels } => self.aggregates.write_empty(sink, self.metric, self.totals, labels),
         }
     }
 
@@ -50,6 +73,11 @@ impl<'a> WindowView<'a> {
     pub(super) fn fields(&self) -> Vec<Field<'a>> {
         let mut fields: Vec<Field<'a>> = Vec::new();
         self.write_fields(&mut fields);
+        for (name, value) in fields.iter_mut().filter(|_| self.has_optional_times) {
+            if let ("first_ms" | "last_ms", Value::Time(time_ms)) = (name.plain, *value) {
+                *value = Value::OptionalTime(Some(time_ms));
+            }
+        }
         let has_overflow = fields.iter().any(|(_, value)| matches!(value, Value::Double(None)));
         fields.extend([(name!("overflow"), Value::Flag(has_overflow)), (name!("final"), Value::Flag(self.is_final))]);
         fields

@@ -1,0 +1,127 @@
+//! Decides which windows accept a reading. SEMANTICS 5.
+
+use super::definition::Definition;
+use super::series::Series;
+use crate::aggregates::Bounds;
+use crate::formats::Reading;
+
+/// The reason why a window no longer accepts a reading.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LateReason {
+    Watermark {
+        watermark_ms: i64,
+        end_ms: i64,
+        grace_ms: i64,
+    },
+    /// Time-ordered aggregates reject readings that are more than the grace behind the watermark.
+    Order {
+        watermark_ms: i64,
+        grace_ms: i64,
+    },
+    /// Time-ordered aggregates reject readings before one that is part of a final output.
+    Folded {
+        folded_ms: i64,
+    },
+    FinalOutputs {
+        closed_end_ms: i64,
+    },
+    Retention {
+        oldest_end_ms: i64,
+        log_time_ms: i64,
+        retention_ms: i64,
+    },
+}
+
+/// A reading in front of the windows of one definition.
+#[derive(Clone, Copy)]
+pub(super) struct Arrival<'a> {
+    pub(super) definition: Definition<'a>,
+    /// The series before the reading advances its watermark.
+    pub(super) series: Option<&'a Series>,
+    pub(super) reading: &'a Reading<'a>,
+    pub(super) log_time_ms: i64,
+}
+
+impl Arrival<'_> {
+    /// Whether a window started after the definition and the metric were added.
+    #[inline]
+    fn exists(&self, start_ms: i64) -> bool {
+        start_ms > self.definition.rules.since_ms.max(self.reading.since_ms)
+    }
+
+    pub(super) fn has_window(&self) -> bool {
+        self.exists(self.definition.starts_around(self.reading.time_ms).1)
+    }
+
+    /// Calls `each` with the start of every window that accepts the reading. Of windows from panes it passes only the first,
+    /// because all later ones accept the reading too.
+    #[inline]
+    pub(super) fn for_each_target(&self, mut each: impl FnMut(i64)) {
+        match self.definition.hops() {
+            Some(hops) => {
+                let accepts =
+                    |start_ms| self.exists(start_ms) && self.refusal(self.definition.bounds(start_ms)).is_none();
+                hops.first_start(self.reading.time_ms, accepts).into_iter().for_each(each);
+            }
+            None => self.for_each_window(|window, late| {
+                if late.is_none() {
+                    each(window.start_ms);
+                }
+            }),
+        }
+    }
+
+    /// Calls `each` for every window that contains the reading, with a reason if the reading is late for that window.
+    #[inline]
+    pub(super) fn for_each_window(&self, mut each: impl FnMut(Bounds, Option<LateReason>)) {
+        self.definition.rules.shape.windows_of(self.reading.time_ms, &mut |start_ms, end_ms| {
+            if self.exists(start_ms) {
+                each(Bounds { start_ms, end_ms }, self.refusal(Bounds { start_ms, end_ms }));
+            }
+        });
+    }
+
+    #[inline(always)]
+    fn refusal(&self, window: Bounds) -> Option<LateReason> {
+        let Self { definition, series, log_time_ms, .. } = *self;
+        let (watermark_ms, closed_end_ms) = series.map_or((i64::MIN, i64::MIN), |series| {
+            (series.metadata.watermark_ms, series.metadata.closed(definition.index).closed_end_ms)
+        });
+        let (due_ms, oldest_end_ms) = (definition.due_ms(window), definition.semantics.oldest_end_ms(log_time_ms));
+        let is_session = definition.rules.shape.is_session();
+        let last_ms = if is_session { window.start_ms } else { window.end_ms - 1 };
+        let joins = || is_session && series.is_some_and(|series| series.overlapping(definition, window).is_some());
+        if watermark_ms >= due_ms && !joins() {
+            Some(LateReason::Watermark {
+                watermark_ms,
+                end_ms: window.end_ms,
+                grace_ms: due_ms.saturating_sub(window.end_ms),
+            })
+        } else if last_ms < closed_end_ms {
+            Some(LateReason::FinalOutputs { closed_end_ms })
+        } else if last_ms < oldest_end_ms {
+            Some(LateReason::Retention {
+                oldest_end_ms,
+                log_time_ms,
+                retention_ms: log_time_ms.saturating_sub(oldest_end_ms),
+            })
+        } else if self.reading.time_ms < watermark_ms && definition.semantics.aggregates().has_timelines() {
+            self.refusal_by_order(series?, window.start_ms)
+        } else {
+            None
+        }
+    }
+
+    fn refusal_by_order(&self, series: &Series, start_ms: i64) -> Option<LateReason> {
+        let (definition, time_ms, watermark_ms) = (self.definition, self.reading.time_ms, series.metadata.watermark_ms);
+        // Windows that share panes must agree.
+        let start_ms = definition.hops().map_or(start_ms, |hops| hops.newest_start(time_ms));
+        definition.semantics.aggregates_at(start_ms).ordered(self.reading.metric)?;
+        let grace_ms = definition.rules.grace_of(start_ms);
+        if time_ms < watermark_ms.saturating_sub(grace_ms) {
+            return Some(LateReason::Order { watermark_ms, grace_ms });
+        }
+        let folded_ms = series.folded_ms(definition);
+        (time_ms < folded_ms).then_some(LateReason::Folded { folded_ms })
+    }
+}

@@ -1,0 +1,131 @@
+//! Applies a reading to its series.
+
+use hotspare_types::invariants;
+
+use super::definition::Definition;
+use super::engine::Engine;
+use super::fold::Fold;
+use super::ids::SeriesId;
+use super::lateness::Arrival;
+use crate::changelog::PendingPoint;
+use crate::formats::{Outcome, Reading};
+use crate::settings::{Emit, Semantics};
+
+impl Engine {
+    /// Adds a reading to every window that accepts it, and closes the windows that become due.
+    pub(super) fn apply_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
+        let found = self.state.find(reading.device, reading.metric);
+        if let (Some(id), Some(identity)) = (found, &reading.identity)
+            && self.identities.since_ms(id, identity).is_some()
+        {
+            return Outcome::Duplicate;
+        }
+        if let Some(outcome) = self.find_targets(found, semantics, reading) {
+            return outcome;
+        }
+        // The insert fails only if there are already 2^32 series.
+        let Some(id) = found.or_else(|| self.state.find_or_insert(reading.device, reading.metric)) else {
+            return Outcome::Late;
+        };
+        self.accept(id, semantics, reading, true);
+        if let Some(identity) = reading.identity {
+            self.change_identity(id, identity, Some(self.totals.log_time_ms));
+        }
+        Outcome::Counted
+    }
+
+    /// Ends the hold of a known series at the time of a missing value, if the settings ask for that.
+    pub(super) fn apply_missing(&mut self, semantics: &Semantics, missing: &Reading<'_>) {
+        self.targets.clear();
+        if semantics.aggregates().ordered(missing.metric).is_some_and(|settings| settings.missing_ends_hold())
+            && let Some(id) = self.state.find(missing.device, missing.metric)
+            && self.state.load(id, semantics.windows()).is_some_and(|series| series.metadata.watermark_ms > i64::MIN)
+            && self.find_targets(Some(id), semantics, missing).is_none()
+        {
+            self.accept(id, semantics, missing, false);
+        }
+    }
+
+    /// Fills `targets`. Returns the outcome of the reading if no window accepts it.
+    #[inline(always)]
+    fn find_targets(&mut self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Option<Outcome> {
+        let series = id.and_then(|id| self.state.load(id, semantics.windows())).map(|series| &*series);
+        let arrival = |definition| Arrival { definition, series, reading, log_time_ms: self.totals.log_time_ms };
+        self.targets.clear();
+        for definition in Definition::all(semantics) {
+            arrival(definition).for_each_target(|start_ms| self.targets.push((definition.index, start_ms)));
+        }
+        let has_window = || Definition::all(semantics).any(|definition| arrival(definition).has_window());
+        self.targets.is_empty().then(|| if has_window() { Outcome::Late } else { Outcome::Missing })
+    }
+
+    #[inline(always)]
+    fn accept(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, has_value: bool) {
+        self.touch_series(id, semantics);
+        let has_timelines = semantics.aggregates().has_timelines();
+        let has_new_chunk = has_timelines && self.add_point(id, semantics, reading, has_value);
+        let Some(series) = self.state.get_mut(id) else { return };
+        for &(index, start_ms) in &self.targets {
+            let Some(definition) = Definition::at(semantics, index) else { continue };
+            if has_value {
+                series.add_to_windows(definition, start_ms, reading, &mut self.open);
+            }
+            if semantics.emit() == Emit::OnTime || (has_value && semantics.emit() == Emit::Changes) {
+                series.revise_for_reading(definition, start_ms, reading.time_ms, &mut self.open);
+            }
+        }
+        if has_timelines && has_value && semantics.is_legacy() {
+            for definition in Definition::all(semantics) {
+                let starts_ms: Vec<_> =
+                    self.targets.iter().filter(|it| it.0 == definition.index).map(|it| it.1).collect();
+                series.add_to_timelines(definition, &starts_ms, reading.point(), &mut self.open);
+            }
+        }
+        let before_ms = series.metadata.watermark_ms;
+        series.metadata.watermark_ms = before_ms.max(reading.time_ms);
+        self.newest_ms = self.newest_ms.max(reading.time_ms);
+        if series.has_entry && has_value {
+            series.metadata.active_ms = self.totals.log_time_ms;
+        }
+        if series.metadata.watermark_ms >= series.due_ms {
+            series.close_due(semantics, self.partition, (&mut self.open, &mut self.totals.counters));
+        }
+        let watermark_ms = series.metadata.watermark_ms;
+        invariants::uphold(invariants::watermark_never_falls(before_ms, watermark_ms), Some(self.partition));
+        // Folding once per chunk keeps the fold's entry out of most commits.
+        if has_new_chunk {
+            for fold in Definition::all(semantics).filter_map(|definition| Fold::of(definition, reading.metric)) {
+                fold.settle(series, (&mut self.open, &mut self.totals.counters));
+            }
+        }
+        if semantics.emit() == Emit::OnTime {
+            for definition in Definition::all(semantics) {
+                series.announce(definition, watermark_ms.max(self.totals.log_time_ms), &mut self.open);
+            }
+        }
+        self.schedule(semantics, id);
+    }
+
+    /// Keeps the reading for the time-ordered aggregates. Returns whether the pending points have a new last chunk.
+    fn add_point(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, has_value: bool) -> bool {
+        let Some(series) = self.state.get_mut(id) else { return false };
+        let (time_ms, mut definitions, mut first) = (reading.time_ms, 0, None);
+        for fold in Definition::all(semantics).filter_map(|definition| Fold::of(definition, reading.metric)) {
+            fold.start(series, &mut self.open);
+            let is_target = self.targets.iter().any(|(index, _)| *index == fold.definition.index);
+            // A window that began before the aggregate was added also accepts readings behind the fold.
+            if is_target && time_ms >= series.folded_ms(fold.definition) {
+                definitions |= fold.definition.bit();
+                first.get_or_insert(fold);
+            }
+        }
+        self.explained_steps.iter_mut().for_each(Vec::clear);
+        let Some(fold) = first else { return false };
+        let point = PendingPoint { time_ms, value: has_value.then_some(reading.value), definitions };
+        let has_new_chunk = series.insert_point(point, &mut self.open);
+        if let Some(events) = &mut self.explained_steps {
+            *events = fold.events_at(series, time_ms);
+        }
+        has_new_chunk
+    }
+}

@@ -1,0 +1,128 @@
+//! Panes and pending points give the results of rules version 1, also across the upgrade, in entries of bounded size.
+
+use std::sync::Arc;
+
+use hotspare_types::{Epoch, Offset};
+use proptest::prelude::*;
+
+use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
+use crate::store::{Batch, Store};
+
+const ORDERED: &str = "[output.time_weighted_mean]\nhold = \"25m\"\n[output.increase]\nmetrics = [\"b\"]\n";
+
+fn commit(store: &mut Store, record: &Record) -> Batch {
+    store.apply(&record.borrowed(0));
+    let batch = store.batch(Epoch(1), Offset(1));
+    store.committed();
+    batch
+}
+
+fn texts(batch: &Batch) -> Vec<String> {
+    batch.outputs().map(|output| String::from_utf8_lossy(output.value).into_owned()).collect()
+}
+
+/// A gauge `a` and a sound counter `b`.
+fn sample(logged_ms: i64, time_ms: i64, gauge: i64) -> Record {
+    let (ts, counter) = (BASE_MS + time_ms, 1_000_000_000 + time_ms);
+    let value = format!("{{\"device_id\":\"d\",\"ts\":{ts},\"a\":{gauge}.1,\"b\":{counter}}}");
+    Record { timestamp_ms: BASE_MS + logged_ms, value: Some(value) }
+}
+
+fn any_settings() -> impl Strategy<Value = String> {
+    let shape = prop::sample::select(vec![
+        "size = \"20m\"",
+        "kind = \"hopping\"\nsize = \"30m\"\nadvance = \"7m\"",
+        "kind = \"hopping\"\nsize = \"101m\"\nadvance = \"3m\"",
+        "kind = \"session\"\ngap = \"9m\"",
+        "kind = \"calendar\"\nunit = \"hour\"\nzone = \"Asia/Kathmandu\"",
+    ]);
+    let windows = prop::collection::vec((shape, prop::sample::select(vec![0, 10, 90])), 1..3);
+    (windows, 0..3).prop_map(|(windows, choice)| {
+        let (retention, ordered) = if choice == 0 { ("15m", "") } else { ("off", ORDERED) };
+        let has_sessions = windows.iter().any(|(shape, _)| shape.contains("session"));
+        let emit = if choice == 1 && !has_sessions { "changes" } else { "final" };
+        let tables = windows.iter().enumerate().map(|(name, (shape, grace))| {
+            format!("[[window]]\nname = \"{name}\"\n{shape}\ngrace = \"{grace}m\"\nretention = \"{retention}\"\n")
+        });
+        tables.collect::<String>()
+            + &format!("[output]\nemit = \"{emit}\"\n{ordered}[output.percentiles]\nof = [50]\n")
+            + "[[input.label]]\nname = \"l\"\npointer = \"/a\"\n"
+    })
+}
+
+proptest! {
+    #![proptest_config(hotspare_types::testing::cases(64))]
+    #[test]
+    fn an_upgrade_at_any_record_changes_no_output(
+        settings in any_settings(),
+        steps in prop::collection::vec((prop_oneof![12 => 0..5i64, 1 => 0..200i64], prop_oneof![0..2i64, 0..60i64], -50..50i64), 1..70),
+        upgrade_at in prop_oneof![1 => Just(0), 3 => 0..50usize],
+    ) {
+        let rules = Arc::new(Arc::unwrap_or_clone(semantics(&settings)).with_rules_version(1).expect("version 1"));
+        let (mut old, mut new, mut minute) = (store(&rules), store(&rules), 0);
+        for (offset, (pause, delay, gauge)) in steps.into_iter().chain([(1000, 0, 0)]).enumerate() {
+            if offset == upgrade_at {
+                new.reconfigure(Arc::new(rules.upgraded(new.change_at(Offset(1))).expect("version 2")));
+            }
+            minute += pause;
+            // No reading is on an edge, where the versions differ on purpose.
+            let record = sample(minute * MINUTE_MS, (minute - delay) * MINUTE_MS + 1, gauge);
+            prop_assert_eq!(texts(&commit(&mut old, &record)), texts(&commit(&mut new, &record)));
+        }
+        prop_assert_eq!((old.open_windows(), old.counters()), (new.open_windows(), new.counters()));
+    }
+}
+
+#[test]
+fn a_reading_writes_a_few_small_entries_whatever_the_grace_and_the_order() {
+    let orders: [fn(i64) -> i64; 3] = [|second| second, |second| 999 - second, |second| second * 337 % 1000];
+    for (grace, order) in [("1m", orders[0]), ("1d", orders[0]), ("1d", orders[1]), ("1d", orders[2])] {
+        let mut store = store(&semantics(&format!("[window]\ngrace = \"{grace}\"\n{ORDERED}")));
+        for second in 0..1000 {
+            let batch = commit(&mut store, &sample(1_000_000, order(second) * 1000, second % 7));
+            assert!(batch.entries().len() <= 16, "{}", batch.entries().len());
+            assert!(batch.entries().all(|entry| entry.value.is_none_or(|value| value.len() < 200)));
+        }
+        assert_eq!(store.counters().counted, 2000);
+        assert!(store.entries() < if grace == "1m" { 40 } else { 520 }, "{}", store.entries());
+    }
+}
+
+#[test]
+fn a_day_every_minute_writes_a_few_panes_for_each_reading() {
+    let mut store = store(&semantics("[window]\nkind = \"hopping\"\nsize = \"24h\"\nadvance = \"1m\"\n"));
+    commit(&mut store, &reading("d", 0, "0"));
+    for minute in 1..1800 {
+        let batch = commit(&mut store, &reading("d", minute, &minute.to_string()));
+        let covered = (minute - 1440).max(0)..minute;
+        let wanted = format!("\"count\":{},\"sum\":{},", covered.clone().count(), covered.sum::<i64>());
+        assert!(matches!(&texts(&batch)[..], [only] if only.contains(&wanted)), "{wanted}");
+        assert!(batch.entries().len() <= 8);
+    }
+    assert_eq!(store.windows_open(), 1440);
+}
+
+#[test]
+fn a_device_that_stays_unavailable_keeps_little_state() {
+    let mut store = store(&semantics("[output.time_weighted_mean]\nhold = \"1d\"\nmissing_ends_hold = true\n"));
+    commit(&mut store, &reading("d", 0, "5"));
+    for step in 1..500 {
+        commit(&mut store, &reading("d", step * 30, "null"));
+        assert!(store.entries() <= 6, "{}", store.entries());
+    }
+}
+
+#[test]
+fn restarts_and_dropped_steps_are_explained_and_counted() {
+    let mut store = store(&semantics("[output.increase]\nmax_step = 50\n"));
+    let mut lines = Vec::new();
+    for (step, value) in (0..).zip(["100", "102", "1", "3", "900", "902", "904"]) {
+        store.apply_explained(&reading("d", step * 10, value).borrowed(0), |_, line| lines.push(line));
+    }
+    assert!(
+        lines[2].contains("from 102 to 1 is a restart") && lines[4].contains("from 3 to 900 is dropped"),
+        "{lines:?}"
+    );
+    assert_eq!(lines.iter().filter(|line| line.contains("increase:")).count(), 2);
+    assert_eq!((store.counters().meter_restarts, store.counters().steps_dropped), (1, 1));
+}
