@@ -272,8 +272,8 @@ mod tests {
             histogram: true,
             timeline: true,
             labels: true,
-            degrees: true,
-            radians: true,
+            degrees: false,
+            radians: false,
         });
         let points = aggregate.parts.as_mut().and_then(|parts| parts.timeline.as_mut()).expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });

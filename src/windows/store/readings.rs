@@ -95,7 +95,10 @@ impl Engine {
         // Folding once per chunk keeps the fold's entry out of most commits.
         if has_new_chunk {
             for fold in Definition::all(semantics).filter_map(|definition| Fold::of(definition, reading.metric)) {
-                fold.settle(series, (&mut self.open, &mut self.totals.counters));
+                // A definition that accepts nothing would search all points of the others.
+                if !has_value || series.has_open_windows(fold.definition) {
+                    fold.settle(series, (&mut self.open, &mut self.totals.counters));
+                }
             }
         }
         if semantics.emit() == Emit::OnTime {
