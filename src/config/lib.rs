@@ -223,7 +223,8 @@ fn load_text(
     }));
     fill_derived_defaults(&mut sections, env);
 
-    let semantics = Semantics::compile(&sections.input, &sections.window, &sections.output);
+    let loaded = sections.input.load_schemas(path);
+    let semantics = loaded.and_then(|()| Semantics::compile(&sections.input, &sections.window, &sections.output));
     let mut found = Vec::new();
     for rule in rules::check(&sections, validator) {
         let keys = std::iter::once(&rule.key).chain(&rule.other_key);

@@ -10,7 +10,7 @@ use super::evidence::{
 use super::identity::BodyIdentity;
 use super::outcome::{Outcome, Reason};
 use super::pointer::Pointer;
-use super::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
+use super::rules::{InputRules, NameRules, NumberRules, Selector, Source, TimeSource, ValueRules};
 use super::source::{self, Body};
 use super::value::{self, Content, ValueError};
 use super::{InputRecord, explain};
@@ -46,7 +46,7 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 
     fn time(&self) -> SourceDescription {
-        match &self.rules.time.source {
+        let mut start = match &self.rules.time.source {
             TimeSource::Record => explain::describe_record_time(self.record),
             TimeSource::From(source) => match source::find(source, self.record, &self.body) {
                 found if self.rules.time.record_time_if_absent && found.is_absent() => {
@@ -54,7 +54,13 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
                 }
                 found => explain::describe_source(source, &found),
             },
+        };
+        match self.rules.time.period.as_ref().map(|period| source::period_offset(period, &self.body)) {
+            None => {}
+            Some(Some(offset_ms)) => start.location += &format!(" plus {offset_ms} ms"),
+            Some(None) => start.location += " plus a period that is absent or not above 0",
         }
+        start
     }
 
     fn raw_time(&self) -> Result<i64, Reason> {
@@ -152,15 +158,15 @@ impl<'a, 'd> BodyFields<'a, 'd> {
     /// Emits a candidate reading for each `[[input.value]]` match in the body, or one rejection if nothing matches.
     pub(super) fn emit_values(
         &self,
-        values: &[ValueRules],
-        body: &impl Body<'d>,
+        BodyContext { rules, record, body }: &BodyContext<'_, 'd, impl Body<'d>>,
         visit: &mut impl FnMut(Candidate<'_>),
     ) {
         let mut has_value = false;
-        for_each_value(values, body, |rule, pointer, name, content| {
+        let name_of = |name: &NameRules| source::metric_name(name, rules, record, body);
+        for_each_value(&rules.values, body, name_of, |rule, pointer, name, content| {
             has_value = true;
             let metric = match name {
-                Some(name) => Metric::of_data(self.sources.rules(), name),
+                Some(name) => Metric::of_data(rules, name),
                 None => Metric::Named(&rule.name),
             };
             let (location, numbers) = (ValueLocation::Pointer(pointer.text()), &rule.numbers);
@@ -177,10 +183,12 @@ impl<'a, 'd> BodyFields<'a, 'd> {
 fn for_each_value<'d>(
     values: &[ValueRules],
     body: &impl Body<'d>,
+    name_of: impl Fn(&NameRules) -> Option<Cow<'d, str>>,
     mut visit: impl FnMut(&ValueRules, &Pointer, Option<&str>, &Content<'_>),
 ) {
     for rule in values {
         match &rule.selector {
+            selector if selector.pointer().is_some_and(|pointer| body.is_repeated(pointer)) => {}
             Selector::Field(pointer) => {
                 if let Some(content) = &body.get(pointer) {
                     visit(rule, pointer, None, content);
@@ -189,11 +197,7 @@ fn for_each_value<'d>(
             Selector::Metric(_) => {}
             Selector::NamedField { value: pointer, name } => {
                 let Some(content) = body.get(pointer) else { continue };
-                match body.get(name) {
-                    Some(Content::Text(name)) if !name.is_empty() => visit(rule, pointer, Some(&name), &content),
-                    Some(Content::Number(name)) => visit(rule, pointer, Some(name), &content),
-                    _ => visit(rule, pointer, None, &content),
-                }
+                visit(rule, pointer, name_of(name).as_deref(), &content);
             }
             Selector::Members(pointer) => {
                 let members = body.members(pointer);
@@ -210,6 +214,6 @@ fn for_each_value<'d>(
 /// The number of candidates that [`BodyFields::emit_values`] emits for the body.
 pub(super) fn count_values<'d>(values: &[ValueRules], body: &impl Body<'d>) -> usize {
     let mut count = 0;
-    for_each_value(values, body, |_, _, _, _| count += 1);
+    for_each_value(values, body, |_| None, |_, _, _, _| count += 1);
     count.max(1)
 }

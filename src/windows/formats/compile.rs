@@ -1,17 +1,18 @@
 //! Validates and compiles the `[input]` settings that all formats share.
 
 use super::format::Layout;
+use super::period::PeriodRules;
 use super::pointer::Pointer;
 use super::rules::{
-    DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, NumberRules, Selector, Source, TimeRules, TimeSource,
-    ValueRules,
+    DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, NameRules, NumberRules, Segment, Selector, Source,
+    TimeRules, TimeSource, ValueRules,
 };
 use super::section::{Format, InputSection};
 use super::tables::{DedupSection, Encoding, FilterSection, LimitsSection, TimeFallback, ValueSection};
 use super::timestamp;
 use crate::checks::Errors;
 
-const WITH_POINTERS: &str = "from = \"body\" and \"document\"";
+const WITH_POINTERS: &str = "from = \"body\" and \"document\", or for \"key\" with a format in [input.key]";
 
 pub(super) fn compile(input: &InputSection, errors: &mut Errors) -> Option<InputRules> {
     if input.topic.is_empty() {
@@ -55,17 +56,22 @@ fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceRul
         section.pointer.is_some() && first.is_some(),
         "a device without pointers",
     );
-    let of = |pointer| SourceKeys { table: "input.device", from: &section.from, pointer, default };
-    let source = of(section.pointer.as_ref().or(first).map(String::as_str)).source(input.format, errors)?;
-    let more: Option<Vec<_>> = rest.iter().map(|pointer| of(Some(pointer)).source(input.format, errors)).collect();
+    let of = |pointer| SourceKeys { prefix: "input.device.", from: &section.from, pointer, default };
+    let source = of(section.pointer.as_ref().or(first).map(String::as_str)).source(input, errors)?;
+    let more: Option<Vec<_>> = rest.iter().map(|pointer| of(Some(pointer)).source(input, errors)).collect();
     let is_outside = matches!(source, Source::Key | Source::Header(_));
     errors.out_of_place(
         "input.device.encoding",
         section.encoding != Encoding::Text && !is_outside,
         "from = \"key\" and \"header:NAME\"",
     );
-    let segment = section.segment.and_then(|segment| usize::try_from(segment).ok());
+    let segment = compile_segment("input.device.separator", section.segment, section.separator, errors);
     Some(DeviceRules { source, more: more?, encoding: section.encoding, segment })
+}
+
+fn compile_segment(key: &str, index: Option<u32>, separator: Option<char>, errors: &mut Errors) -> Option<Segment> {
+    errors.out_of_place(key, separator.is_some() && index.is_none(), "use with a segment");
+    Some(Segment { index: index? as usize, separator: separator.unwrap_or('/') })
 }
 
 fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<FilterRules>> {
@@ -76,7 +82,8 @@ fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<Filt
         if section.equals.is_empty() {
             errors.add(&format!("{table}.equals"), "is required: the values to match, such as [\"good\"]");
         }
-        let source = filter_or_label_source(&table, &section.from, section.pointer.as_deref(), input.format, errors);
+        let source =
+            source_without_default(&format!("{table}."), &section.from, section.pointer.as_deref(), input, errors);
         Some(FilterRules { source: source?, equals: section.equals.clone(), keeps: name == "keep" })
     };
     let filters: Vec<_> = kept.chain(dropped).map(&mut compile).collect();
@@ -87,34 +94,40 @@ fn compile_labels(input: &InputSection, errors: &mut Errors) -> Option<Vec<Sourc
     let mut labels = Vec::new();
     for (index, section) in input.label.iter().enumerate() {
         let table = format!("input.label[{index}]");
-        labels.push(filter_or_label_source(&table, &section.from, section.pointer.as_deref(), input.format, errors));
+        labels.push(source_without_default(
+            &format!("{table}."),
+            &section.from,
+            section.pointer.as_deref(),
+            input,
+            errors,
+        ));
     }
     labels.into_iter().collect()
 }
 
-/// Compiles the `from` and `pointer` keys of a filter or label. No format has a default pointer for these.
-fn filter_or_label_source(
-    table: &str,
+/// Compiles the `from` and `pointer` keys of a filter, label or metric name. No format has a default pointer for these.
+fn source_without_default(
+    prefix: &str,
     from: &str,
     pointer: Option<&str>,
-    format: Format,
+    input: &InputSection,
     errors: &mut Errors,
 ) -> Option<Source> {
     if pointer.is_none() && (from == "body" || from == "document") {
-        errors.add(&format!("{table}.pointer"), "is required: a pointer to the field, such as \"/quality\"");
+        errors.add(&format!("{prefix}pointer"), "is required: a pointer to the field, such as \"/quality\"");
         return None;
     }
-    if format.profile().layout == Layout::BuiltIn && from == "body" {
-        return errors.pointer(&format!("{table}.pointer"), pointer?).map(Source::Body);
+    if input.format.profile().layout == Layout::BuiltIn && from == "body" {
+        return errors.pointer(&format!("{prefix}pointer"), pointer?).map(Source::Body);
     }
-    SourceKeys { table, from, pointer, default: "" }.source(format, errors)
+    SourceKeys { prefix, from, pointer, default: "" }.source(input, errors)
 }
 
 fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> {
     let (section, profile) = (&input.time, input.format.profile());
     let default = profile.time_pointer;
     let location =
-        SourceKeys { table: "input.time", from: &section.from, pointer: section.pointer.as_deref(), default };
+        SourceKeys { prefix: "input.time.", from: &section.from, pointer: section.pointer.as_deref(), default };
     let source = match (profile.layout, section.from.as_str()) {
         (_, "record") => {
             errors.out_of_place("input.time.pointer", section.pointer.is_some(), WITH_POINTERS);
@@ -124,7 +137,7 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
             errors.add("input.time.from", format!("{from:?} is invalid; {} supports body and record", input.format));
             None
         }
-        _ => location.source(input.format, errors).map(TimeSource::From),
+        _ => location.source(input, errors).map(TimeSource::From),
     };
     if profile.layout == Layout::BuiltIn {
         unsupported("input.time.unit", section.unit.is_some(), input.format, errors);
@@ -140,6 +153,7 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
         record_time_if_absent: (profile.has_optional_time && is_default)
             || section.on_absent == TimeFallback::RecordTime,
         source,
+        period: PeriodRules::compile(section, input.records.is_some() || !input.unnest.is_empty(), errors),
         unit: section.unit.unwrap_or(profile.time_unit),
         zone_name: zone.as_ref().and_then(|zone| zone.iana_name().map(str::to_owned)),
         zone,
@@ -150,7 +164,8 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
 
 /// The `from` and `pointer` keys of a table such as `[input.device]`.
 struct SourceKeys<'a> {
-    table: &'a str,
+    /// What precedes `from` and `pointer` in their full keys.
+    prefix: &'a str,
     from: &'a str,
     pointer: Option<&'a str>,
     /// The default for `pointer`.
@@ -158,8 +173,8 @@ struct SourceKeys<'a> {
 }
 
 impl SourceKeys<'_> {
-    fn source(&self, format: Format, errors: &mut Errors) -> Option<Source> {
-        let pointer_key = format!("{}.pointer", self.table);
+    fn source(&self, input: &InputSection, errors: &mut Errors) -> Option<Source> {
+        let (format, pointer_key) = (input.format, format!("{}pointer", self.prefix));
         let has_pointer = self.pointer.is_some();
         let location = match (format.profile().layout, self.from) {
             (Layout::BuiltIn, "body") => {
@@ -168,24 +183,31 @@ impl SourceKeys<'_> {
             }
             (_, "body") => Source::Body as fn(Pointer) -> Source,
             (Layout::Nested, "document") => Source::Document,
+            (_, "key") if input.key.is_some() => {
+                return errors.pointer(&pointer_key, self.pointer.unwrap_or("")).map(Source::KeyField);
+            }
             _ => {
                 errors.out_of_place(&pointer_key, has_pointer, WITH_POINTERS);
-                return self.key_or_header(format, errors);
+                return self.without_pointer(input, errors);
             }
         };
         errors.pointer(&pointer_key, self.pointer.unwrap_or(self.default)).map(location)
     }
 
-    fn key_or_header(&self, format: Format, errors: &mut Errors) -> Option<Source> {
+    fn without_pointer(&self, input: &InputSection, errors: &mut Errors) -> Option<Source> {
         match self.from.strip_prefix("header:") {
             Some(name) if !name.is_empty() => Some(Source::Header(name.to_owned())),
             None if self.from == "key" => Some(Source::Key),
+            None if self.from == "member" => {
+                errors.out_of_place(&format!("{}from", self.prefix), input.unnest.is_empty(), "use with input.unnest");
+                Some(Source::MemberName)
+            }
             _ => {
-                let document = if format.profile().layout == Layout::Nested { " document," } else { "" };
-                let record = if self.table == "input.time" { ", record" } else { "" };
+                let document = if input.format.profile().layout == Layout::Nested { " document," } else { "" };
+                let record = if self.prefix == "input.time." { ", record" } else { "" };
                 let message =
                     format!("{:?} is invalid; use one of body,{document} key, header:NAME{record}", self.from);
-                errors.add(&format!("{}.from", self.table), message);
+                errors.add(&format!("{}from", self.prefix), message);
                 None
             }
         }
@@ -209,21 +231,34 @@ fn compile_values(input: &InputSection, errors: &mut Errors) -> Option<Vec<Value
                 errors.add(&value_key(index, key), "must be a finite number");
             }
         }
-        if let Some(selector) = compile_selector(index, section, input.format, errors) {
+        if let Some(selector) = compile_selector(index, section, input, errors) {
             values.push(ValueRules { name: name.to_owned(), selector, numbers: number_rules(input, section) });
         }
     }
     if values.len() == sections.len() { Some(values) } else { None }
 }
 
-fn compile_selector(index: usize, section: &ValueSection, format: Format, errors: &mut Errors) -> Option<Selector> {
-    let (key, layout) = (|name| value_key(index, name), format.profile().layout);
-    let has_name_pointer = section.name_pointer.is_some();
+fn compile_selector(
+    index: usize,
+    section: &ValueSection,
+    input: &InputSection,
+    errors: &mut Errors,
+) -> Option<Selector> {
+    let (key, format) = (|name| value_key(index, name), input.format);
+    let layout = format.profile().layout;
+    let has_name = section.name_pointer.is_some() || section.name_from.is_some();
+    let name_key = key(if section.name_from.is_some() { "name_from" } else { "name_pointer" });
+    errors.out_of_place(
+        &key("name_segment"),
+        section.name_segment.is_some() && !has_name,
+        "use with name_from or name_pointer",
+    );
+    let segment = compile_segment(&key("name_separator"), section.name_segment, section.name_separator, errors);
     if layout == Layout::Nested {
-        errors.out_of_place(&key("name_pointer"), has_name_pointer && section.members, "values without members");
+        errors.out_of_place(&name_key, has_name && section.members, "values without members");
     } else {
         unsupported(&key("members"), section.members, format, errors);
-        unsupported(&key("name_pointer"), has_name_pointer, format, errors);
+        unsupported(&name_key, has_name, format, errors);
     }
     if layout == Layout::BuiltIn {
         unsupported(&key("pointer"), section.pointer.is_some(), format, errors);
@@ -232,16 +267,18 @@ fn compile_selector(index: usize, section: &ValueSection, format: Format, errors
         }
         return Some(Selector::Metric(section.metric.as_ref().unwrap_or(&section.name).clone()));
     }
-    let name = section.name_pointer.as_deref().filter(|_| layout == Layout::Nested && !section.members);
-    let name = errors.optional_pointer(&key("name_pointer"), name);
+    let name = (has_name && layout == Layout::Nested && !section.members).then(|| {
+        let from = section.name_from.as_deref().unwrap_or("body");
+        source_without_default(&key("name_"), from, section.name_pointer.as_deref(), input, errors)
+    });
     unsupported(&key("metric"), section.metric.is_some(), format, errors);
     if section.pointer.is_none() {
         errors
             .add(&key("pointer"), "is required: a pointer to the value, such as \"/value\"; influx: \"/fields/NAME\"");
     }
     let value = errors.pointer(&key("pointer"), section.pointer.as_deref()?)?;
-    Some(match name? {
-        Some(name) => Selector::NamedField { value, name },
+    Some(match name {
+        Some(source) => Selector::NamedField { value, name: NameRules { source: source?, segment } },
         None if section.members => Selector::Members(value),
         None => Selector::Field(value),
     })
@@ -258,6 +295,7 @@ fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
         missing_text: section.missing_text.as_ref().unwrap_or(&input.missing_text).clone(),
         booleans: section.booleans.unwrap_or(input.booleans),
         numeric_strings: section.numeric_strings.unwrap_or(input.numeric_strings),
+        decimal_scale: section.decimal_scale,
         linear: Some((section.scale.unwrap_or(1.0), section.offset.unwrap_or(0.0))).filter(|it| *it != (1.0, 0.0)),
         since_ms: i64::MIN,
     }
@@ -298,6 +336,9 @@ fn compile_limits(limits: &LimitsSection, errors: &mut Errors) -> Option<Limits>
         if limit == 0 {
             errors.add(key, "must be above 0");
         }
+    }
+    if !(1..=1 << 28).contains(&limits.max_decompressed_bytes) {
+        errors.add("input.limits.max_decompressed_bytes", "must be from 1 to 268435456 (256 MiB)");
     }
     let future_max_ms = match limits.max_future.as_str() {
         "off" => Some(None),

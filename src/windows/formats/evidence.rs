@@ -1,6 +1,8 @@
 //! Candidate readings, and the input data that `hotspare try --explain` shows for each.
 
 use super::InputRecord;
+use super::codec::{RecordPart, SchemaId};
+use super::document::DecodeError;
 use super::identity::Identity;
 use super::outcome::{Outcome, Reason};
 use super::rules::{InputRules, Source};
@@ -79,8 +81,17 @@ pub(crate) enum Fault {
     Null,
     /// hotspare panicked while it processed the record.
     Internal,
-    /// The value starts with the zero byte of the Schema Registry wire format.
-    Framing,
+    /// The value or key starts with the zero byte of the Schema Registry wire format.
+    Framing(RecordPart),
+    NoSchemaId(RecordPart),
+    UnknownSchema(RecordPart, SchemaId),
+    BadSchema(SchemaId),
+    /// The value or key violates a binary format, or CSV.
+    Undecodable {
+        part: RecordPart,
+        reason: Reason,
+        error: DecodeError,
+    },
     /// The value violates its format.
     Malformed {
         reason: Reason,
@@ -99,8 +110,10 @@ impl Fault {
         match self {
             Fault::Null => Outcome::NullRecord,
             Fault::Internal => Reason::InternalError.into(),
-            Fault::Framing => Reason::SchemaRegistryFraming.into(),
-            Fault::Malformed { reason, .. } => reason.into(),
+            Fault::UnknownSchema(..) => Reason::UnknownSchema.into(),
+            Fault::BadSchema(_) => Reason::BadSchema.into(),
+            Fault::Framing(_) | Fault::NoSchemaId(_) => Reason::SchemaRegistryFraming.into(),
+            Fault::Malformed { reason, .. } | Fault::Undecodable { reason, .. } => reason.into(),
             Fault::Empty => Reason::NoValue.into(),
             Fault::TooMany { .. } => Reason::TooManyReadings.into(),
         }
@@ -111,6 +124,8 @@ impl Fault {
 #[derive(Clone, Copy)]
 pub(crate) enum Evidence<'a> {
     Fault(Fault),
+    /// A fault with the error message behind it.
+    Caused(Fault, &'a str),
     Body(BodyEvidence<'a>),
 }
 

@@ -33,6 +33,7 @@ fn describe_content(content: &Content<'_>) -> String {
         Content::Number(written) if written.len() <= SHOWN_CHARACTERS_MAX => (*written).to_owned(),
         Content::Number(written) => quoted(written),
         Content::Text(text) => quoted(text),
+        Content::Binary(scalar) => scalar.to_text(),
         Content::Container => "an array or object".to_owned(),
     }
 }
@@ -52,6 +53,8 @@ pub(super) fn describe_source(source: &Source, found: &SourceValue<'_>) -> Sourc
         Source::Document(pointer) => format!("{} of the document", describe_pointer(pointer.text())),
         Source::Pack => "bn and n".to_owned(),
         Source::Key => "the key".to_owned(),
+        Source::KeyField(pointer) => format!("{} of the key", describe_pointer(pointer.text())),
+        Source::MemberName => "the member name".to_owned(),
         Source::Header(name) => format!("the header {}", quoted(name)),
     };
     SourceDescription { what, location }
@@ -85,6 +88,7 @@ impl Candidate<'_> {
         let outcome = self.reading.as_ref().err()?;
         Some(match &self.evidence {
             Evidence::Fault(fault) => describe_fault(*fault),
+            Evidence::Caused(fault, cause) => format!("{}: {cause}", describe_fault(*fault)),
             Evidence::Body(body) if body.excluded_by.is_some() => body.why_excluded(),
             Evidence::Body(body) => match outcome {
                 Outcome::Rejected(reason) => body.why_rejected(*reason),
@@ -96,7 +100,7 @@ impl Candidate<'_> {
 
 fn device_part(sources: &dyn Sources, device: &str) -> String {
     let SourceDescription { what, location } = sources.device();
-    match sources.rules().device.segment {
+    match sources.rules().device.segment.map(|segment| segment.index) {
         Some(segment) => format!("device {} from segment {segment} of {what} at {location}", quoted(device)),
         None => format!("device {} from {location}", quoted(device)),
     }
@@ -128,7 +132,13 @@ fn describe_fault(fault: Fault) -> String {
     match fault {
         Fault::Null => "the record's value is null".to_owned(),
         Fault::Internal => "hotspare panicked on this record".to_owned(),
-        Fault::Framing => "the value begins with a zero byte, like the Schema Registry wire format".to_owned(),
+        Fault::Framing(part) => format!("the {part} begins with a zero byte, like the Schema Registry wire format"),
+        Fault::NoSchemaId(part) => format!("the {part} has no schema id; for bare payloads, name the schema with file"),
+        Fault::UnknownSchema(part, id) => {
+            format!("the {part} has the schema id {id}, which is not in the registry or in ids")
+        }
+        Fault::BadSchema(id) => format!("the schema with id {id} does not compile"),
+        Fault::Undecodable { part, error, .. } => format!("cannot decode the {part}: {}", error.message()),
         Fault::Malformed { message, at, .. } => match at {
             Position::Whole => message.to_owned(),
             Position::Byte(offset) => format!("{message} at byte {offset}"),
@@ -201,7 +211,7 @@ fn describe_literal(literal: &Literal) -> String {
 
 fn why_no_device(sources: &dyn Sources, reason: Reason) -> String {
     let (rules, SourceDescription { what, location }) = (sources.rules(), sources.device());
-    let segment = rules.device.segment.map_or(String::new(), |segment| format!("segment {segment} of "));
+    let segment = rules.device.segment.map_or(String::new(), |segment| format!("segment {} of ", segment.index));
     match reason {
         Reason::NoDevice if segment.is_empty() => format!("{what} at {location}"),
         Reason::NoDevice => format!("{segment}{what} at {location} is absent or empty"),

@@ -2,7 +2,7 @@
 //! omitted.
 
 use super::format::Profile;
-use super::rules::{DedupBy, DedupRules, InputRules, NumberRules, Selector, Source, TimeSource};
+use super::rules::{DedupBy, DedupRules, InputRules, NumberRules, Segment, Selector, Source, TimeSource};
 use super::tables::{Encoding, Literal};
 use crate::fingerprint::{Canonical, signed};
 
@@ -15,8 +15,9 @@ impl Canonical {
         if rules.device.encoding != Encoding::Text {
             self.text("input.device.encoding", &format!("{:?}", rules.device.encoding));
         }
-        if let Some(segment) = rules.device.segment {
-            self.bytes("input.device.segment", &(segment as u64).to_be_bytes());
+        self.segment("input.device.segment", rules.device.segment);
+        if let Some(period) = &rules.time.period {
+            self.text("input.time.period", &period.canonical());
         }
         match &rules.time.source {
             TimeSource::Record => self.text("input.time.record", ""),
@@ -59,12 +60,21 @@ impl Canonical {
         }
     }
 
+    fn segment(&mut self, name: &str, segment: Option<Segment>) {
+        if let Some(Segment { index, separator }) = segment {
+            self.bytes(name, &(index as u64).to_be_bytes());
+            self.number("separator", separator as i64, '/' as i64);
+        }
+    }
+
     fn source(&mut self, name: &str, source: &Source, default_pointer: &str) {
         match source {
             Source::Body(pointer) if pointer.text() == default_pointer => {}
             Source::Body(pointer) => self.text(&format!("{name}.body"), pointer.text()),
             Source::Document(pointer) => self.text(&format!("{name}.document"), pointer.text()),
             Source::Key => self.text(&format!("{name}.key"), ""),
+            Source::KeyField(pointer) => self.text(&format!("{name}.key"), pointer.text()),
+            Source::MemberName => self.text(&format!("{name}.member"), ""),
             Source::Header(header) => self.text(&format!("{name}.header"), header),
             Source::Pack => {} // the default
         }
@@ -81,7 +91,13 @@ impl Canonical {
             }
             match &value.selector {
                 Selector::Field(_) => {}
-                Selector::NamedField { name, .. } => self.text("input.value.name_pointer", name.text()),
+                Selector::NamedField { name, .. } => {
+                    match &name.source {
+                        Source::Body(pointer) => self.text("input.value.name_pointer", pointer.text()),
+                        source => self.source("input.value.name_from", source, ""),
+                    }
+                    self.segment("input.value.name_segment", name.segment);
+                }
                 Selector::Members(_) => self.text("input.value.members", ""),
                 Selector::Metric(metric) => self.text("input.value.metric", metric),
             }
@@ -98,6 +114,7 @@ impl Canonical {
         }
         self.number("input.value.booleans", i64::from(rules.booleans), 0);
         self.number("input.value.numeric_strings", i64::from(rules.numeric_strings), 1);
+        self.number("input.value.decimal_scale", rules.decimal_scale.map_or(i64::MIN, i64::from), i64::MIN);
         if let Some((scale, offset)) = rules.linear {
             self.bytes("input.value.scale", &scale.to_bits().to_be_bytes());
             self.bytes("input.value.offset", &offset.to_bits().to_be_bytes());

@@ -1,6 +1,7 @@
 //! The interface that each input format implements.
 
 use super::InputRecord;
+use super::codec::Schemas;
 use super::evidence::{Candidate, Fault};
 use super::rules::InputRules;
 use super::tables::TimeUnit;
@@ -41,6 +42,7 @@ pub(super) trait InputFormat {
     fn read(
         &self,
         scratch: &mut Self::Scratch,
+        schemas: &Schemas,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],

@@ -5,7 +5,6 @@ use sha2::{Digest, Sha256};
 use super::InputRecord;
 use super::rules::{DedupBy, DedupRules};
 use super::source::Body;
-use super::value::Content;
 
 /// A deduplication key: two readings of a series with the same key are duplicates.
 ///
@@ -59,12 +58,16 @@ impl BodyIdentity {
                 .header(name)
                 .filter(|bytes| !bytes.is_empty())
                 .map(|bytes| Identity::of_parts(&[&index.to_be_bytes(), bytes])),
-            DedupBy::Id(pointer) => match body.get(pointer) {
-                // The number 7 and the string "7" are the same id.
-                Some(Content::Number(written)) => Some(Identity::of_parts(&[written.as_bytes()])),
-                Some(Content::Text(text)) if !text.is_empty() => Some(Identity::of_parts(&[text.as_bytes()])),
-                _ => None,
-            },
+            // The number 7 and the string "7" are the same id.
+            DedupBy::Id(pointer) => {
+                body.get(pointer).and_then(|id| id.into_text()).filter(|id| !id.is_empty()).map(|id| {
+                    if body.is_repeated(pointer) {
+                        Identity::of_parts(&[&body.position().to_be_bytes(), id.as_bytes()])
+                    } else {
+                        Identity::of_parts(&[id.as_bytes()])
+                    }
+                })
+            }
         };
         identity.map_or(Self::None, Self::Same)
     }

@@ -2,49 +2,57 @@
 //!
 //! Decoding is stateless. The checks run in the order of SEMANTICS 4, and the first failure decides the outcome.
 //!
-//! To add a format:
-//! 1. Write a module with a `Profile` and an implementation of `InputFormat`, like `json.rs`.
-//! 2. Add it to [`Format`] in `section.rs`, and its table to [`InputSection`] if it has settings.
-//! 3. Add it to `Decoder`, `with_decoder`, `Input::compile` and `Reader` in this file.
-//! 4. Add its rejection [`Reason`] in `outcome.rs`.
+//! To add a format of nested values, write a module in `codec` that fills a `document::Builder`. A format that defines its
+//! own readings implements `InputFormat`, like `senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
 
 mod body;
+mod codec;
 mod compile;
 mod document;
 mod evidence;
 mod explain;
 mod fingerprint;
 mod format;
+pub(crate) mod gzip;
+mod hints;
 mod identity;
 mod influx;
-mod json;
+mod mapping;
 pub(crate) mod number;
 mod outcome;
+mod period;
 mod pointer;
+mod repetition;
 mod rules;
+mod scalar;
 mod section;
 mod senml;
 mod source;
 mod start;
 mod tables;
 pub(crate) mod timestamp;
+mod unnest;
 mod value;
 
+pub use codec::{CsvSection, Framing, SchemaBundle, SchemaId, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
+pub(crate) use codec::{RecordPart, binary_formats, csv_lines};
 pub(crate) use document::from_base64;
 pub(crate) use evidence::{Candidate, Fault, Reading};
 use format::InputFormat;
 pub use hotspare_types::record::InputRecord;
 pub(crate) use identity::Identity;
 pub(crate) use influx::to_json as influx_to_json;
-pub use json::Documents;
+pub use mapping::Documents;
 pub use outcome::{Outcome, Reason};
 pub use rules::InputRules;
-pub use section::{Format, InputSection};
+pub(crate) use scalar::base64_decimal;
+pub use section::{Compression, Format, InputSection, KeySection};
 pub use senml::SenmlSection;
 pub use start::InputStart;
+pub(crate) use tables::DECOMPRESSED_BYTES_DEFAULT;
 pub use tables::{
-    DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection, Literal, TimeFallback,
-    TimeSection, TimeUnit, ValueSection,
+    DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection, Literal, PeriodUnit,
+    TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
 
 use crate::checks::Errors;
@@ -53,7 +61,7 @@ use crate::fingerprint::Canonical;
 /// The decoder of the configured format. An enum instead of a trait object, so that the callback for each reading can be inlined.
 #[derive(Clone, Debug)]
 enum Decoder {
-    Json(json::Json),
+    Mapping(Box<mapping::Mapping>),
     Senml(senml::Senml),
     Influx(influx::Influx),
 }
@@ -62,7 +70,7 @@ enum Decoder {
 macro_rules! with_decoder {
     ($input:expr, |$decoder:ident| $body:expr) => {
         match &$input.decoder {
-            Decoder::Json($decoder) => $body,
+            Decoder::Mapping($decoder) => $body,
             Decoder::Senml($decoder) => $body,
             Decoder::Influx($decoder) => $body,
         }
@@ -74,25 +82,54 @@ macro_rules! with_decoder {
 pub struct Input {
     pub rules: InputRules,
     format: Format,
+    /// The limit on the decompressed size, if values may be gzip.
+    gzip_bytes_max: Option<u32>,
+    uses_registry: bool,
     decoder: Decoder,
 }
 
 impl Input {
     pub(crate) fn compile(section: &InputSection, errors: &mut Errors) -> Option<Self> {
         let format = section.format;
-        let json = json::Json::compile(&section.json_keys(), format == Format::Json, errors);
+        let mapping = mapping::Mapping::compile(section, errors);
+        let uses_registry = mapping.as_ref().is_some_and(mapping::Mapping::uses_registry);
         let senml = senml::Senml::compile(section.senml.as_ref(), format == Format::Senml, errors);
         let rules = compile::compile(section, errors)?;
         let decoder = match format {
-            Format::Json => Decoder::Json(json?),
             Format::Senml => Decoder::Senml(senml?),
             Format::Influx => Decoder::Influx(influx::Influx),
+            _ => Decoder::Mapping(Box::new(mapping?)),
         };
-        Some(Self { rules, format, decoder })
+        let gzip_bytes_max =
+            (section.compression == Compression::Gzip).then_some(section.limits.max_decompressed_bytes);
+        Some(Self { rules, format, gzip_bytes_max, uses_registry, decoder })
+    }
+
+    /// Whether the schemas of the values or keys come from a schema registry.
+    #[inline]
+    pub fn uses_registry(&self) -> bool {
+        self.uses_registry
+    }
+
+    /// The ids of the registry schemas that the value and the key of a record need.
+    #[inline]
+    pub fn schema_ids(&self, record: &InputRecord<'_>) -> [Option<SchemaId>; 2] {
+        match &self.decoder {
+            Decoder::Mapping(mapping) if record.value.is_some() => {
+                mapping.schema_ids(record, self.gzip_bytes_max.is_some())
+            }
+            _ => [None; 2],
+        }
+    }
+
+    #[inline]
+    fn decompressed<'a>(&self, value: &'a [u8], buffer: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
+        self.gzip_bytes_max.map_or(Ok(value), |bytes_max| gzip::decompress(value, bytes_max, buffer))
     }
 
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
         with_decoder!(self, |decoder| decoder.fingerprint(canonical));
+        canonical.number("input.compression.gzip", self.gzip_bytes_max.map_or(0, i64::from), 0);
         canonical.input(&self.rules, self.format.profile());
     }
 
@@ -109,17 +146,20 @@ impl Input {
 impl Candidate<'_> {
     /// The likely cause of a rejection and its fix, for `hotspare try --explain`.
     pub(crate) fn hint(&self, input: &Input, value: Option<&[u8]>) -> Option<String> {
-        match value? {
-            [0, b'{' | b'[', ..] => Some(json::UTF16_HINT.to_owned()),
-            value => with_decoder!(input, |decoder| decoder.hint(self, value)),
-        }
+        let mut buffer = Vec::new();
+        self.reading.err()?;
+        let value = input.decompressed(value?, &mut buffer).ok()?;
+        hints::other_format(self, input.format, value)
+            .or_else(|| with_decoder!(input, |decoder| decoder.hint(self, value)))
     }
 }
 
-/// Decodes records. Holds only buffers that are reused between records.
+/// Decodes records. Holds the schemas from the registry, and buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
-    json: document::Scratch,
+    pub(crate) schemas: Schemas,
+    decompressed: Vec<u8>,
+    mapping: mapping::Scratch,
     senml: senml::Scratch,
     influx: influx::Scratch,
 }
@@ -127,17 +167,40 @@ pub(crate) struct Reader {
 impl Reader {
     /// Decodes a record and emits its candidate readings, valid or not, in order. Every record has at least one.
     pub(crate) fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
-        let rules = &input.rules;
-        let result = match (record.value, &input.decoder) {
-            (None, _) => Err(Fault::Null),
-            (Some([0, ..]), _) => Err(Fault::Framing),
-            (Some(value), Decoder::Json(json)) => json.read(&mut self.json, rules, record, value, &mut visit),
-            (Some(value), Decoder::Senml(senml)) => senml.read(&mut self.senml, rules, record, value, &mut visit),
-            (Some(value), Decoder::Influx(influx)) => influx.read(&mut self.influx, rules, record, value, &mut visit),
-        };
-        if let Err(fault) = result {
-            visit(Candidate::whole_record(fault));
+        let Err(fault) = self.decode(input, record, &mut visit) else { return };
+        let mut candidate = Candidate::whole_record(fault);
+        if let Fault::BadSchema(id) = fault {
+            candidate.evidence = evidence::Evidence::Caused(fault, self.schemas.error(id).unwrap_or_default());
         }
+        visit(candidate);
+    }
+
+    #[inline]
+    fn decode(
+        &mut self,
+        input: &Input,
+        record: &InputRecord<'_>,
+        visit: &mut impl FnMut(Candidate<'_>),
+    ) -> Result<(), Fault> {
+        let (schemas, rules) = (&self.schemas, &input.rules);
+        let value = input.decompressed(record.value.ok_or(Fault::Null)?, &mut self.decompressed)?;
+        match &input.decoder {
+            Decoder::Mapping(mapping) => mapping.read(&mut self.mapping, schemas, rules, record, value, visit),
+            _ if value.first() == Some(&0) => Err(Fault::Framing(RecordPart::Value)),
+            Decoder::Senml(senml) => senml.read(&mut self.senml, schemas, rules, record, value, visit),
+            Decoder::Influx(influx) => influx.read(&mut self.influx, schemas, rules, record, value, visit),
+        }
+    }
+
+    /// The document of a record's uncompressed value or of its key, as JSON. `None` if it cannot be decoded.
+    pub(crate) fn document(
+        &mut self,
+        input: &Input,
+        part: RecordPart,
+        record: &InputRecord<'_>,
+    ) -> Option<serde_json::Value> {
+        let Decoder::Mapping(mapping) = &input.decoder else { return None };
+        mapping.to_json(&mut self.mapping, &self.schemas, part, record)
     }
 }
 

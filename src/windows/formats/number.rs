@@ -9,7 +9,7 @@ const DIGITS_MAX: usize = 800;
 /// Exponents are clamped to this value. No record has enough digits to cancel it.
 const EXPONENT_MAX: i64 = 1_000_000_000_000_000;
 /// The powers of ten that are exact doubles. Integers of up to `EXACT_DIGITS` digits are exact too.
-const EXACT_POWERS: [f64; EXACT_DIGITS + 1] =
+pub(super) const EXACT_POWERS: [f64; EXACT_DIGITS + 1] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 const EXACT_DIGITS: usize = 15;
 /// An integer with more digits is out of range as a timestamp in any unit.

@@ -11,7 +11,7 @@ use strum::VariantArray;
 #[strum(serialize_all = "snake_case")]
 #[repr(u8)]
 pub enum Reason {
-    /// The value starts with a zero byte, like the Schema Registry wire format.
+    /// The value or key has a schema id although none is expected, or lacks an expected one.
     SchemaRegistryFraming = 0,
     /// The value is not valid JSON (RFC 8259).
     BadJson = 1,
@@ -47,6 +47,24 @@ pub enum Reason {
     NotFinite = 17,
     /// hotspare panicked on the record. This is a bug.
     InternalError = 18,
+    /// The value or key does not match its Avro schema.
+    BadAvro = 19,
+    /// The value or key does not match its Protobuf schema.
+    BadProtobuf = 20,
+    /// The value or key is not valid CBOR.
+    BadCbor = 21,
+    /// The value or key is not valid MessagePack.
+    BadMsgpack = 22,
+    /// The value is not CSV with the expected columns.
+    BadCsv = 23,
+    /// The value begins like gzip, but cannot be decompressed.
+    BadGzip = 24,
+    /// The value decompresses to more than `max_decompressed_bytes`.
+    TooLarge = 25,
+    /// Neither the registry nor `input.schema.ids` has the schema id.
+    UnknownSchema = 26,
+    /// The schema of the record does not compile.
+    BadSchema = 27,
 }
 
 impl Reason {
@@ -118,6 +136,6 @@ mod tests {
             assert_eq!(Reason::from_code(reason.code()), Some(reason));
             assert_eq!(Reason::ALL.iter().filter(|other| other.name() == reason.name()).count(), 1);
         }
-        assert_eq!(Reason::from_code(19), None);
+        assert_eq!(Reason::from_code(Reason::COUNT as u8), None);
     }
 }

@@ -2,6 +2,7 @@
 
 use jiff::tz::TimeZone;
 
+use super::period::PeriodRules;
 use super::pointer::Pointer;
 use super::tables::{Encoding, Literal, TimeUnit};
 
@@ -45,6 +46,10 @@ pub(crate) enum Source {
     /// The fields that the format itself defines, such as `bn` and `n` in SenML.
     Pack,
     Key,
+    /// A field of the key, which `[input.key]` decodes.
+    KeyField(Pointer),
+    /// The name of the object member that `input.unnest` turned into this body.
+    MemberName,
     Header(String),
 }
 
@@ -54,7 +59,21 @@ pub(crate) struct DeviceRules {
     /// Where the remaining parts of a composite device name are read from. The parts are joined with `/`.
     pub(crate) more: Vec<Source>,
     pub(crate) encoding: Encoding,
-    pub(crate) segment: Option<usize>,
+    pub(crate) segment: Option<Segment>,
+}
+
+/// One part of a name such as `plant/mixer-1/temp`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Segment {
+    pub(crate) index: usize,
+    pub(crate) separator: char,
+}
+
+/// The location of a metric name.
+#[derive(Clone, Debug)]
+pub(crate) struct NameRules {
+    pub(crate) source: Source,
+    pub(crate) segment: Option<Segment>,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +88,7 @@ pub(crate) struct TimeRules {
     /// Whether a missing time falls back to the Kafka timestamp.
     pub(crate) record_time_if_absent: bool,
     pub(crate) unit: TimeUnit,
+    pub(crate) period: Option<PeriodRules>,
     pub(crate) zone: Option<TimeZone>,
     /// Rules version 1: a local time that occurs twice means the earlier instant, whatever the Kafka timestamp is.
     pub(crate) always_earlier: bool,
@@ -91,7 +111,7 @@ pub(crate) enum Selector {
     /// One field, with the configured name.
     Field(Pointer),
     /// One field, whose metric name is read from another field. The configured name is the fallback.
-    NamedField { value: Pointer, name: Pointer },
+    NamedField { value: Pointer, name: NameRules },
     /// Each numeric member of an object, named after its key.
     Members(Pointer),
     /// The values that have this metric name in a format that names its own metrics, such as SenML.
@@ -114,6 +134,8 @@ pub(crate) struct NumberRules {
     pub(crate) missing_text: Vec<String>,
     pub(crate) booleans: bool,
     pub(crate) numeric_strings: bool,
+    /// If set, strings are base64 decimals with this scale.
+    pub(crate) decimal_scale: Option<i32>,
     /// Scale and offset. `None` leaves the values unchanged.
     pub(crate) linear: Option<(f64, f64)>,
     /// Only windows that start after this time include the metric.

@@ -1,17 +1,20 @@
 //! The `[input]` table of the configuration.
 
 use std::borrow::Cow;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::codec::{CsvSection, SchemaSection};
 use super::format::Profile;
 use super::influx;
-use super::json::{self, Documents};
+use super::mapping::{self, Documents};
 use super::senml::{self, SenmlSection};
 use super::start::InputStart;
 use super::tables::{
     DedupSection, DeviceSection, FilterSection, LabelSection, LimitsSection, TimeSection, ValueSection,
 };
+use crate::checks::{Errors, SemanticsError};
 
 /// The format of the input records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -25,12 +28,51 @@ pub enum Format {
     Senml,
     /// InfluxDB line protocol.
     Influx,
+    /// Apache Avro's binary encoding.
+    Avro,
+    /// Protocol Buffers.
+    Protobuf,
+    /// CBOR (RFC 8949).
+    Cbor,
+    /// MessagePack.
+    Msgpack,
+    /// Lines of CSV (RFC 4180).
+    Csv,
+}
+
+/// How producers compress each record value. Kafka's own compression needs no setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Compression {
+    /// Values are not compressed.
+    None,
+    /// Values that begin like gzip are decompressed. Others are read as they are.
+    Gzip,
+}
+
+/// `[input.key]`: decodes record keys, so that `from = "key"` can have a `pointer`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct KeySection {
+    /// The format of the keys: `json`, `avro`, `protobuf`, `cbor` or `msgpack`.
+    pub format: Format,
+    /// The framing and schema files of the keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema: Option<SchemaSection>,
+}
+
+impl Default for KeySection {
+    fn default() -> Self {
+        Self { format: Format::Json, schema: None }
+    }
 }
 
 impl Format {
     pub(super) fn profile(self) -> &'static Profile {
         match self {
-            Self::Json => &json::PROFILE,
+            Self::Json | Self::Avro | Self::Protobuf | Self::Cbor | Self::Msgpack | Self::Csv => &mapping::PROFILE,
             Self::Senml => &senml::PROFILE,
             Self::Influx => &influx::PROFILE,
         }
@@ -48,20 +90,27 @@ pub struct InputSection {
     /// Where a new cluster starts to consume: `earliest`, `latest`, or a time with an offset such as
     /// `2026-03-01T00:00:00Z`. An existing cluster continues from its stored offsets.
     pub start: InputStart,
-    /// The format of the record values: `json`, `senml` or `influx`.
+    /// The format of the record values: `json`, `avro`, `protobuf`, `cbor`, `msgpack`, `csv`, `senml` or `influx`.
     pub format: Format,
-    /// json: pointer to an array of readings. An empty string means that the record itself is the array.
+    /// `gzip` if producers compress each value themselves.
+    pub compression: Compression,
+    /// Pointer to an array of readings. An empty string means that the record itself is the array.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records: Option<String>,
-    /// json: pointer to a string that contains JSON. The parsed JSON replaces the string.
+    /// Pointer to a string that contains JSON. The parsed JSON replaces the string.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decode: Option<String>,
-    /// json: whether the string at `decode` is base64-encoded.
+    /// Whether the string at `decode` is base64-encoded.
     pub decode_base64: bool,
-    /// json: whether `records` may point to a single object instead of an array.
+    /// Whether `records` may point to a single object instead of an array.
     pub records_object: bool,
     /// json: `many` if a record may contain several concatenated JSON documents.
     pub documents: Documents,
+    /// Pointers to arrays that are read side by side, one reading for each position. Objects are read member by member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unnest: Vec<String>,
+    /// json: whether to decode the decimals that the `schema` of a Kafka Connect envelope declares.
+    pub connect_decimals: bool,
     /// Numbers that mean "no measurement", such as `-999`.
     pub missing: Vec<f64>,
     /// Strings that mean "no measurement", such as `"n/a"`.
@@ -74,8 +123,8 @@ pub struct InputSection {
     pub device: DeviceSection,
     /// Where to find the event time.
     pub time: TimeSection,
-    /// The values to aggregate, one `[[input.value]]` table each. By default, json reads `/value`, and senml and influx
-    /// read all numbers.
+    /// The values to aggregate, one `[[input.value]]` table each. By default, senml and influx read all numbers,
+    /// and other formats read `/value`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub value: Vec<ValueSection>,
     /// Only readings that match all of these filters are counted. The others get the outcome `missing`.
@@ -87,6 +136,15 @@ pub struct InputSection {
     /// Input fields to copy into the outputs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub label: Vec<LabelSection>,
+    /// avro, protobuf and json: the framing and schema files of the values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema: Option<SchemaSection>,
+    /// The format of structured record keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<KeySection>,
+    /// csv: the columns and the delimiter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub csv: Option<CsvSection>,
     /// senml: how names are split into device and metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub senml: Option<SenmlSection>,
@@ -117,6 +175,12 @@ impl Default for InputSection {
             keep: Vec::new(),
             drop: Vec::new(),
             label: Vec::new(),
+            compression: Compression::None,
+            unnest: Vec::new(),
+            connect_decimals: false,
+            schema: None,
+            key: None,
+            csv: None,
             senml: None,
             limits: LimitsSection::default(),
             dedup: DedupSection::default(),
@@ -134,10 +198,16 @@ impl InputSection {
         Cow::Owned(vec![ValueSection { name: "value".to_owned(), pointer, ..ValueSection::default() }])
     }
 
-    pub(super) fn json_keys(&self) -> json::Keys<'_> {
-        let Self { decode_base64, records_object, documents, .. } = *self;
-        let (records, decode) = (self.records.as_deref(), self.decode.as_deref());
-        json::Keys { records, decode, decode_base64, records_object, documents }
+    /// Reads the schema files into the settings. Relative paths start at the directory of the configuration file.
+    pub fn load_schemas(&mut self, config_file: Option<&Path>) -> Result<(), Vec<SemanticsError>> {
+        let (directory, mut errors) = (config_file.and_then(Path::parent).unwrap_or(Path::new("")), Errors::default());
+        let key = self.key.as_mut().and_then(|key| key.schema.as_mut());
+        for (table, section) in [("input.schema", self.schema.as_mut()), ("input.key.schema", key)] {
+            if let Some(section) = section {
+                section.load(table, directory, &mut errors);
+            }
+        }
+        if errors.0.is_empty() { Ok(()) } else { Err(errors.0) }
     }
 
     /// Copies the settings of `new` that can change without invalidating the existing state.

@@ -5,16 +5,17 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use super::body::{BodyContext, BodyFields, RawValue};
+use super::codec::{INVALID_JSON, Schemas};
 use super::document::{self, Document, NodeId};
 use super::evidence::{Candidate, Fault, Metric, Position, SourceDescription, Sources, ValueLocation};
 use super::format::{InputFormat, Layout, Profile};
 use super::identity::BodyIdentity;
-use super::json::{self, JsonBody};
+use super::mapping::DocumentBody;
 use super::outcome::Reason;
 use super::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
 use super::tables::TimeUnit;
 use super::value::Content;
-use super::{InputRecord, explain, number, source, timestamp};
+use super::{InputRecord, explain, hints, number, repetition, source, timestamp};
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
 
@@ -88,6 +89,7 @@ impl InputFormat for Senml {
     fn read(
         &self,
         scratch: &mut Scratch,
+        _schemas: &Schemas,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -95,6 +97,12 @@ impl InputFormat for Senml {
     ) -> Result<(), Fault> {
         let (document, entries) = scratch.parse(value)?;
         let pack = Pack { rules, split: &self.split, record, document: &document };
+        if entries.len() > repetition::UNCHECKED_BODIES_MAX {
+            let bases = entries.iter().flat_map(|entry| [entry.base.name, entry.base.time, entry.base.value]).flatten();
+            let base_bytes: usize = bases.map(|node_id| document.written_length(node_id)).sum();
+            let record_bytes = repetition::record_bytes(rules, record, &DocumentBody::root(&document, None));
+            repetition::check(base_bytes + record_bytes * entries.len(), entries.len())?;
+        }
         if entries.len() > rules.readings_max {
             let candidates = entries.iter().filter(|entry| pack.select(entry).is_some()).count();
             if candidates > rules.readings_max {
@@ -119,7 +127,7 @@ impl InputFormat for Senml {
     }
 
     fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String> {
-        json::syntax_hint(candidate, value).map(str::to_owned)
+        hints::json_syntax(candidate, value).map(str::to_owned)
     }
 
     fn takes_arrays(&self) -> bool {
@@ -184,7 +192,7 @@ impl Scratch {
         let malformed = |message, at| Fault::Malformed { reason: Reason::BadSenml, message, at };
         self.entries.clear();
         self.entries.shrink_to(KEPT_ENTRIES_MAX);
-        let document = self.json.parse(value, None).map_err(|bad| malformed(json::INVALID, Position::Byte(bad.at)))?;
+        let document = self.json.parse(value, None).map_err(|bad| malformed(INVALID_JSON, Position::Byte(bad.at)))?;
         if !document.is_array(NodeId::ROOT) {
             return Err(malformed("the value is not a JSON array", Position::Whole));
         }
@@ -348,8 +356,8 @@ struct EntryContext<'p, 'a, 'd> {
 }
 
 impl<'d> EntryContext<'_, '_, 'd> {
-    fn body(&self) -> JsonBody<'_, 'd> {
-        JsonBody { document: self.pack.document, node_id: self.entry.node_id }
+    fn body(&self) -> DocumentBody<'_, 'd> {
+        DocumentBody { node_id: self.entry.node_id, ..DocumentBody::root(self.pack.document, None) }
     }
 
     fn shared(&self, index: u32) -> BodyFields<'_, 'd> {

@@ -4,8 +4,10 @@ use std::borrow::Cow;
 
 use super::document::{NodeId, Scratch};
 use super::outcome::Reason;
+use super::period::{Period, PeriodRules};
 use super::pointer::Pointer;
-use super::rules::{InputRules, Source, TimeSource};
+use super::rules::{InputRules, NameRules, Segment, Source, TimeSource};
+use super::scalar::Scalar;
 use super::tables::{Encoding, Literal};
 use super::timestamp::{self, TimeError};
 use super::value::{Content, trim};
@@ -23,6 +25,26 @@ pub(super) trait Body<'d> {
     fn members(&self, _pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
         Vec::new()
     }
+
+    /// Resolves the pointer in the key that `[input.key]` decodes.
+    fn get_in_key(&self, _pointer: &Pointer) -> Option<Content<'d>> {
+        None
+    }
+
+    /// The name of the object member that this body stands for.
+    fn member_name(&self) -> Option<Content<'d>> {
+        None
+    }
+
+    /// The index of the body in its array.
+    fn position(&self) -> u32 {
+        0
+    }
+
+    /// Whether an earlier body has the very same field, because the field is outside the arrays of `input.unnest`.
+    fn is_repeated(&self, _pointer: &Pointer) -> bool {
+        false
+    }
 }
 
 /// The data found at a [`Source`].
@@ -39,12 +61,22 @@ pub(super) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Bo
         Source::Body(pointer) => of_content(body.get(pointer)),
         Source::Document(pointer) => of_content(body.get_in_document(pointer)),
         Source::Key => record.key.map_or(SourceValue::Nothing, SourceValue::Bytes),
+        Source::KeyField(pointer) => of_content(body.get_in_key(pointer)),
+        Source::MemberName => of_content(body.member_name()),
         Source::Header(name) => record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
         Source::Pack => SourceValue::Nothing, // the format reads these fields itself
     }
 }
 
-impl SourceValue<'_> {
+impl<'d> SourceValue<'d> {
+    pub(super) fn into_text(self) -> Option<Cow<'d, str>> {
+        match self {
+            SourceValue::Nothing => None,
+            SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).ok().map(Cow::Borrowed),
+            SourceValue::Content(content) => content.into_text(),
+        }
+    }
+
     /// Whether the value is missing, null or blank.
     pub(super) fn is_absent(&self) -> bool {
         match self {
@@ -63,6 +95,9 @@ impl SourceValue<'_> {
             (SourceValue::Content(Content::Text(found)), Literal::Text(text)) => found == text,
             (SourceValue::Content(Content::Number(written)), Literal::Number(number)) => {
                 number::to_double(written) == Some(number + 0.0)
+            }
+            (SourceValue::Content(Content::Binary(found)), Literal::Number(number)) => {
+                found.to_double() == Some(*number)
             }
             (SourceValue::Content(Content::Bool(found)), Literal::Flag(flag)) => found == flag,
             _ => false,
@@ -85,14 +120,9 @@ pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &im
         if index > 0 {
             labels.push(0xFF);
         }
-        let found = find(source, record, body);
-        let text = match &found {
-            SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).unwrap_or(""),
-            SourceValue::Content(Content::Text(text)) => text,
-            SourceValue::Content(Content::Number(written)) => written,
-            SourceValue::Content(Content::Bool(true)) => "true",
-            SourceValue::Content(Content::Bool(false)) => "false",
-            SourceValue::Nothing | SourceValue::Content(Content::Null | Content::Container) => "",
+        let text = match find(source, record, body) {
+            SourceValue::Content(Content::Bool(flag)) => Cow::Borrowed(if flag { "true" } else { "false" }),
+            found => found.into_text().unwrap_or_default(),
         };
         if text.len() <= rules.name_bytes_max {
             labels.extend_from_slice(text.as_bytes());
@@ -109,9 +139,7 @@ pub(super) fn device<'d>(
     let text = |source| match find(source, record, body) {
         SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoDevice),
         SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes),
-        SourceValue::Content(Content::Text(text)) => Ok(text),
-        SourceValue::Content(Content::Number(written)) => Ok(Cow::Borrowed(written)),
-        SourceValue::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadDevice),
+        SourceValue::Content(content) => content.into_text().ok_or(Reason::BadDevice),
     };
     if rules.device.more.is_empty() {
         return device_from(rules, text(&rules.device.source)?);
@@ -147,13 +175,32 @@ fn decoded(encoding: Encoding, bytes: &[u8]) -> Result<Cow<'_, str>, Reason> {
     std::str::from_utf8(content).map(Cow::Borrowed).map_err(|_| Reason::BadDevice)
 }
 
+/// The metric name in the data. `None` if it is absent or empty.
+pub(super) fn metric_name<'d>(
+    name: &NameRules,
+    rules: &InputRules,
+    record: &InputRecord<'d>,
+    body: &impl Body<'d>,
+) -> Option<Cow<'d, str>> {
+    let whole = match find(&name.source, record, body) {
+        SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes).ok(),
+        found => found.into_text(),
+    };
+    Some(segment_of(whole?, name.segment)).filter(|name| !name.is_empty())
+}
+
+#[inline(always)]
+fn segment_of(whole: Cow<'_, str>, segment: Option<Segment>) -> Cow<'_, str> {
+    let Some(Segment { index, separator }) = segment else { return whole };
+    match whole {
+        Cow::Borrowed(whole) => Cow::Borrowed(whole.split(separator).nth(index).unwrap_or("")),
+        Cow::Owned(whole) => Cow::Owned(whole.split(separator).nth(index).unwrap_or("").to_owned()),
+    }
+}
+
 /// Selects the configured segment of a device name and checks its length.
 pub(super) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result<Cow<'d, str>, Reason> {
-    let device = match (rules.device.segment, whole) {
-        (None, whole) => whole,
-        (Some(segment), Cow::Borrowed(whole)) => Cow::Borrowed(whole.split('/').nth(segment).unwrap_or("")),
-        (Some(segment), Cow::Owned(whole)) => Cow::Owned(whole.split('/').nth(segment).unwrap_or("").to_owned()),
-    };
+    let device = segment_of(whole, rules.device.segment);
     match device.len() {
         0 => Err(Reason::NoDevice),
         length if length > rules.name_bytes_max => Err(Reason::DeviceTooLong),
@@ -168,6 +215,28 @@ pub(super) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl
 
 /// The event time of a reading, before `[input.limits]` is applied.
 pub(super) fn raw_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
+    let start_ms = start_time(rules, record, body)?;
+    let Some(period) = &rules.time.period else { return Ok(start_ms) };
+    let offset_ms = period_offset(period, body).ok_or(Reason::BadTime)?;
+    timestamp::in_range(start_ms.saturating_add(offset_ms)).map_err(reason_of)
+}
+
+/// The milliseconds from the start of an array to this body. `None` if the record has no valid period.
+#[inline(never)]
+pub(super) fn period_offset<'d>(period: &PeriodRules, body: &impl Body<'d>) -> Option<i64> {
+    let period = match period {
+        _ if body.position() == 0 => return Some(0),
+        PeriodRules::Fixed(period) => *period,
+        PeriodRules::Field(pointer, unit) => {
+            Period::new(trim(&body.get(pointer).or_else(|| body.get_in_document(pointer))?.into_text()?), *unit)?
+        }
+    };
+    period.times(body.position())
+}
+
+/// The time that the record states, before any period is added.
+#[inline(always)]
+fn start_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
     let TimeSource::From(source) = &rules.time.source else { return record_time(record) };
     match time_at(rules, record, find(source, record, body)) {
         Err(Reason::NoTime) if rules.time.record_time_if_absent => record_time(record),
@@ -181,6 +250,7 @@ fn time_at(rules: &InputRules, record: &InputRecord<'_>, found: SourceValue<'_>)
         SourceValue::Bytes(bytes) => text_time(rules, record, std::str::from_utf8(bytes).map_err(|_| Reason::BadTime)?),
         SourceValue::Content(Content::Text(text)) => text_time(rules, record, &text),
         SourceValue::Content(Content::Number(written)) => number_time(rules, written),
+        SourceValue::Content(Content::Binary(scalar)) => binary_time(rules, scalar),
         SourceValue::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadTime),
     }
 }
@@ -226,6 +296,16 @@ fn text_time(rules: &InputRules, record: &InputRecord<'_>, text: &str) -> Result
 
 fn number_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
     timestamp::from_number(text, rules.time.unit).map_err(reason_of)
+}
+
+#[inline(never)]
+fn binary_time(rules: &InputRules, scalar: Scalar) -> Result<i64, Reason> {
+    let time_ms = match scalar {
+        Scalar::Instant(time_us) => time_us.div_euclid(1000),
+        Scalar::Integer(number) => timestamp::integer_to_ms(number, rules.time.unit),
+        Scalar::Double(number) => return number_time(rules, ryu_js::Buffer::new().format(number)),
+    };
+    timestamp::in_range(time_ms).map_err(reason_of)
 }
 
 fn reason_of(error: TimeError) -> Reason {

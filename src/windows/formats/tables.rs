@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct DeviceSection {
-    /// `body`: in the reading. `document`: in the JSON around the array of readings. `key`: in the record's key.
-    /// `header:NAME`: in a header of the record.
+    /// `body`: in the reading. `document`: in the document around the array of readings. `key`: in the record's key.
+    /// `header:NAME`: in a header of the record. `member`: the name of a member that `input.unnest` reads.
     pub from: String,
-    /// JSON Pointer for `body` and `document`. Default: `/device_id`, or `/tags/device_id` for influx. Not for senml.
+    /// JSON Pointer for `body` and `document`, or for a `key` that `[input.key]` decodes. Default: `/device_id`, or `/tags/device_id` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
     /// Several pointers instead of `pointer`. Their values are joined with `/` to form the name.
@@ -18,14 +18,24 @@ pub struct DeviceSection {
     pub pointers: Vec<String>,
     /// The encoding of a key or header. `text`: plain UTF-8. `json`: a quoted JSON string. `amqp`: an AMQP 1.0 string.
     pub encoding: Encoding,
-    /// Splits the name at each `/` and takes this segment, counted from 0.
+    /// Splits the name at each `separator` and takes this segment, counted from 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub segment: Option<u32>,
+    /// The character between segments. Default: `/`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub separator: Option<char>,
 }
 
 impl Default for DeviceSection {
     fn default() -> Self {
-        Self { from: "body".to_owned(), pointer: None, pointers: Vec::new(), encoding: Encoding::Text, segment: None }
+        Self {
+            from: "body".to_owned(),
+            pointer: None,
+            pointers: Vec::new(),
+            encoding: Encoding::Text,
+            segment: None,
+            separator: None,
+        }
     }
 }
 
@@ -47,9 +57,9 @@ pub enum Encoding {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeSection {
-    /// `body`, `document`, `key` or `header:NAME`, as for the device. `record` uses the Kafka timestamp.
+    /// `body`, `document`, `key`, `header:NAME` or `member`, as for the device. `record` uses the Kafka timestamp.
     pub from: String,
-    /// JSON Pointer for `body` and `document`. Default: `/ts`, or `/timestamp` for influx. Not for senml.
+    /// JSON Pointer for `body` and `document`, or for a `key` that `[input.key]` decodes. Default: `/ts`, or `/timestamp` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
     /// The unit of numeric times: `s`, `ms`, `us`, `ns`, or `auto` to infer it from the magnitude. Default: `auto`, or
@@ -65,6 +75,16 @@ pub struct TimeSection {
     /// What to do with a reading that has no time. `reject` rejects the reading. `record_time` uses the Kafka
     /// timestamp.
     pub on_absent: TimeFallback,
+    /// The time between the elements of an array, such as `10m`, `250us` or `50Hz`. Element n, counted from 0, is n periods
+    /// after the time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period: Option<String>,
+    /// Pointer to the period in the record, instead of `period`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period_pointer: Option<String>,
+    /// The unit of the number at `period_pointer`: `s`, `ms`, `us`, `ns`, or `hz` for a sample rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period_unit: Option<PeriodUnit>,
 }
 
 impl Default for TimeSection {
@@ -76,6 +96,9 @@ impl Default for TimeSection {
             zone: None,
             on_implausible: TimeFallback::Reject,
             on_absent: TimeFallback::Reject,
+            period: None,
+            period_pointer: None,
+            period_unit: None,
         }
     }
 }
@@ -98,6 +121,24 @@ pub enum TimeUnit {
     Auto,
 }
 
+/// The unit of a period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum PeriodUnit {
+    /// Seconds.
+    S,
+    /// Milliseconds.
+    Ms,
+    /// Microseconds.
+    Us,
+    /// Nanoseconds.
+    Ns,
+    /// Samples per second.
+    Hz,
+}
+
 /// What to do with a reading whose time is missing or outside the limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -116,13 +157,25 @@ pub enum TimeFallback {
 pub struct ValueSection {
     /// The metric name in the outputs. Required and unique.
     pub name: String,
-    /// Pointer to the value in the reading. Required for json and influx.
+    /// Pointer to the value in the reading. Required, except for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
-    /// json: pointer to the metric name in the reading. Readings without a name there use `name`.
+    /// Pointer to the metric name in the reading. Readings without a name there use `name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name_pointer: Option<String>,
-    /// json: whether `pointer` selects an object whose numeric members each become a metric, named after their keys.
+    /// Where the metric name is: `body`, `document`, `key`, `header:NAME` or `member`, as for the device. Default: `body`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name_from: Option<String>,
+    /// Splits the metric name at each `name_separator` and takes this segment, counted from 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name_segment: Option<u32>,
+    /// The character between the segments of the metric name. Default: `/`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name_separator: Option<char>,
+    /// Reads strings as the base64 decimals of Kafka Connect, with this many digits after the point.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decimal_scale: Option<i32>,
+    /// Whether `pointer` selects an object whose numeric members each become a metric, named after their keys.
     /// Omit `name` then.
     pub members: bool,
     /// Each value is multiplied by this number. Default: 1.
@@ -153,7 +206,7 @@ pub struct ValueSection {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FilterSection {
-    /// `body`, `document`, `key` or `header:NAME`, as for the device.
+    /// `body`, `document`, `key`, `header:NAME` or `member`, as for the device.
     pub from: String,
     /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -188,7 +241,7 @@ pub enum Literal {
 pub struct LabelSection {
     /// The field name in the outputs. Required and unique.
     pub name: String,
-    /// `body`, `document`, `key` or `header:NAME`, as for the device.
+    /// `body`, `document`, `key`, `header:NAME` or `member`, as for the device.
     pub from: String,
     /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -217,7 +270,11 @@ pub struct LimitsSection {
     pub max_device_id: u32,
     /// Maximum number of readings in one record.
     pub max_readings_per_record: u32,
+    /// Maximum size of a record value in bytes after `input.compression` is undone.
+    pub max_decompressed_bytes: u32,
 }
+
+pub(crate) const DECOMPRESSED_BYTES_DEFAULT: u32 = 4 << 20;
 
 impl Default for LimitsSection {
     fn default() -> Self {
@@ -227,6 +284,7 @@ impl Default for LimitsSection {
             min_time: "2000-01-01T00:00:00Z".to_owned(),
             max_device_id: 256,
             max_readings_per_record: 10_000,
+            max_decompressed_bytes: DECOMPRESSED_BYTES_DEFAULT,
         }
     }
 }

@@ -54,13 +54,13 @@ fn parse_short_integer(text: &str) -> Option<i64> {
     text.bytes().try_fold(0, |number, byte| byte.is_ascii_digit().then(|| number * 10 + i64::from(byte - b'0')))
 }
 
-fn integer_to_ms(number: i64, unit: TimeUnit) -> i64 {
+pub(super) fn integer_to_ms(number: i64, unit: TimeUnit) -> i64 {
     match unit {
         TimeUnit::S => number.saturating_mul(1000),
         TimeUnit::Ms => number,
         TimeUnit::Us => number.div_euclid(1000),
         TimeUnit::Ns => number.div_euclid(1_000_000),
-        TimeUnit::Auto => integer_to_ms(number, unit_by_size(i128::from(number))),
+        TimeUnit::Auto => integer_to_ms(number, unit_by_size(number.unsigned_abs().into())),
     }
 }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use super::number;
 use super::outcome::{Outcome, Reason};
 use super::rules::NumberRules;
+use super::scalar::{self, Scalar};
 
 /// A decoded value of any input format.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,8 +15,34 @@ pub(crate) enum Content<'d> {
     /// A number as it is written in the record.
     Number(&'d str),
     Text(Cow<'d, str>),
+    Binary(Scalar),
     /// An array or object.
     Container,
+}
+
+impl<'d> Content<'d> {
+    /// A string, or the text of a number or timestamp.
+    #[inline]
+    pub(super) fn into_text(self) -> Option<Cow<'d, str>> {
+        match self {
+            Self::Text(text) => Some(text),
+            Self::Number(written) => Some(Cow::Borrowed(written)),
+            Self::Binary(scalar) => Some(Cow::Owned(scalar.to_text())),
+            Self::Null | Self::Bool(_) | Self::Container => None,
+        }
+    }
+
+    pub(super) fn to_json(&self) -> serde_json::Value {
+        match self {
+            Self::Bool(value) => (*value).into(),
+            Self::Number(written) => serde_json::from_str(written).unwrap_or_else(|_| (*written).into()),
+            Self::Text(text) => text.as_ref().into(),
+            Self::Binary(Scalar::Integer(value)) => (*value).into(),
+            Self::Binary(Scalar::Double(value)) => (*value).into(),
+            Self::Binary(time) => time.to_text().into(),
+            Self::Null | Self::Container => serde_json::Value::Null,
+        }
+    }
 }
 
 /// Trims spaces, tabs, CR and LF.
@@ -71,6 +98,8 @@ pub(super) fn value(content: &Content<'_>, rules: &NumberRules, base: f64) -> Re
 pub(super) fn is_numeric(content: &Content<'_>, rules: &NumberRules) -> bool {
     match content {
         Content::Number(_) => true,
+        Content::Binary(scalar) => scalar.to_double().is_some(),
+        Content::Text(text) if rules.decimal_scale.is_some() => scalar::base64_decimal(text, 0).is_some(),
         Content::Bool(_) => rules.booleans,
         Content::Text(text) => rules.numeric_strings && number::is_number_text(trim(text)),
         Content::Null | Content::Container => false,
@@ -84,7 +113,9 @@ fn unscaled(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64
         Content::Bool(value) if rules.booleans => unless_missing(f64::from(u8::from(*value)), rules),
         Content::Bool(_) => Err(ValueError::Boolean),
         Content::Container => Err(ValueError::Container),
-        Content::Number(written) => from_number_text(written, rules, base),
+        Content::Number(written) => from_double(number::to_double(written), rules, base),
+        Content::Binary(Scalar::Double(value)) if !value.is_finite() => Err(ValueError::NonFiniteText),
+        Content::Binary(scalar) => from_double(scalar.to_double(), rules, base),
         Content::Text(text) => from_text(trim(text), rules, base),
     }
 }
@@ -96,9 +127,12 @@ fn from_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueErr
     if rules.missing_text.iter().any(|missing| missing == text) {
         return Err(ValueError::MissingText);
     }
+    if let Some(scale) = rules.decimal_scale {
+        return from_double(scalar::base64_decimal(text, scale.into()), rules, base);
+    }
     let is_number = number::is_number_text(text);
     if rules.numeric_strings && is_number {
-        return from_number_text(text, rules, base);
+        return from_double(number::to_double(text), rules, base);
     }
     Err(match number::is_non_finite_text(text) {
         true => ValueError::NonFiniteText,
@@ -107,8 +141,8 @@ fn from_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueErr
     })
 }
 
-fn from_number_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
-    match number::to_double(text) {
+fn from_double(value: Option<f64>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
+    match value {
         Some(value) if is_largest_float(value) => Err(ValueError::LargestFloat),
         Some(value) if value.is_finite() => {
             let value = unless_missing(value, rules)? + base + 0.0;

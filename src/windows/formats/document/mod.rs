@@ -1,4 +1,5 @@
-//! A strict RFC 8259 parser that fills a flat, reusable list of nodes.
+//! A decoded record as a flat, reusable list of nodes. A strict RFC 8259 parser fills it from JSON, and a [`Builder`] from
+//! other formats.
 //!
 //! No maintained crate meets SEMANTICS 3.2 in one pass. serde_json checks neither depth nor lone surrogates in skipped
 //! values, and keeps the original digits only with `arbitrary_precision`, which would affect the whole workspace.
@@ -6,29 +7,40 @@
 //! unchecked. This parser validates every byte, borrows numbers and strings from the record, and allocates only when a
 //! record is larger than earlier ones.
 
+mod builder;
+mod connect;
 mod parser;
 mod pattern;
 
 use std::borrow::Cow;
+use std::collections::HashSet;
+use std::ops::Range;
 
 use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+pub(crate) use builder::{Builder, DecodeError, Name, Names};
 pub(crate) use parser::document_end;
 use parser::parse_text;
+pub(crate) use pattern::Lookups;
 use pattern::Pattern;
 
-use super::pointer::Pointer;
+use super::pointer::{Pointer, Token};
+use super::scalar::{self, Scalar};
 use super::value::Content;
 
 /// A node buffer that has grown beyond this size (1 MiB) is freed before the next record.
 const KEPT_NODES_MAX: usize = 65_536;
 
-/// The location of a string that holds embedded JSON.
+/// Which strings of a document are replaced by what they encode.
 #[derive(Clone, Debug)]
-pub(crate) struct DecodeRules {
-    pub(crate) pointer: Pointer,
-    pub(crate) is_base64: bool,
+pub(crate) enum DecodeRules {
+    /// The string at the pointer holds JSON.
+    Embedded {
+        pointer: Pointer,
+        is_base64: bool,
+    },
+    ConnectDecimals,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +66,15 @@ enum Kind {
     Object,
     /// A string that held embedded JSON. `start` is the index of the root node of that JSON.
     Decoded,
+    /// An object key that comes from the payload instead of its schema.
+    Key,
+    /// An enum symbol. Like a `Name`, it is in the schema.
+    Symbol,
+    // For these, `start` and `end` hold the low and high bits of the value.
+    Integer,
+    Float,
+    Double,
+    Instant,
 }
 
 /// A value, or an object key directly before its value. The range of a string excludes the quotes.
@@ -66,12 +87,32 @@ struct Node {
     next: u32,
 }
 
+impl Node {
+    fn range(&self) -> Range<usize> {
+        self.start as usize..self.end as usize
+    }
+
+    #[inline]
+    fn scalar(&self) -> Option<Scalar> {
+        let bits = u64::from(self.end) << 32 | u64::from(self.start);
+        Some(match self.kind {
+            Kind::Integer => Scalar::Integer(bits.cast_signed()),
+            Kind::Float => Scalar::Double(scalar::widen(f32::from_bits(self.start))),
+            Kind::Double => Scalar::Double(f64::from_bits(bits)),
+            Kind::Instant => Scalar::Instant(bits.cast_signed()),
+            _ => return None,
+        })
+    }
+}
+
 /// Buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
     pattern: Pattern,
     nodes: Vec<Node>,
     decoded: String,
+    /// The lookups in a document that [`DecodeRules`] changed. They are valid for one record.
+    decoded_lookups: Lookups,
 }
 
 /// A parsed record.
@@ -82,8 +123,9 @@ pub(crate) struct Document<'d> {
     decoded: &'d str,
     /// The index of the first node of the embedded JSON. From there on, byte ranges refer to `decoded`.
     decoded_at: usize,
-    /// The cached structure of the outer JSON text. It does not cover the embedded JSON in `decoded`.
-    pattern: &'d Pattern,
+    /// The text that holds the names: the pattern's for JSON, and otherwise the schema's.
+    names: &'d str,
+    lookups: &'d Lookups,
 }
 
 /// The index of a node in a document.
@@ -104,7 +146,6 @@ impl Scratch {
         if self.nodes.capacity() > KEPT_NODES_MAX {
             *self = Self::default();
         }
-        self.decoded.clear();
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
         let text = std::str::from_utf8(bytes).map_err(|error| BadJson { at: error.valid_up_to(), is_inner: false })?;
         if !self.pattern.try_match(text, &mut self.nodes) {
@@ -112,16 +153,42 @@ impl Scratch {
             parse_text(text, &mut self.nodes).map_err(|at| BadJson { at, is_inner: false })?;
             self.pattern.learn(text, &self.nodes);
         }
-        let decoded_at = self.nodes.len();
-        if let Some(rules) = decode {
-            self.decode(text, rules)?;
-        }
-        Ok(Document { text, nodes: &self.nodes, decoded: &self.decoded, decoded_at, pattern: &self.pattern })
+        self.document(text, None, decode)
     }
 
-    fn decode(&mut self, text: &str, DecodeRules { pointer, is_base64 }: &DecodeRules) -> Result<(), BadJson> {
-        let inner_at = self.nodes.len();
-        let document = Document { text, nodes: &self.nodes, decoded: "", decoded_at: inner_at, pattern: &self.pattern };
+    #[inline(always)]
+    fn document<'d>(
+        &'d mut self,
+        text: &'d str,
+        names: Option<&'d str>,
+        decode: Option<&DecodeRules>,
+    ) -> Result<Document<'d>, BadJson> {
+        let Some(rules) = decode else { return Ok(self.undecoded(text, names)) };
+        let decoded_at = self.nodes.len();
+        self.decode(text, names, rules)?;
+        Ok(Document {
+            decoded: &self.decoded,
+            decoded_at,
+            lookups: &self.decoded_lookups,
+            ..self.undecoded(text, names)
+        })
+    }
+
+    fn undecoded<'d>(&'d self, text: &'d str, names: Option<&'d str>) -> Document<'d> {
+        let (nodes, names) = (&self.nodes, names.unwrap_or(self.pattern.text()));
+        Document { text, nodes, decoded: "", decoded_at: nodes.len(), names, lookups: &self.pattern.lookups }
+    }
+
+    fn decode(&mut self, text: &str, names: Option<&str>, rules: &DecodeRules) -> Result<(), BadJson> {
+        self.decoded_lookups.clear();
+        let (inner_at, document) = (self.nodes.len(), self.undecoded(text, names));
+        let DecodeRules::Embedded { pointer, is_base64 } = rules else {
+            for (NodeId(at), value) in document.connect_decimals() {
+                let (start, end) = (value.to_bits() as u32, (value.to_bits() >> 32) as u32);
+                self.nodes[at] = Node { kind: Kind::Double, start, end, ..self.nodes[at] };
+            }
+            return Ok(());
+        };
         let Some(node_id) = document.resolve(NodeId::ROOT, pointer) else {
             return Ok(());
         };
@@ -141,16 +208,16 @@ impl Scratch {
 impl<'d> Document<'d> {
     /// Resolves a pointer relative to the node `from`.
     pub(crate) fn resolve(&self, from: NodeId, pointer: &Pointer) -> Option<NodeId> {
-        if from == NodeId::ROOT && self.decoded_at == self.nodes.len() {
-            self.pattern.resolve_cached(pointer, || self.walk(from, pointer))
+        if from == NodeId::ROOT {
+            self.lookups.resolve(pointer, || self.walk(from, pointer.tokens()))
         } else {
-            self.walk(from, pointer)
+            self.walk(from, pointer.tokens())
         }
     }
 
-    fn walk(&self, from: NodeId, pointer: &Pointer) -> Option<NodeId> {
+    pub(crate) fn walk(&self, from: NodeId, tokens: &[Token]) -> Option<NodeId> {
         let mut at = self.follow(from.0)?;
-        for token in pointer.tokens().iter() {
+        for token in tokens {
             at = match self.nodes.get(at)?.kind {
                 Kind::Object => self.member(at, &token.name)?,
                 Kind::Array => self.elements(NodeId(at)).nth(token.index?)?.0,
@@ -174,9 +241,45 @@ impl<'d> Document<'d> {
             let value = at + 1;
             let written = document.written(at, name);
             at = document.nodes.get(value)?.next as usize;
-            let name = if name.kind == Kind::Name { Cow::Borrowed(written) } else { Cow::Owned(unescape(written)) };
+            let name =
+                if name.kind == Kind::EscapedName { Cow::Owned(unescape(written)) } else { Cow::Borrowed(written) };
             Some((name, NodeId(value)))
         })
+    }
+
+    /// The members of an object in order. If a key repeats, the last member wins.
+    pub(crate) fn unique_members(&self, node_id: NodeId) -> Vec<(Cow<'d, str>, Content<'d>)> {
+        /// Up to this many members, comparing all pairs is faster than hashing.
+        const COMPARED_MAX: usize = 48;
+        let members: Vec<_> = self.members(node_id).collect();
+        let (mut unique, mut seen) = (Vec::with_capacity(members.len()), HashSet::new());
+        for (index, (name, node_id)) in members.iter().enumerate().rev() {
+            let is_last = match members.len() {
+                ..=COMPARED_MAX => members[index + 1..].iter().all(|(later, _)| later != name),
+                _ => seen.insert(name),
+            };
+            if is_last {
+                unique.push((name.clone(), self.content(*node_id)));
+            }
+        }
+        unique.reverse();
+        unique
+    }
+
+    pub(crate) fn to_json(self, node_id: NodeId) -> serde_json::Value {
+        let node_id = NodeId(self.follow(node_id.0).unwrap_or(node_id.0));
+        if self.is_object(node_id) {
+            self.members(node_id).map(|(name, member)| (name, self.to_json(member))).collect()
+        } else if self.is_array(node_id) {
+            self.elements(node_id).map(|element| self.to_json(element)).collect()
+        } else {
+            self.content(node_id).to_json()
+        }
+    }
+
+    /// The length of a string or number as it is written in JSON.
+    pub(crate) fn written_length(&self, node_id: NodeId) -> usize {
+        self.nodes.get(node_id.0).map_or(0, |node| node.range().len())
     }
 
     pub(crate) fn is_object(&self, node_id: NodeId) -> bool {
@@ -212,7 +315,10 @@ impl<'d> Document<'d> {
             Kind::True => Content::Bool(true),
             Kind::False => Content::Bool(false),
             Kind::Number => Content::Number(self.written(at, node)),
-            Kind::Text | Kind::Name => Content::Text(Cow::Borrowed(self.written(at, node))),
+            Kind::Integer | Kind::Float | Kind::Double | Kind::Instant => {
+                node.scalar().map_or(Content::Null, Content::Binary)
+            }
+            Kind::Text | Kind::Name | Kind::Key | Kind::Symbol => Content::Text(Cow::Borrowed(self.written(at, node))),
             Kind::EscapedText | Kind::EscapedName => Content::Text(Cow::Owned(unescape(self.written(at, node)))),
             Kind::Array | Kind::Object | Kind::Decoded => Content::Container,
         }
@@ -230,7 +336,7 @@ impl<'d> Document<'d> {
         let (mut at, mut found) = (object + 1, None);
         while let Some([node, value, ..]) = self.nodes.get(at..end) {
             let written = self.written(at, node);
-            if if node.kind == Kind::Name { written == name } else { unescape(written) == name } {
+            if if node.kind == Kind::EscapedName { unescape(written) == name } else { written == name } {
                 found = Some(at + 1);
             }
             at = value.next as usize;
@@ -241,10 +347,10 @@ impl<'d> Document<'d> {
     fn written(&self, at: usize, node: &Node) -> &'d str {
         let text = match node.kind {
             _ if at >= self.decoded_at => self.decoded,
-            Kind::Name | Kind::EscapedName | Kind::EscapedText => self.pattern.text(),
+            Kind::Name | Kind::EscapedName | Kind::EscapedText | Kind::Symbol => self.names,
             _ => self.text,
         };
-        text.get(node.start as usize..node.end as usize).unwrap_or("")
+        text.get(node.range()).unwrap_or("")
     }
 }
 

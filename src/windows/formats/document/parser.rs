@@ -4,7 +4,7 @@ use super::{Kind, Node, is_high_surrogate};
 use crate::scan::{digits_end, plain_end};
 
 /// Deepest nesting of arrays and objects.
-const DEPTH_MAX: u32 = 127;
+pub(super) const DEPTH_MAX: u32 = 127;
 
 /// The byte offset after the parsed item, or the offset of a syntax error.
 type Next = Result<usize, usize>;

@@ -17,7 +17,28 @@ pub(super) struct Pattern {
     /// The indices of the nodes that may differ in a matching record: numbers, and strings without escapes.
     varying: Vec<usize>,
     /// Cached pointer lookups, valid for every record that matches the pattern.
-    resolved: RefCell<Vec<ResolvedPointer>>,
+    pub(super) lookups: Lookups,
+}
+
+/// A cache of resolved pointers.
+#[derive(Debug, Default)]
+pub(crate) struct Lookups(RefCell<Vec<ResolvedPointer>>);
+
+impl Lookups {
+    pub(super) fn clear(&mut self) {
+        self.0.get_mut().clear();
+    }
+
+    /// Calls `find` only on a cache miss.
+    pub(crate) fn resolve(&self, pointer: &Pointer, find: impl FnOnce() -> Option<NodeId>) -> Option<NodeId> {
+        let mut resolved = self.0.borrow_mut();
+        if let Some(known) = resolved.iter().find(|known| Arc::ptr_eq(&known.tokens, pointer.tokens())) {
+            return known.node_id;
+        }
+        let node_id = find();
+        resolved.push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), node_id });
+        node_id
+    }
 }
 
 /// A pointer and its node, or `None` if the pointer does not resolve.
@@ -36,7 +57,7 @@ impl Pattern {
         self.varying.clear();
         let varies = |node: &Node| matches!(node.kind, Kind::Number | Kind::Text);
         self.varying.extend(nodes.iter().enumerate().filter(|(_, node)| varies(node)).map(|(node_id, _)| node_id));
-        self.resolved.get_mut().clear();
+        self.lookups.clear();
     }
 
     /// The JSON text of the template record. Matching records read their keys and escaped strings from it.
@@ -44,20 +65,31 @@ impl Pattern {
         &self.text
     }
 
-    /// Resolves a pointer from the root. Calls `find` only on a cache miss.
-    pub(super) fn resolve_cached(&self, pointer: &Pointer, find: impl FnOnce() -> Option<NodeId>) -> Option<NodeId> {
-        let mut places = self.resolved.borrow_mut();
-        if let Some(known) = places.iter().find(|known| Arc::ptr_eq(&known.tokens, pointer.tokens())) {
-            return known.node_id;
+    /// For the nodes of a builder: keeps the cached lookups if only scalar values differ from the last document.
+    pub(super) fn learn_structure(&mut self, text: &str, nodes: &[Node]) {
+        let is_alike = |(old, new): (&Node, &Node)| {
+            old.next == new.next
+                && match new.kind {
+                    Kind::Name | Kind::Array | Kind::Object => (old.kind, old.start) == (new.kind, new.start),
+                    Kind::Key => {
+                        old.kind == Kind::Key
+                            && self.text.as_bytes().get(old.range()) == text.as_bytes().get(new.range())
+                    }
+                    _ => true,
+                }
+        };
+        if self.nodes.len() != nodes.len() || !self.nodes.iter().zip(nodes).all(is_alike) {
+            self.learn(text, nodes);
         }
-        let node_id = find();
-        places.push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), node_id });
-        node_id
     }
 
     /// Fills `nodes` if `text` matches the pattern. The byte ranges of the `varying` nodes then refer to `text`, and all others
     /// to the pattern's text. After `false`, the content of `nodes` is unspecified.
     pub(super) fn try_match(&self, text: &str, nodes: &mut Vec<Node>) -> bool {
+        // A short record must not pay for copying the nodes of a long one.
+        if text.len() < self.nodes.len() {
+            return false;
+        }
         nodes.clone_from(&self.nodes);
         let (pattern, text) = (self.text.as_bytes(), text.as_bytes());
         // The offsets in the pattern and in the text up to which both match.

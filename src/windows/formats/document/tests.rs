@@ -13,7 +13,7 @@ fn look(text: &str, decode: Option<&str>, pointer: &str) -> Result<Option<String
 }
 
 fn rules(decode: Option<&Pointer>) -> Option<DecodeRules> {
-    decode.map(|pointer| DecodeRules { pointer: pointer.clone(), is_base64: false })
+    decode.map(|pointer| DecodeRules::Embedded { pointer: pointer.clone(), is_base64: false })
 }
 
 fn look_in(
@@ -29,6 +29,7 @@ fn look_in(
         Content::Bool(value) => value.to_string(),
         Content::Number(written) => written.to_owned(),
         Content::Text(text) => format!("{text:?}"),
+        Content::Binary(scalar) => scalar.to_text(),
         Content::Container => "container".to_owned(),
     }))
 }

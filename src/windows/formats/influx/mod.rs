@@ -12,8 +12,8 @@ use std::borrow::Cow;
 use line::Parser;
 use lines::lines;
 
-use super::InputRecord;
 use super::body::{BodyContext, BodyFields, RawValue, count_values};
+use super::codec::Schemas;
 use super::evidence::{Candidate, Fault, Metric, Position, ValueLocation};
 use super::format::{InputFormat, Layout, Profile};
 use super::outcome::Reason;
@@ -22,6 +22,7 @@ use super::rules::{InputRules, NumberRules, ValueRules};
 use super::source::Body;
 use super::tables::TimeUnit;
 use super::value::Content;
+use super::{InputRecord, repetition};
 use crate::fingerprint::Canonical;
 
 pub(super) const PROFILE: Profile = Profile {
@@ -151,6 +152,7 @@ impl InputFormat for Influx {
     fn read(
         &self,
         scratch: &mut Scratch,
+        _schemas: &Schemas,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -162,6 +164,9 @@ impl InputFormat for Influx {
             return Err(Fault::Empty);
         }
         check_candidates(rules, values, &lines)?;
+        if lines.pairs.len() > repetition::UNCHECKED_BODIES_MAX {
+            check_repetition(rules, record, &lines)?;
+        }
         for (index, line) in (0..).zip(lines.iter()) {
             let line = match line {
                 Ok(line) => line,
@@ -175,7 +180,7 @@ impl InputFormat for Influx {
             if values.is_empty() {
                 emit_numeric_fields(rules, &line, &shared, metric, visit);
             } else {
-                shared.emit_values(values, &line, visit);
+                shared.emit_values(&of, visit);
             }
         }
         Ok(())
@@ -213,6 +218,18 @@ fn check_candidates(rules: &InputRules, values: &[ValueRules], lines: &Lines<'_>
     };
     let candidates = lines.iter().map(candidates_of).sum();
     if candidates <= rules.readings_max { Ok(()) } else { Err(Fault::TooMany { candidates }) }
+}
+
+/// Each line reads the key and headers again. Each field repeats the measurement, if that is part of its metric name.
+fn check_repetition<'d>(rules: &InputRules, record: &InputRecord<'d>, lines: &Lines<'d>) -> Result<(), Fault> {
+    let record_bytes = lines.iter().flatten().next().map_or(0, |line| repetition::record_bytes(rules, record, &line));
+    let (mut bytes, mut count) = (0, 0);
+    for line in lines.iter().flatten() {
+        let names = if rules.values.is_empty() { line.fields.len() } else { 0 };
+        bytes += record_bytes + names * written(line.text, line.node.name).len();
+        count += names.max(1);
+    }
+    repetition::check(bytes, count)
 }
 
 /// Emits each numeric field as the metric `measurement.field`.
@@ -316,10 +333,10 @@ pub(crate) fn to_json(value: &[u8]) -> Option<(Vec<serde_json::Value>, usize)> {
     let (lines, _) = scratch.parse(value).ok()?;
     let object = |line: &Line<'_>, pairs: &[Pair]| -> serde_json::Map<String, serde_json::Value> {
         let key = |pair: &Pair| unescaped(line.text, pair.key, NAMES).into_owned();
-        pairs.iter().map(|pair| (key(pair), json_of(&line.content(pair)))).collect()
+        pairs.iter().map(|pair| (key(pair), line.content(pair).to_json())).collect()
     };
     let body = |line: Line<'_>| {
-        let timestamp = line.node.timestamp.map(|at| json_of(&Content::Number(written(line.text, at))));
+        let timestamp = line.node.timestamp.map(|at| Content::Number(written(line.text, at)).to_json());
         let mut body = serde_json::json!({
             "name": unescaped(line.text, line.node.name, NAMES),
             "tags": object(&line, line.tags),
@@ -333,15 +350,6 @@ pub(crate) fn to_json(value: &[u8]) -> Option<(Vec<serde_json::Value>, usize)> {
     let bodies: Vec<_> = lines.iter().filter_map(Result::ok).map(body).collect();
     let bad = lines.nodes.len() - bodies.len();
     Some((bodies, bad))
-}
-
-fn json_of(content: &Content<'_>) -> serde_json::Value {
-    match content {
-        Content::Bool(value) => (*value).into(),
-        Content::Number(written) => serde_json::from_str(written).unwrap_or_else(|_| (*written).into()),
-        Content::Text(text) => text.as_ref().into(),
-        Content::Null | Content::Container => serde_json::Value::Null,
-    }
 }
 
 /// The bytes that a backslash escapes in names, keys and tag values.
