@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::field::{Field, Fields, TEXTS_MAX, has_word, last_token, normalized, parent, position, text_of, tokens};
+use super::field::{
+    Field, Fields, TEXTS_MAX, are_distinct_numbers, has_word, last_token, normalized, parent, position, text_of, tokens,
+};
 use super::sample::{Sample, SampleRecord};
 use super::structure::{Body, Part, View};
 use super::{names, time};
@@ -52,6 +54,9 @@ pub(super) struct Device {
     pub(super) pointers: Vec<String>,
     pub(super) encoding: Encoding,
     pub(super) segment: Option<Segment>,
+    pub(super) separator: char,
+    /// The distinct texts, if they may be paths such as MQTT topics.
+    pub(super) paths: Vec<String>,
     /// The evidence and confidence, printed as a TOML comment.
     pub(super) comment: String,
     pub(super) is_found: bool,
@@ -67,6 +72,8 @@ impl Device {
             pointers,
             encoding: Encoding::Text,
             segment: None,
+            separator: '/',
+            paths: Vec::new(),
             comment,
             is_found: true,
             distinct: 0,
@@ -103,9 +110,35 @@ struct DeviceCandidate<'f> {
 pub(super) fn of_json(view: &View<'_>) -> Device {
     let mut all = candidates(Part::Body, &view.body);
     all.extend(view.document.iter().flat_map(|document| candidates(Part::Document, document)));
+    let (counters, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| view.is_counter(it.from, it.pointer));
+    let mut device = best(view, &all);
+    if let Some(DeviceCandidate { pointer, .. }) = counters.iter().find(|it| it.rank < OTHER_ID || !device.is_found) {
+        device.comment += &format!(
+            "; UNSURE: {pointer:?} is a number that differs in every record, like a counter; if it is the device, make it the pointer"
+        );
+    }
+    device
+}
+
+/// The field of structured keys that is most likely to name the device.
+pub(super) fn key_field(keys: &Fields) -> Option<String> {
+    let own = keys
+        .in_order()
+        .into_iter()
+        .filter(|(pointer, field)| !names::is_foreign(pointer) && !time::is_other_time(pointer, field));
+    let most_varied = || Some(own.max_by_key(|(_, field)| field.texts.len())?.0);
+    candidates(Part::Body, keys).first().map(|named| named.pointer).or_else(most_varied).map(str::to_owned)
+}
+
+/// Whether the name of the field suggests a device.
+pub(super) fn has_device_name(pointer: &str) -> bool {
+    has_word("device serialnumber serialno serial sn imei node", &normalized(&last_token(pointer)))
+}
+
+fn best(view: &View<'_>, all: &[DeviceCandidate<'_>]) -> Device {
     let first = |ranks: std::ops::Range<usize>| all.iter().find(|named| ranks.contains(&named.rank));
     if let Some(found) = first(0..GATEWAYS_FROM) {
-        return with_model(view, with_name(&all, found));
+        return with_model(view, with_name(all, found));
     }
     let gateway = first(GATEWAYS_FROM..UNSURE_FROM).map(of_candidate);
     let topic = first(UNSURE_FROM..UNSURE_FROM + 1);
@@ -142,7 +175,12 @@ fn of_any_text(fields: &Fields) -> Option<Device> {
 
 /// Infers the device from line protocol tags.
 pub(super) fn of_tags(sample: &Sample, tags: &Fields) -> Device {
-    let all = candidates(Part::Body, tags);
+    let mut all = candidates(Part::Body, tags);
+    all.retain(|DeviceCandidate { field, .. }| {
+        let is_counter = field.texts.values().all(|count| *count == 1)
+            && are_distinct_numbers(field.texts.keys().map(String::as_str));
+        !is_counter || sample.records.len() == 1
+    });
     let sure = all.iter().find(|named| named.rank < UNSURE_FROM).map(of_candidate);
     let other = || of_header(sample).or_else(|| of_key(sample));
     sure.or_else(other).or_else(|| all.first().map(of_candidate)).unwrap_or_else(unknown)
@@ -213,7 +251,8 @@ fn of_candidate(named: &DeviceCandidate<'_>) -> Device {
     let texts: Vec<_> = field.texts.keys().map(String::as_str).collect();
     let is_path = ["topic", "subject"].contains(&normalized(&last_token(pointer)).as_str());
     let segment = segment(&texts).filter(|_| is_path);
-    Device { segment, distinct: field.texts.len(), ..Device::at(from.name(), Some(pointer), comment) }
+    let paths = field.texts.keys().filter(|_| is_path).cloned().collect();
+    Device { segment, paths, distinct: field.texts.len(), ..Device::at(from.name(), Some(pointer), comment) }
 }
 
 fn describe_distinct(field: &Field) -> String {
@@ -272,6 +311,9 @@ fn of_header(sample: &Sample) -> Option<Device> {
     let names = sample.records.iter().flat_map(|record| &record.headers);
     let name = names.map(|(name, _)| name).find(|name| named(name))?;
     let texts: Vec<_> = sample.records.iter().filter_map(|record| header(record, name)).collect();
+    if are_distinct_numbers(texts.iter().map(String::as_str)) {
+        return None;
+    }
     let distinct = texts.iter().collect::<BTreeSet<_>>().len();
     let comment = format!("in {} of {} records, {distinct} different", texts.len(), sample.records.len());
     // In a sample file, the AMQP type byte appears as U+FFFD or as its Latin-1 character.
@@ -291,16 +333,28 @@ fn of_key(sample: &Sample) -> Option<Device> {
     let keys: Vec<_> = keys().filter_map(|key| decoded(encoding, key)).collect();
     let distinct: BTreeSet<_> = keys.iter().collect();
     let is_unique = distinct.len() == keys.len() && keys.len() >= UNIQUE_MIN;
-    if keys.len() * 2 <= sample.records.len() || keys.iter().any(|key| key.starts_with('{')) {
+    if keys.len() * 2 <= sample.records.len()
+        || keys.iter().any(|key| key.starts_with('{'))
+        || are_distinct_numbers(keys.iter().map(String::as_str))
+    {
         return None;
     }
     let texts: Vec<_> = keys.iter().map(String::as_str).collect();
-    let segment = segment(&texts);
+    let mut segment = segment(&texts);
+    let at = |index| texts.iter().filter_map(move |text| text.split('/').nth(index));
+    if let Some(counter) = segment.filter(|segment| are_distinct_numbers(at(segment.index))) {
+        let before: Vec<_> =
+            texts.iter().map(|text| Vec::from_iter(text.split('/').take(counter.index)).join("/") + "/").collect();
+        let found = self::segment(&Vec::from_iter(before.iter().map(String::as_str)));
+        segment =
+            Some(found.filter(|found| found.index < counter.index && at(found.index).min() != at(found.index).max())?);
+    }
     let unsure = if is_unique { "UNSURE: no two are the same; " } else { "" };
     let (first, count) = (keys.first()?, distinct.len());
     let kinds = if count == 1 { format!("all {first:?}") } else { format!("{count} different, such as {first:?}") };
     let comment = format!("{unsure}{} of {} records have a key; {kinds}", keys.len(), sample.records.len());
-    Some(Device { encoding, segment, distinct: count, ..Device::at("key", None, comment) })
+    let paths = distinct.into_iter().cloned().collect();
+    Some(Device { encoding, segment, paths, distinct: count, ..Device::at("key", None, comment) })
 }
 
 /// Detects the key encoding. JSON serializers quote strings, and Azure writes AMQP strings.
@@ -325,7 +379,7 @@ fn decoded(encoding: Encoding, key: &[u8]) -> Option<String> {
 
 /// Selects the path segment with the most distinct values, ignoring `PATH_WORDS`. Ties go to a segment after
 /// `BEFORE_DEVICE`, then to the last segment with a digit.
-fn segment(texts: &[&str]) -> Option<Segment> {
+pub(super) fn segment(texts: &[&str]) -> Option<Segment> {
     let count = |text: &str| text.split('/').count();
     let highest = texts.iter().map(|text| count(text)).max().unwrap_or(1);
     let is_usual = |segments: &usize| texts.iter().filter(|text| count(text) >= *segments).count() * 2 >= texts.len();

@@ -1,6 +1,6 @@
 //! Statistics for each field of the sample: frequency, types and range.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -171,6 +171,12 @@ pub(super) fn text_of(value: &Value) -> Option<String> {
     }
 }
 
+/// Whether there are several texts, all of them numbers and no two the same.
+pub(super) fn are_distinct_numbers<'t>(mut texts: impl Iterator<Item = &'t str>) -> bool {
+    let mut seen = BTreeSet::new();
+    texts.all(|text| number::is_number_text(text) && seen.insert(text)) && seen.len() > 1
+}
+
 /// The index of a word in a space-separated list.
 pub(super) fn position(words: &str, word: &str) -> Option<usize> {
     words.split_whitespace().position(|other| other == word)
@@ -184,4 +190,9 @@ pub(super) fn has_word(words: &str, word: &str) -> bool {
 /// Lowercases a name and removes punctuation: `Device_ID` becomes `deviceid`.
 pub(super) fn normalized(name: &str) -> String {
     name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// Whether the pointer leads to `outer` or into it.
+pub(super) fn is_within(pointer: &str, outer: &str) -> bool {
+    pointer.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

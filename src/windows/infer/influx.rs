@@ -2,19 +2,18 @@
 
 use serde_json::Value;
 
+use super::decoding::DecodedSample;
 use super::discriminator::{self, ComparedBody};
 use super::field::Fields;
-use super::sample::Sample;
-use super::writer::TomlWriter;
 use super::{device, time};
 use crate::settings::Format;
 
-pub(super) fn propose(topic: &str, bad: usize, sample: &Sample, lines: &[Value]) -> String {
+pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &[Value]) -> String {
     let fields = Fields::of(lines);
     let comment = format!("{} lines of line protocol, {bad} malformed", fields.bodies);
-    let mut writer = TomlWriter::new(topic, Format::Influx, &comment);
+    let mut writer = decoded.writer(topic, Format::Influx, &comment);
     let tags = only(&fields, |pointer| pointer.starts_with("/tags/"));
-    let mut device = device::of_tags(sample, &tags);
+    let mut device = device::of_tags(&decoded.sample, &tags);
     let numeric = |pointer: &&str| fields.by_pointer.get(*pointer).is_some_and(super::field::Field::is_numeric);
     let values: Vec<_> = fields.by_pointer.keys().map(String::as_str).filter(|it| it.starts_with("/fields/")).collect();
     let values: Vec<_> = values.into_iter().filter(numeric).collect();

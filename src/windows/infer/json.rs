@@ -1,13 +1,18 @@
-//! Proposes `[input]` settings for JSON records.
+//! Proposes `[input]` settings for JSON, and for formats that decode to the same documents.
 
+use std::collections::BTreeSet;
+
+use super::decoding::DecodedSample;
 use super::device::{self, Device};
 use super::discriminator::{self, ComparedBody};
-use super::quality;
+use super::field::{last_token, parent};
+use super::shape::{Period, Shape};
 use super::structure::{Body, Decoding, Part, View};
 use super::time::{self, Time};
 use super::values::{self, Value, Values};
 use super::writer::{TomlWriter, quoted};
-use crate::settings::Format;
+use super::{path, quality};
+use crate::formats::{Format, base64_decimal};
 
 /// The generated TOML lists at most this many skipped fields for each reason to skip them.
 const EXCLUSIONS_LISTED_MAX: usize = 12;
@@ -31,14 +36,49 @@ pub(super) struct Proposal {
     pub(super) is_record_time: bool,
 }
 
-pub(super) fn propose(topic: &str, records: RecordCounts, decoded: &Decoding, view: &View<'_>) -> Proposal {
-    let (device, time) = (device::of_json(view), time::of_json(view));
+/// What all proposals for a sample have in common.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) topic: &'a str,
+    pub(super) sample: &'a DecodedSample,
+    pub(super) counts: RecordCounts,
+}
+
+/// Proposes settings with `input.unnest` if the measurements are in arrays of samples, and otherwise without.
+pub(super) fn propose(context: Context<'_>, decoded: &Decoding, view: &View<'_>) -> Proposal {
+    let unnested = Shape::of(view).map(|shape| {
+        let documents = shape.unnested(&decoded.documents, view.records.as_ref().map(|it| it.pointer.as_str()));
+        with_shape(context, decoded, &View::of(view.sample, &documents, view.records.clone()), Some(&shape))
+    });
+    unnested.filter(|proposal| proposal.has_values).unwrap_or_else(|| with_shape(context, decoded, view, None))
+}
+
+fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: Option<&Shape>) -> Proposal {
+    let times = shape.and_then(|shape| shape.times.as_deref()).unwrap_or("");
+    let time = shape.and_then(|shape| shape.time.clone()).unwrap_or_else(|| time::of_json(view, times));
+    let mut device = device::of_json(view);
     let values = values::of(view, &device, &time);
-    let device = disambiguate_device(view, device, &time, &values);
-    let RecordCounts { records, json, many } = records;
-    let mut writer = TomlWriter::new(topic, Format::Json, &format!("{json} of {records} values are JSON"));
+    let metric = if values.are_nameless() && values.values.len() == 1 { path::split(&mut device) } else { None };
+    let mut device = if metric.is_some() { device } else { disambiguate_device(view, device, &time, &values) };
+    let key_pointer = context.sample.key_pointer.clone().filter(|_| device.from == "key" && device.is_found);
+    let uses_key = key_pointer.is_some();
+    device.pointers.extend(key_pointer);
+    let has_own_identity = values.name_pointer.is_some()
+        || (device.is_found && device.from == "body")
+        || ["body", "member"].contains(&time.from.as_str());
+    let period = match shape {
+        Some(shape) => shape.period.clone(),
+        None => view.document.as_ref().filter(|_| !has_own_identity).and_then(Period::of),
+    };
+    let (RecordCounts { records, json, many }, format) = (context.counts, context.sample.input.format);
+    let comment = if format == Format::Json {
+        format!("{json} of {records} values are JSON")
+    } else {
+        format!("{json} values decode")
+    };
+    let mut writer = context.sample.writer(context.topic, format, &comment);
     let documents = decoded.documents.len();
-    if many > 0 {
+    if many > 0 && format == Format::Json {
         writer.set("documents", "\"many\"", &format!("{many} of {records} values hold several documents"));
     }
     if let Some(found) = &decoded.decode {
@@ -53,26 +93,67 @@ pub(super) fn propose(topic: &str, records: RecordCounts, decoded: &Decoding, vi
         }
     }
     if let Some(found) = &view.records {
-        let comment = format!("an array of objects in {} of {documents} documents", found.documents);
+        let is_merged = !has_own_identity || merges_elements(view, &device, &time, &values);
+        let doubt = if is_merged { "UNSURE: its elements are merged into the same series; " } else { "" };
+        let comment = format!("{doubt}an array of objects in {} of {documents} documents", found.documents);
         writer.set("records", &quoted(&found.pointer), &comment);
         let single = view.single_objects.iter().filter(|object| values.are_in(object)).count();
         if single > 0 {
             writer.set("records_object", "true", &format!("a single object in {single} documents"));
         }
     }
+    if let Some(shape) = shape {
+        writer.set("unnest", &toml::Value::from(shape.pointers.clone()).to_string(), shape.comment);
+    }
+    context.sample.write_tables(&mut writer, uses_key);
     writer.device(&device);
     writer.time(&time, Format::Json);
     write_absent_times(&mut writer, view, &time, &values);
+    if let Some(period) = &period {
+        period.write(&mut writer);
+    }
     write_values(&mut writer, view, &values);
+    if let Some(metric) = metric {
+        metric.write(&mut writer, &device);
+    }
+    write_booleans(&mut writer, view, &values);
+    write_decimals(&mut writer, view);
     write_quality(&mut writer, view);
     write_exclusions(&mut writer, &values);
     Proposal {
         text: writer.0,
-        has_values: !values.values.is_empty(),
-        has_own_identity: values.name_pointer.is_some()
-            || (device.is_found && device.from == "body")
-            || time.from == "body",
+        has_values: values.values.iter().any(|value| shape.is_none_or(|shape| shape.contains(value.pointer))),
+        has_own_identity: has_own_identity || period.is_some(),
         is_record_time: time.from == "record",
+    }
+}
+
+/// Whether two elements of one array have the same device, time and metric.
+fn merges_elements(view: &View<'_>, device: &Device, time: &Time, values: &Values<'_>) -> bool {
+    let pointers =
+        device.pointers.iter().chain(&time.pointer).map(String::as_str).chain(values.name_pointer.map(|it| it.0));
+    let mut seen = BTreeSet::new();
+    view.bodies.iter().any(|body| {
+        let identity: Vec<_> = pointers.clone().map(|it| body.value.pointer(it).map(ToString::to_string)).collect();
+        let mut present = values.values.iter().filter(|value| body.value.pointer(value.pointer).is_some());
+        present.any(|value| !seen.insert((body.record_index, identity.clone(), value.pointer)))
+    })
+}
+
+/// Points out short base64 strings, which is how Kafka Connect writes decimals. Without its schema, the scale is unknown.
+fn write_decimals(writer: &mut TomlWriter, view: &View<'_>) {
+    for (pointer, field) in view.body.in_order() {
+        let is_decimal = |text: &String| text.len() <= 8 && base64_decimal(text, 0).is_some();
+        if field.texts.keys().all(is_decimal) && field.texts.keys().any(|text| text.ends_with('=')) {
+            writer.note("");
+            writer.note(
+                "UNSURE: short base64 strings. If they are Kafka Connect decimals, set the scale of their column:",
+            );
+            writer.note("[[input.value]]");
+            writer.note(&format!("name = {}", quoted(&last_token(pointer))));
+            writer.note(&format!("pointer = {}", quoted(pointer)));
+            writer.note("decimal_scale = 2");
+        }
     }
 }
 
@@ -133,6 +214,10 @@ fn write_values(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
             write_value(writer, view, value, values);
         }
     }
+}
+
+/// Suggests booleans, or a placeholder if the sample has no value at all.
+fn write_booleans(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
     let is_flag_only = values.values.is_empty() && !values.booleans.is_empty();
     for Value { metric, pointer, field } in &values.booleans {
         let comment = format!("true or false in {} of {} bodies", field.booleans, view.body.bodies);
@@ -161,7 +246,15 @@ fn write_value(writer: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, valu
     let Value { metric, pointer, field } = value;
     let sentinels = field.sentinels();
     writer.table("[[input.value]]");
+    let is_position = |body: &Body<'_>| body.value.pointer(parent(pointer)).is_some_and(serde_json::Value::is_array);
     match values.name_pointer {
+        None if view.bodies.iter().any(is_position) => {
+            writer.set(
+                "name",
+                &quoted(metric),
+                "UNSURE: a metric for each position of the array; for samples, use input.unnest",
+            );
+        }
         None => writer.set("name", &quoted(metric), "the metric in the outputs"),
         Some((name_pointer, names)) => {
             writer.set("name", &quoted(metric), "the metric of readings without a name");

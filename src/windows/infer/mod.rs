@@ -1,14 +1,19 @@
 //! `hotspare config init`: infers an `[input]` section from sample records and tests it on the sample.
 
+mod csv;
+mod decoding;
 mod device;
 mod discriminator;
 mod field;
 mod influx;
 mod json;
 mod names;
+mod path;
 mod quality;
+mod remedy;
 mod sample;
 mod senml;
+mod shape;
 mod structure;
 mod time;
 mod trial;
@@ -16,16 +21,19 @@ mod values;
 mod writer;
 mod zone;
 
-use json::{Proposal, RecordCounts};
+use decoding::DecodedSample;
+use json::{Context, Proposal, RecordCounts};
 pub use sample::{Sample, SampleRecord};
 use serde_json::Value;
 use structure::{Decoding, Document, View};
 use trial::Outcomes;
 
-use crate::formats::influx_to_json;
+use crate::formats::{Format, influx_to_json};
 
 /// The number of records on which each alternative `[input]` section is tested.
 const TRIED_MAX: usize = 500;
+/// The number of readings that a record beyond the size limits is assumed to have.
+const OVERSIZED_READINGS: u64 = 10_000;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
@@ -35,7 +43,7 @@ pub enum ProposeError {
     Empty,
     /// No format can parse the majority of the records.
     #[error(
-        "of {records} records {json} are JSON and {influx} hold lines of line protocol; most must be of one format: json, senml or influx (CSV is not read)"
+        "of {records} records {json} are JSON and {influx} hold lines of line protocol; most must be of one format: json, avro, protobuf, cbor, msgpack, csv, senml or influx"
     )]
     UnknownFormat {
         /// Records with a value.
@@ -45,6 +53,19 @@ pub enum ProposeError {
         /// Records that contain valid line protocol.
         influx: usize,
     },
+    #[error(
+        "the values look like {format} with the schema ids {}, but their schemas are not known. Repair: set schema_registry.url to the registry that has them, or name each file with --schema ID=FILE",
+        ids.join(", ")
+    )]
+    NoSchemas { format: Format, ids: Vec<String> },
+    #[error(
+        "the values are binary, have no schema id, and are neither CBOR nor MessagePack. They may be {0}: name its schema with --schema FILE"
+    )]
+    NoSchemaFile(Format),
+    #[error("{}", .0.join("; "))]
+    BadSchema(Vec<String>),
+    #[error("no value of the sample decodes as {format}: {cause}")]
+    Undecodable { format: Format, cause: String },
     /// The generated settings are invalid. This is a bug.
     #[error("the proposed settings are invalid, which is a bug: {0}")]
     Refused(String),
@@ -59,34 +80,36 @@ enum ParsedSample {
 
 /// Proposes an `[input]` section for `topic`, as commented TOML.
 pub fn propose(sample: &Sample, topic: &str) -> Result<String, ProposeError> {
-    let (toml, is_record_time) = match detect_format(sample)? {
+    let mut decoded = DecodedSample::of(sample)?;
+    let mut parsed = detect_format(&decoded);
+    if parsed.is_err() && decoded.try_csv()? {
+        parsed = detect_format(&decoded);
+    }
+    let (mut toml, is_record_time) = match parsed? {
         ParsedSample::Json { documents, records } => {
-            let best = best(topic, sample, records, documents)?;
+            let best = best(Context { topic, sample: &decoded, counts: records }, sample, documents)?;
             (best.text, best.is_record_time)
         }
         ParsedSample::Senml { documents, records } => {
-            (senml::propose(topic, records, &senml::Packs::of(&documents)), false)
+            (senml::propose(topic, &decoded, records, &senml::Packs::of(&documents)), false)
         }
-        ParsedSample::Influx { lines, bad } => (influx::propose(topic, bad, sample, &lines), false),
+        ParsedSample::Influx { lines, bad } => (influx::propose(topic, bad, &decoded, &lines), false),
     };
-    let outcomes = Outcomes::of(&toml, sample, is_record_time, usize::MAX)?;
-    Ok(trial::header(sample, &outcomes) + &toml)
+    let (outcomes, warnings) =
+        remedy::improve(&mut toml, |toml| Outcomes::of(toml, sample, is_record_time, usize::MAX))?;
+    Ok(trial::header(sample, &outcomes, &warnings) + &toml)
 }
 
 /// Tries each choice of `decode` and `records`, and returns the proposal that yields the most readings.
-fn best(
-    topic: &str,
-    sample: &Sample,
-    records: RecordCounts,
-    documents: Vec<Document>,
-) -> Result<Proposal, ProposeError> {
+fn best(context: Context<'_>, sample: &Sample, documents: Vec<Document>) -> Result<Proposal, ProposeError> {
     let mut best: Option<(u64, Proposal)> = None;
-    for decoded in Decoding::all(documents) {
+    let can_decode = context.sample.input.format != Format::Csv && !context.sample.input.connect_decimals;
+    for decoded in Decoding::all(documents).into_iter().filter(|it| can_decode || it.decode.is_none()) {
         let arrays = std::iter::once(None).chain(decoded.arrays().into_iter().map(Some));
         for found in arrays {
             let is_array = found.is_some();
-            let view = View::of(sample, &decoded.documents, found);
-            let proposal = json::propose(topic, records, &decoded, &view);
+            let view = View::of(&context.sample.sample, &decoded.documents, found);
+            let proposal = json::propose(context, &decoded, &view);
             let outcomes = Outcomes::of(&proposal.text, sample, proposal.is_record_time, TRIED_MAX)?;
             // Favor splitting an array only if its elements have their own device, time or metric. Otherwise they may be details
             // of one reading.
@@ -96,7 +119,7 @@ fn best(
                 (true, true, true) => 15,
                 (true, true, false) => 5,
             };
-            let score = outcomes.valid_readings() * weight;
+            let score = (outcomes.valid_readings() + outcomes.oversized() * OVERSIZED_READINGS) * weight + weight;
             if best.as_ref().is_none_or(|(highest, _)| score > *highest) {
                 best = Some((score, proposal));
             }
@@ -105,7 +128,7 @@ fn best(
     best.map(|(_, proposal)| proposal).ok_or(ProposeError::Empty)
 }
 
-fn detect_format(sample: &Sample) -> Result<ParsedSample, ProposeError> {
+fn detect_format(DecodedSample { sample, input, .. }: &DecodedSample) -> Result<ParsedSample, ProposeError> {
     let values = || sample.records.iter().enumerate().filter_map(|(at, record)| Some((at, record.value.as_deref()?)));
     let records = values().count();
     if records == 0 {
@@ -118,7 +141,7 @@ fn detect_format(sample: &Sample) -> Result<ParsedSample, ProposeError> {
         let documents = parsed.into_iter().flat_map(|(record, all)| all.into_iter().map(move |it| (record, it)));
         let documents: Vec<_> = documents.map(|(record, value)| Document { record, value }).collect();
         let packs = documents.iter().filter(|document| senml::is_pack(&document.value)).count();
-        return Ok(if packs * 2 > json {
+        return Ok(if packs * 2 > json && input.format == Format::Json && input.schema.is_none() {
             ParsedSample::Senml { documents: documents.into_iter().map(|it| it.value).collect(), records }
         } else {
             ParsedSample::Json { documents, records: RecordCounts { records, json, many } }
@@ -135,3 +158,6 @@ fn detect_format(sample: &Sample) -> Result<ParsedSample, ProposeError> {
     }
     Err(ProposeError::UnknownFormat { records, json, influx })
 }
+
+#[cfg(test)]
+mod tests;

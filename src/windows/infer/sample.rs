@@ -1,11 +1,12 @@
 //! Reads a sample file: records in the format of `hotspare try`, one payload per line, or one JSON document.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 
 use hotspare_types::Offset;
 
-use crate::formats::InputRecord;
+use crate::formats::{Format, InputRecord, SchemaBundle, SchemaId, SchemaSection};
 use crate::payload_file;
 use crate::record_file::{FileRecord, Line};
 
@@ -16,6 +17,10 @@ pub struct Sample {
     pub how: &'static str,
     /// Whether the file has timestamps, keys and headers, not payloads only.
     pub has_metadata: bool,
+    /// The schemas that the registry has for the ids in the records.
+    pub schemas: BTreeMap<SchemaId, SchemaBundle>,
+    /// The format and the schema files of the values, if the user names them.
+    pub schema_files: Option<(Format, SchemaSection)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -59,7 +64,7 @@ impl Sample {
         if let Ok(parsed) = parsed {
             let record = |line| if let Line::Record(_, record) = line { Some(SampleRecord::of(*record)) } else { None };
             let records = parsed.into_iter().filter_map(record).collect();
-            return Self { records, how: "records, as hotspare try reads them", has_metadata: true };
+            return Self { records, how: "records, as hotspare try reads them", has_metadata: true, ..Self::default() };
         }
         let mut records = Vec::new();
         let how = payload_file::read(&mut io::Cursor::new(bytes), is_one_record, |payload| {
@@ -68,6 +73,6 @@ impl Sample {
         });
         // Reading from memory cannot fail.
         let Ok(how) = how.unwrap_or(Ok("payloads"));
-        Self { records, how, has_metadata: false }
+        Self { records, how, has_metadata: false, ..Self::default() }
     }
 }

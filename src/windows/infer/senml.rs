@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::writer::{TomlWriter, quoted};
+use super::decoding::DecodedSample;
+use super::writer::quoted;
 use crate::settings::Format;
 
 /// The separators to try between device and metric, in order.
@@ -73,9 +74,9 @@ impl Packs {
 }
 
 /// Proposes `[input]` settings for SenML.
-pub(super) fn propose(topic: &str, records: usize, packs: &Packs) -> String {
+pub(super) fn propose(topic: &str, decoded: &DecodedSample, records: usize, packs: &Packs) -> String {
     let comment = format!("SenML packs: {} of {records} values are JSON", packs.packs);
-    let mut writer = TomlWriter::new(topic, Format::Senml, &comment);
+    let mut writer = decoded.writer(topic, Format::Senml, &comment);
     if packs.booleans > 0 {
         writer.note(&format!("booleans = true would count {} values vb as 1 and 0", packs.booleans));
     }

@@ -1,8 +1,10 @@
 //! Infers the structure of JSON records: concatenated documents, embedded JSON and arrays of readings.
 
+use std::collections::BTreeSet;
+
 use serde_json::{StreamDeserializer, Value};
 
-use super::field::{Fields, escaped};
+use super::field::{Fields, are_distinct_numbers, escaped, text_of};
 use super::sample::{Sample, SampleRecord};
 use crate::formats::from_base64;
 
@@ -81,26 +83,27 @@ fn decoded(value: &Value) -> Option<(Value, bool)> {
 
 /// The pointers whose value satisfies `matches` in at least a third of the documents. The threshold allows for damaged records.
 fn find(documents: &[Document], matches: impl Fn(&Value) -> bool) -> Vec<PointerCount> {
-    let mut candidates = Vec::new();
-    for document in documents {
-        count_matches(&document.value, String::new(), &matches, &mut candidates);
-    }
-    candidates.retain(|found| found.documents * 3 >= documents.len());
-    candidates.truncate(POINTERS_MAX);
+    find_all(documents.iter().map(|document| &document.value), &matches).into_iter().take(POINTERS_MAX).collect()
+}
+
+/// Like [`find`], without a limit on the number of pointers.
+pub(super) fn find_all<'v>(
+    values: impl ExactSizeIterator<Item = &'v Value>,
+    matches: &dyn Fn(&Value) -> bool,
+) -> Vec<PointerCount> {
+    let (mut candidates, count) = (Vec::new(), values.len());
+    values.for_each(|value| count_matches(value, String::new(), matches, &mut candidates));
+    candidates.retain(|found| found.documents * 3 >= count);
     candidates
 }
 
-fn count_matches(
-    value: &Value,
-    pointer: String,
-    matches: &impl Fn(&Value) -> bool,
-    candidates: &mut Vec<PointerCount>,
-) {
+fn count_matches(value: &Value, pointer: String, matches: &dyn Fn(&Value) -> bool, candidates: &mut Vec<PointerCount>) {
     if matches(value) {
         match candidates.iter_mut().find(|known| known.pointer == pointer) {
             Some(known) => known.documents += 1,
             None => candidates.push(PointerCount { pointer: pointer.clone(), documents: 1 }),
         }
+        return;
     }
     let depth = pointer.matches('/').count();
     for (name, member) in value.as_object().filter(|_| depth < DEPTH_MAX).into_iter().flatten() {
@@ -114,6 +117,7 @@ pub(super) struct Body<'v> {
     pub(super) value: &'v Value,
     pub(super) document: &'v Value,
     pub(super) record: &'v SampleRecord,
+    pub(super) record_index: usize,
 }
 
 /// The sample as it is split into readings by one choice of `input.records`.
@@ -134,10 +138,10 @@ impl<'v> View<'v> {
     pub(super) fn of(sample: &'v Sample, documents: &'v [Document], records: Option<PointerCount>) -> Self {
         let (mut bodies, mut single_objects) = (Vec::new(), Vec::new());
         for Document { record, value: document } in documents {
-            let record = &sample.records[*record];
+            let (record_index, record) = (*record, &sample.records[*record]);
             let at = records.as_ref().map_or(Some(document), |found| document.pointer(&found.pointer));
             let is_array = records.is_some();
-            let mut add = |value: &'v Value| bodies.push(Body { value, document, record });
+            let mut add = |value: &'v Value| bodies.push(Body { value, document, record, record_index });
             match at {
                 Some(Value::Array(elements)) if is_array => elements.iter().for_each(&mut add),
                 Some(value) if !is_array => add(value),
@@ -151,6 +155,14 @@ impl<'v> View<'v> {
         let body = Fields::of(bodies.iter().map(|body| body.value));
         let document = records.as_ref().map(|_| Fields::of(documents.iter().map(|document| &document.value)));
         Self { sample, records, single_objects, bodies, body, document }
+    }
+
+    /// Whether the field is a number whose values each occur in only one record, like a message counter.
+    pub(super) fn is_counter(&self, from: Part, pointer: &str) -> bool {
+        let texts = self.bodies.iter().filter_map(|body| Some((body.record_index, text_of(body.at(from, pointer)?)?)));
+        let texts: BTreeSet<_> = texts.collect();
+        let has_several_records = texts.first().map(|it| it.0) != texts.last().map(|it| it.0);
+        has_several_records && are_distinct_numbers(texts.iter().map(|(_, text)| text.as_str()))
     }
 
     /// Prefixes a pointer into an array element with the `input.records` pointer, so that name heuristics also see the enclosing

@@ -2,7 +2,7 @@
 
 use jiff::tz::TimeZone;
 
-use super::field::{Field, Fields, has_word, last_token, normalized, position, text_of, tokens};
+use super::field::{Field, Fields, has_word, is_within, last_token, normalized, position, text_of, tokens};
 use super::names;
 use super::structure::{Body, Part, View};
 use super::zone::{self, Zone};
@@ -92,6 +92,11 @@ fn of_number(text: &str) -> Option<(TimeUnit, i64)> {
     times.into_iter().find(|(_, time_ms)| PLAUSIBLE_MS.contains(time_ms))
 }
 
+/// Whether the text is an ISO 8601 time or a plausible Unix time.
+pub(super) fn is_time(text: &str) -> bool {
+    of_number(text).is_some() || timestamp::from_iso(text, Some(&TimeZone::UTC)).is_ok()
+}
+
 /// A field that may hold the event time.
 struct Candidate<'f> {
     from: Part,
@@ -103,14 +108,15 @@ struct Candidate<'f> {
     rank: (bool, usize, bool, usize),
 }
 
-/// Looks for the time in the body, then in the document, and falls back to the Kafka timestamp.
-pub(super) fn of_json(view: &View<'_>) -> Time {
-    let mut all = candidates(view, Part::Body, &view.body);
+/// Looks for the time in the body, then in the document, and falls back to the Kafka timestamp. Prefers fields at
+/// or below the pointer `within`.
+pub(super) fn of_json(view: &View<'_>, within: &str) -> Time {
+    let mut all = candidates(view, Part::Body, &view.body, within);
     if all.is_empty() {
-        all.extend(view.document.iter().flat_map(|document| candidates(view, Part::Document, document)));
+        all.extend(view.document.iter().flat_map(|document| candidates(view, Part::Document, document, "")));
     }
     all.into_iter()
-        .min_by_key(|candidate| candidate.rank)
+        .min_by_key(|candidate| (!is_within(candidate.pointer, within), candidate.rank))
         .map_or_else(|| of_record(view), |best| of_candidate(view, &best))
 }
 
@@ -128,7 +134,7 @@ fn of_record(view: &View<'_>) -> Time {
     Time { from: "record".to_owned(), pointer: None, unit: None, local: 0, zone: None, comment }
 }
 
-fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields) -> Vec<Candidate<'f>> {
+fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields, within: &str) -> Vec<Candidate<'f>> {
     let of = |(pointer, field): (&'f str, &'f Field)| {
         let stats = time_stats(field);
         let texts: usize = field.texts.values().sum();
@@ -140,7 +146,7 @@ fn candidates<'f>(view: &View<'_>, from: Part, fields: &'f Fields) -> Vec<Candid
         let is_named = name.contains("time") || name.contains("date") || name.contains("stamp") || name.ends_with("at");
         let rank = match position(TIME_NAMES, &name) {
             Some(rank) => rank,
-            None if is_named => UNKNOWN_RANK,
+            None if is_named || (!within.is_empty() && is_within(pointer, within)) => UNKNOWN_RANK,
             // Any number may look like epoch seconds by chance, so it must also be near the Kafka timestamp.
             None if stats.units.is_empty() || stats.is_subsecond() || is_near == Some(true) => UNKNOWN_RANK + 1,
             None => return None,

@@ -35,7 +35,9 @@ impl Outcomes {
             let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
             ProposeError::Refused(errors.join("; "))
         };
-        let semantics = Semantics::from_toml(toml).map_err(refused)?;
+        let contents = sample.schema_files.as_ref().and_then(|(_, files)| toml::to_string(&files.contents).ok());
+        let contents = contents.map_or_else(String::new, |contents| format!("[input.schema.contents]\n{contents}"));
+        let semantics = Semantics::from_toml(&format!("{toml}{contents}")).map_err(refused)?;
         let mut store = Store::new(Arc::new(semantics), PartitionId(0));
         for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
             let mut record = record.at(offset);
@@ -62,16 +64,37 @@ impl Outcomes {
         Ok(Self { records: counters.records, counts })
     }
 
-    /// The number of readings with a valid device, time and value.
+    pub(super) fn count(&self, outcome: &str) -> u64 {
+        self.counts.get(outcome).copied().unwrap_or(0)
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.counts.values().sum()
+    }
+
+    /// The most frequent cause, if more readings are rejected or late than counted, or if most records are rejected whole.
+    pub(super) fn main_loss(&self) -> Option<(&'static str, u64)> {
+        let is_loss = |(name, _): &(&str, u64)| !["counted", "missing", "duplicate", "null_record"].contains(name);
+        let losses = || self.counts.iter().map(|(name, count)| (*name, *count)).filter(is_loss);
+        let is_most = losses().map(|(_, count)| count).sum::<u64>() > self.count("counted");
+        losses().max_by_key(|(_, count)| *count).filter(|_| is_most || self.oversized() * 2 > self.records)
+    }
+
+    /// The number of records that a higher limit would admit.
+    pub(super) fn oversized(&self) -> u64 {
+        self.count("too_many_readings") + self.count("too_large")
+    }
+
+    /// The number of readings with a device and a time, even if the time is outside the limits.
     pub(super) fn valid_readings(&self) -> u64 {
-        ["counted", "late"].iter().filter_map(|name| self.counts.get(name)).sum()
+        ["counted", "late", "future", "before_min_time"].iter().filter_map(|name| self.counts.get(name)).sum()
     }
 }
 
 /// The header comment of the generated TOML, which summarizes the sample and the test result.
-pub(super) fn header(sample: &Sample, outcomes: &Outcomes) -> String {
+pub(super) fn header(sample: &Sample, outcomes: &Outcomes, warnings: &str) -> String {
     let counts: Vec<_> = outcomes.counts.iter().map(|(name, count)| format!("{name} {count}")).collect();
-    let total: u64 = outcomes.counts.values().sum();
+    let total = outcomes.total();
     let mut head = format!(
         "# Proposed by `hotspare config init` from {} records ({}).\n# Tried on them: {} of {total} readings and null records.\n",
         outcomes.records,
@@ -81,5 +104,6 @@ pub(super) fn header(sample: &Sample, outcomes: &Outcomes) -> String {
     if !sample.has_metadata {
         head += "# The sample has no keys, headers or Kafka timestamps, so future times were not checked.\n";
     }
-    head + "# Review each line, especially those marked UNSURE. Then check the readings with `hotspare try --explain`.\n\n"
+    head + warnings
+        + "# Review each line, especially those marked UNSURE. Then check the readings with `hotspare try --explain`.\n\n"
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::device::Device;
+use super::device::{self, Device};
 use super::field::{Field, Fields, last_token, normalized, parent, tokens};
 use super::names::{self, Container, Exclusion};
 use super::structure::View;
@@ -100,6 +100,9 @@ fn is_numeric((pointer, field): &FieldRef<'_>) -> bool {
 fn why_excluded(view: &View<'_>, (pointer, field): FieldRef<'_>, devices: usize) -> Option<Exclusion> {
     if time::is_other_time(pointer, field) {
         return Some(Exclusion::Time);
+    }
+    if device::has_device_name(pointer) {
+        return Some(Exclusion::Message);
     }
     let name = normalized(&last_token(pointer));
     let is_coordinate =

@@ -51,7 +51,10 @@ impl TomlWriter {
             Encoding::Amqp => self.set("encoding", "\"amqp\"", "AMQP 1.0 strings"),
         }
         if let Some(segment) = device.segment {
-            self.set("segment", &segment.index.to_string(), "the path segment that varies most, counted from 0");
+            self.set("segment", &segment.index.to_string(), "the path segment that names the device, counted from 0");
+            if device.separator != '/' {
+                self.set("separator", &quoted(&device.separator.to_string()), "");
+            }
         }
     }
 

@@ -12,6 +12,7 @@ mod schemas;
 
 pub(crate) use framing::RecordPart;
 pub use framing::{Framing, SchemaId, possible_schema_ids};
+pub(crate) use protobuf::looks_like_protobuf;
 use schema_files::SchemaFiles;
 pub use schema_files::SchemaSection;
 use schemas::Schema;

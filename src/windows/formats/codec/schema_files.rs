@@ -11,6 +11,9 @@ use super::schemas::{Schema, SchemaBundle, SchemaKind, Schemas};
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
 
+/// Each commit records the settings, and with them the schema files.
+const CONTENT_BYTES_MAX: usize = 64 << 10;
+
 /// How records name their schema, and where the schemas are. Without `file` and `ids`, Avro and Protobuf schemas come
 /// from the schema registry. Paths are relative to the configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +50,7 @@ impl SchemaSection {
             }
             let path = directory.join(file);
             match hotspare_types::text_file::read(&path) {
-                Ok(text) => _ = self.contents.insert(file.clone(), text.replace("\r\n", "\n")),
+                Ok(text) => _ = self.contents.insert(file.clone(), without_indentation(&text)),
                 Err(error) => errors.add(&format!("{table}.{key}"), format!("cannot read {path:?}: {error}")),
             }
         }
@@ -57,12 +60,20 @@ impl SchemaSection {
     pub(super) fn fingerprint(&self, canonical: &mut Canonical) {
         let files = self.file.iter().map(|file| ("file", file)).chain(self.imports.iter().map(|file| ("import", file)));
         for (role, file) in files.chain(self.ids.iter().map(|(id, file)| (id.as_str(), file))) {
-            canonical.text(&format!("schema.{role}"), self.contents.get(file).map_or("", |text| text.trim()));
+            canonical.text(
+                &format!("schema.{role}"),
+                without_indentation(self.contents.get(file).map_or("", |text| text.trim())).as_str(),
+            );
         }
         if let Some(message) = &self.message {
             canonical.text("schema.message", message);
         }
     }
+}
+
+/// Also normalizes line ends, so that all nodes hash a file alike.
+fn without_indentation(text: &str) -> String {
+    Vec::from_iter(text.lines().map(str::trim)).join("\n")
 }
 
 /// The compiled schema files.
@@ -89,6 +100,11 @@ impl SchemaFiles {
         if section.file.is_none() && section.ids.is_empty() {
             errors.out_of_place(&key("imports"), !section.imports.is_empty(), "use with file or ids");
             return None;
+        }
+        let bytes: usize = section.contents.values().map(String::len).sum();
+        if bytes > CONTENT_BYTES_MAX {
+            let repair = "remove comments and unused types, or use a schema registry";
+            errors.add(table, format!("the files have {bytes} bytes, more than {CONTENT_BYTES_MAX}; {repair}"));
         }
         let compile = |name: &str, file: &String, errors: &mut Errors| {
             let imports = section.contents.iter().filter(|(path, _)| section.imports.contains(path) && *path != file);

@@ -74,7 +74,7 @@ impl<'a> Decoder<'a> {
     /// Reads an array or a map: blocks of items, up to an empty block.
     fn blocks(&mut self, items: &Type, is_map: bool) -> Result<(), DecodeError> {
         let container = self.out.open(is_map)?;
-        while let count @ (..0 | 1..) = self.input.signed()? {
+        while let count @ (..=-1 | 1..) = self.input.signed()? {
             if count < 0 {
                 self.input.signed()?; // the size of the block in bytes
             }

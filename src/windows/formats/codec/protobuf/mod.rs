@@ -67,6 +67,21 @@ pub(super) fn decode(
     Decoder { plan, payload, stack, out, depth: 0 }.message(message.ok_or(DecodeError::UnknownMessage)?, 0..1)
 }
 
+/// Whether the bytes are well-formed fields, after a path of message indexes if `has_path` is set.
+pub(crate) fn looks_like_protobuf(bytes: &[u8], has_path: bool) -> bool {
+    let skip_all = |mut input: Cursor<'_>| {
+        for _ in 0..if has_path { input.signed().ok()? } else { 0 } {
+            input.signed().ok().filter(|index| *index >= 0)?;
+        }
+        while !input.0.is_empty() {
+            let tag = input.varint().ok().filter(|tag| *tag >= 8)?;
+            read(&mut input, tag as u8 & 7).ok()?;
+        }
+        Some(())
+    };
+    skip_all(Cursor(bytes)).is_some()
+}
+
 struct Decoder<'a> {
     plan: &'a Plan,
     payload: &'a [u8],
