@@ -100,6 +100,11 @@ fn line_protocol_of_any_kind() {
 }
 
 #[test]
+fn binary_formats_and_csv_of_any_kind() {
+    fuzz("codecs");
+}
+
+#[test]
 fn changelog_records_of_any_kind() {
     fuzz("changelog");
 }

@@ -19,16 +19,18 @@ const EXPLANATION_BYTES_MAX: usize = 4096;
 
 pub type Target = (&'static str, fn(&[u8]));
 
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 7] = [
     ("json", json),
     ("senml", senml),
     ("influx", influx),
+    ("codecs", codecs),
     ("changelog", changelog),
     ("checkpoint", checkpoint),
     ("config", config_file),
 ];
 
-const JSON: [&str; 3] = [
+const JSON: [&str; 4] = [
+    "connect_decimals = true\nunnest = ['/r', '/value']\ntime = {period_pointer = '/ts', period_unit = 'hz'}\n",
     "[input.dedup]\nby = \"reading\"\n[window]\nsize = \"7m\"\n",
     "records = \"/r\"\ndecode = \"/p\"\nbooleans = true\nmissing = [-200]\n[input.device]\nfrom = \"document\"\n[input.time]\nzone = \"Europe/Berlin\"\n\
      on_implausible = \"record_time\"\n[input.dedup]\nby = \"id:/id\"\n[[input.value]]\nname = \"a\"\npointer = \"/value\"\n[[input.value]]\nname = \"b\"\n\
@@ -39,6 +41,30 @@ const SENML: [&str; 2] = ["[input.dedup]\nby = \"reading\"\n", "booleans = true\
 const INFLUX: [&str; 2] = [
     "booleans = true\n",
     "[input.device]\npointer = \"/name\"\n[input.time]\nunit = \"auto\"\nzone = \"UTC\"\n[[input.value]]\nname = \"f\"\npointer = \"/fields/f\"\n",
+];
+
+/// The formats of the `codecs` target, with schemas that have recursion and most types.
+const CODECS: [(&str, &str); 6] = [
+    (
+        "avro",
+        r#"schema.file = 's'
+        schema.contents.s = '''{"type":"record","name":"R","fields":[{"name":"device_id","type":"string"},{"name":"value","type":
+            ["null","float","boolean","R",{"type":"array","items":["null","double","R"]},{"type":"map","values":"R"},
+            {"type":"bytes","logicalType":"big-decimal"},{"type":"long","logicalType":"local-timestamp-millis"},
+            {"type":"int","logicalType":"date"},{"type":"enum","name":"E","symbols":["A"]}]}]}'''"#,
+    ),
+    (
+        "protobuf",
+        r#"schema.ids.1 = 's'
+        schema.contents.s = '''syntax = "proto3"; import "google/protobuf/struct.proto";
+            import "google/protobuf/timestamp.proto"; import "confluent/type/decimal.proto";
+            message R { string device_id = 1; google.protobuf.Timestamp ts = 2; repeated sint32 value = 3; map<bool, R> m = 4;
+            oneof o { R r = 5; float f = 6; confluent.type.Decimal d = 7; } google.protobuf.Value v = 8; message N {} }'''"#,
+    ),
+    ("cbor", "unnest = ['/value']"),
+    ("msgpack", "decode = '/p'"),
+    ("csv", "csv = {header = true, decimal_comma = true}"),
+    ("json", "compression = 'gzip'\nschema.framing = 'confluent'"),
 ];
 
 fn semantics(format: &str, rest: &str) -> Arc<Semantics> {
@@ -59,6 +85,15 @@ pub fn senml(bytes: &[u8]) {
 
 pub fn influx(bytes: &[u8]) {
     static RULES: LazyLock<Vec<Arc<Semantics>>> = LazyLock::new(|| INFLUX.map(|it| semantics("influx", it)).into());
+    RULES.iter().for_each(|rules| record(rules, bytes));
+}
+
+/// Reads the bytes as Avro, Protobuf, CBOR, MessagePack, CSV and gzip.
+pub fn codecs(bytes: &[u8]) {
+    const MAPPING: &str =
+        "time.on_absent = 'record_time'\nvalue = [{name = 'v', pointer = '/value'}, {pointer = '', members = true}]";
+    static RULES: LazyLock<Vec<Arc<Semantics>>> =
+        LazyLock::new(|| CODECS.map(|(format, rest)| semantics(format, &format!("{rest}\n{MAPPING}\n"))).into());
     RULES.iter().for_each(|rules| record(rules, bytes));
 }
 

@@ -1,0 +1,7 @@
+#![no_main]
+
+#[path = "../../targets.rs"]
+#[allow(dead_code, reason = "it holds all targets")]
+mod targets;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::codecs(bytes));
