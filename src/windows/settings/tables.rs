@@ -139,6 +139,18 @@ impl Semantics {
         serde_json::from_value(self.settings_json()).unwrap_or_default()
     }
 
+    /// Like [`Semantics::from_toml`], but also reads the schema files that the text of this file names.
+    pub fn from_toml_file(text: &str, file: Option<&std::path::Path>) -> Result<Self, Vec<SemanticsError>> {
+        let parsed = text.parse().and_then(|mut table: toml::Table| {
+            table.retain(|name, _| ["input", "window", "output"].contains(&name));
+            table.try_into::<Tables>()
+        });
+        // `from_toml` reports the error with its position.
+        let Ok(mut tables) = parsed else { return Self::from_toml(text) };
+        tables.input.load_schemas(file)?;
+        tables.compile()
+    }
+
     /// Compiles a JSON object with the members `input`, `window` and `output`. Errors are as for
     /// [`Semantics::from_toml`].
     pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
