@@ -7,12 +7,16 @@ pub const GENERIC_REPAIR: &str = "read the details with hotspare dead-letters";
 #[must_use]
 pub fn repair(reason: &str) -> &'static str {
     match reason {
-        "late" => "raise window.grace (and window.idle_close, if it is set), or send each device's readings in time order",
+        "late" => {
+            "raise window.grace (and window.idle_close, if it is set), or send each device's readings in time order"
+        }
         "schema_registry_framing" => "set input.format and input.schema.framing to match the records",
         "bad_json" => "send valid JSON, or set input.format to the format of the records",
         "bad_senml" => "send valid SenML packs, or set input.format to the format of the records",
         "bad_influx" => "send valid line protocol, or set input.format to the format of the records",
-        "bad_avro" | "bad_protobuf" => "check input.schema.framing, and that the records were written with their schema",
+        "bad_avro" | "bad_protobuf" => {
+            "check input.schema.framing, and that the records were written with their schema"
+        }
         "bad_cbor" => "send valid CBOR, or set input.format to the format of the records",
         "bad_msgpack" => "send valid MessagePack, or set input.format to the format of the records",
         "bad_csv" => "set input.csv.columns and input.csv.delimiter to match the lines",

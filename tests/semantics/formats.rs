@@ -71,8 +71,9 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
             met.extend(found.into_iter().map(str::to_owned));
         }
     }
-    // The page must show every outcome.
-    let rejected = Reason::ALL.into_iter().filter(|reason| *reason != Reason::InternalError);
+    // The page must show every outcome that needs neither a bug nor a registry.
+    let rejected =
+        Reason::ALL.into_iter().filter(|reason| ![Reason::InternalError, Reason::BadSchema].contains(reason));
     let all = rejected.map(|reason| format!("rejected {reason}"));
     let others = ["counted", "late", "missing", "duplicate", "null_record"].map(str::to_owned);
     assert_eq!(met, all.chain(others).collect());
