@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hotspare_api::Exit;
+use hotspare_config::KafkaSection;
 use hotspare_types::units::Timespan;
 use hotspare_validation::demo;
 use hotspare_validation::demo::{DemoError, Options};
+use hotspare_validation::librdkafka::load_config;
 use hotspare_validation::local::unique_name;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -18,6 +20,9 @@ use crate::kafka::KafkaArgs;
 pub(crate) struct DemoArgs {
     #[command(flatten)]
     pub kafka: KafkaArgs,
+    /// A configuration file. The demo uses only its Kafka connection, unless --kafka or --kafka-properties is given.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
     /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub nodes: u32,
@@ -60,6 +65,14 @@ pub(crate) struct DemoArgs {
 }
 
 impl DemoArgs {
+    fn kafka_section(&self) -> Result<KafkaSection, String> {
+        let (Some(path), KafkaArgs { kafka: None, kafka_properties: None }) = (&self.config, &self.kafka) else {
+            return self.kafka.section();
+        };
+        let config = load_config(path, &[]).map_err(|errors| errors.to_string())?;
+        Ok(KafkaSection { properties: config.kafka.properties.clone(), ..KafkaSection::default() })
+    }
+
     fn options(&self) -> Result<Options, String> {
         let refused = |why: &str| Err(why.to_owned());
         if self.nodes == 2 {
@@ -78,7 +91,7 @@ impl DemoArgs {
             return refused("--broker-restarts needs --broker-restart-command: add it, or run deploy/demo");
         }
         Ok(Options {
-            kafka: self.kafka.section()?,
+            kafka: self.kafka_section()?,
             nodes: self.nodes,
             partitions: self.partitions,
             standbys: self.standbys,

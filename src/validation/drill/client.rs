@@ -1,6 +1,6 @@
 //! An API client that skips dead and frozen nodes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_api::client::{Client, ClientArgs, ClientError};
 use hotspare_api::document::StatusDoc;
@@ -13,6 +13,9 @@ use serde::de::DeserializeOwned;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// This timeout allows for a Raft election, which an operation may have to wait for.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an operation is retried while no node accepts it, as during a Raft election.
+const RETRY_FOR: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// One client for each node. The node that responded last is tried first.
 pub(crate) struct ClusterClient {
@@ -45,7 +48,24 @@ impl ClusterClient {
     }
 
     pub(super) fn submit<R: Request>(&mut self, request: &R, reason: &str) -> Result<OperationId, ClientError> {
-        Ok(self.post::<AcceptedResponse>(R::PATH, &request.body(reason, false), &new_request_id())?.operation)
+        Ok(self
+            .post_with_retries::<AcceptedResponse>(R::PATH, &request.body(reason, false), &new_request_id())?
+            .operation)
+    }
+
+    pub(super) fn post_with_retries<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &impl Serialize,
+        id: &str,
+    ) -> Result<T, ClientError> {
+        let start = Instant::now();
+        loop {
+            match self.post(path, body, id) {
+                Err(ClientError::Unreachable(_)) if start.elapsed() < RETRY_FOR => std::thread::sleep(RETRY_DELAY),
+                response => return response,
+            }
+        }
     }
 
     /// `id` is the idempotency key, so a retry on another node does not repeat the operation.

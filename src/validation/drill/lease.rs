@@ -32,7 +32,7 @@ impl Lease {
     /// Fails if the cluster would refuse the lease: drills are disabled, the token lacks the role, or another drill runs.
     pub(super) fn check(args: &ClientArgs, options: &Options) -> Result<(), DrillError> {
         let body = start_request(options).body(&options.reason, true);
-        ClusterClient::for_operations(args).post::<serde::de::IgnoredAny>(
+        ClusterClient::for_operations(args).post_with_retries::<serde::de::IgnoredAny>(
             StartDrill::PATH,
             &body,
             &new_request_id(),
@@ -44,7 +44,7 @@ impl Lease {
         let body = start_request(options).body(&options.reason, false);
         // Repeating the request with the same id renews the lease.
         let (id, mut client) = (new_request_id(), ClusterClient::for_operations(args));
-        let mut request = move || client.post::<AcceptedResponse>(StartDrill::PATH, &body, &id);
+        let mut request = move || client.post_with_retries::<AcceptedResponse>(StartDrill::PATH, &body, &id);
         let drill = request()?.operation;
         let renewal = Worker::spawn("drill-lease", move |stop| {
             let (mut renewed_at, mut tried_at) = (Instant::now(), Instant::now());
