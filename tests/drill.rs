@@ -164,7 +164,7 @@ fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
         cluster.nodes.iter().all(|node| count(node) == Some(1.0)).then_some(())
     });
 
-    for name in ["drill_failovers_total", "drill_failover_duration_seconds_count", "drill_false_failovers_total"] {
+    for name in ["drill_failovers_total", "failover_recent_seconds", "drill_false_failovers_total"] {
         cluster.wait_until(name, WITHIN, |cluster| {
             cluster.nodes[0].metric(&format!("hotspare_{name}"), "reason=\"silent\"")
         });

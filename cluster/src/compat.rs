@@ -3,6 +3,9 @@
 /// The first format level whose replicated state stores incidents.
 pub(crate) const INCIDENTS_SINCE: u32 = 5;
 
+/// The first format level whose replicated state stores standstills.
+pub(crate) const STANDSTILLS_SINCE: u32 = 5;
+
 /// The first format level that records whether a partition's changelog ever held a commit (`had_state`).
 pub(crate) const HAD_STATE_SINCE: u32 = 5;
 

@@ -271,8 +271,9 @@ fn commands() -> Vec<Command> {
         Command::EpochSeen { partition: P, seen: Epoch(44) },
         Command::Fenced { partition: P, node: NodeId(3), epoch: Epoch(43) },
         Command::FalsePositive { node: NodeId(3), incarnation: 77 },
-        Command::Note { seq: 118, text: "rack power".into(), incident: None },
+        Command::Note { seq: 118, text: "rack power".into(), incident: None, standstill: None },
         Command::Note {
+            standstill: None,
             seq: 118,
             text: "outputs_lost: 2 windows".into(),
             incident: Some(Incident {

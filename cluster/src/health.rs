@@ -7,13 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::compat::major_and_minor;
 use crate::history::CandidateReason;
+use crate::kafka_outage::KafkaOutage;
 use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// The maximum lag of a standby that can take over in a planned change.
 pub(crate) const WARM_LAG_MS_MAX: i64 = 1_000;
 /// Input that waits this long without a commit counts as an outage. A Kafka leader election takes less time.
-const STANDSTILL_MS: u64 = 10_000;
+pub(crate) const STANDSTILL_MS: u64 = 10_000;
+/// An active whose loop has not turned for this long is an outage. Kafka calls do not count, so the limit is lower.
+const STUCK_MS: u64 = 3_000;
+/// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
+const RELAPSE_MS: u64 = 1_000;
 /// A voter that lags by more log entries does not count towards a quorum.
 const RAFT_LAG_ENTRIES_MAX: u64 = 1_000;
 
@@ -134,7 +139,7 @@ pub fn counts_for_quorum(view: &View, node: &NodeView) -> bool {
 pub enum PartitionState {
     /// The active is running.
     Active,
-    /// A replica is becoming active.
+    /// A replica is becoming active, and has not made its first commit yet.
     Promoting,
     /// No node is processing the partition.
     NoActive,
@@ -147,20 +152,21 @@ pub fn partition_state(view: &View, partition: &PartitionView) -> PartitionState
     let find = |id| view.nodes.iter().find(|node| node.node_id == id);
     // During a switchover, the old active keeps working until its successor is ready.
     let old = partition.handover_from.and_then(find);
-    if old.is_some_and(|old| state_on(old, partition.partition) == PartitionState::Active) {
+    if old.is_some_and(|old| state_on(old, partition) == PartitionState::Active) {
         return PartitionState::Active;
     }
-    partition.active.and_then(find).map_or(PartitionState::NoActive, |node| state_on(node, partition.partition))
+    partition.active.and_then(find).map_or(PartitionState::NoActive, |node| state_on(node, partition))
 }
 
 /// Treats a suspect node as live, because its active keeps working until it is fenced.
-fn state_on(node: &NodeView, partition: PartitionId) -> PartitionState {
+fn state_on(node: &NodeView, partition: &PartitionView) -> PartitionState {
     match node.state {
         Liveness::Unknown => PartitionState::Unknown,
         Liveness::Dead | Liveness::Stopped => PartitionState::NoActive,
-        Liveness::Live | Liveness::Suspect => match replica_on(node, partition) {
+        Liveness::Live | Liveness::Suspect => match replica_on(node, partition.partition) {
             None => PartitionState::Unknown,
             Some(replica) if replica.barred => PartitionState::NoActive,
+            Some(replica) if replica.awaits_first_commit && !partition.confirmed => PartitionState::Promoting,
             Some(replica) => match replica.role {
                 Role::Active => PartitionState::Active,
                 Role::Promoting | Role::Standby => PartitionState::Promoting,
@@ -223,6 +229,28 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
         let cause = replica.problem.clone().or_else(of_kafka);
         return Some(InputStall::Standstill { for_ms: now(replica.waiting_ms), cause });
     }
+    if replica.loop_age_ms >= if partition.failovers_recent > 0 { RELAPSE_MS } else { STUCK_MS } {
+        let offset = replica.next_input.unwrap_or_default();
+        let stuck = || format!("the active on {} is stuck at or after input offset {offset}", active.slot);
+        let cause = Some(replica.problem.clone().unwrap_or_else(stuck));
+        return Some(InputStall::Standstill { for_ms: now(replica.loop_age_ms), cause });
+    }
     let open = replica.open_transaction.as_ref().filter(|open| now(open.for_ms) >= STANDSTILL_MS)?;
     Some(InputStall::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })
+}
+
+/// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.
+#[must_use]
+pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64> {
+    let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
+    let waiting_ms = || replica_on(active?, partition.partition).map(|replica| replica.waiting_ms);
+    match (KafkaOutage::of(view), partition_state(view, partition), input_stall(view, partition)) {
+        (Some(KafkaOutage::Ongoing { for_ms }), ..) | (.., Some(InputStall::Standstill { for_ms, .. })) => Some(for_ms),
+        (_, PartitionState::NoActive | PartitionState::Promoting, _) => {
+            Some(active.and_then(|node| node.last_heard_ms).unwrap_or(0))
+        }
+        _ if reseeding_node(view, partition).is_some() => Some(0),
+        (Some(KafkaOutage::Recovering), ..) => waiting_ms().filter(|ms| *ms >= RELAPSE_MS),
+        (None, ..) => None,
+    }
 }

@@ -15,12 +15,14 @@ mod framing;
 mod golden;
 mod history;
 mod identity;
+mod kafka_outage;
 
 mod health;
 mod operation;
 mod options;
 mod planner;
 mod raft;
+mod readings;
 mod recover;
 mod report;
 mod state;
@@ -35,18 +37,21 @@ pub use can_stop::can_stop;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
     InputStall, PartitionState, counts_for_quorum, input_stall, partition_problem, partition_state, reseeding_node,
-    takeover_obstacle,
+    takeover_obstacle, unavailable_for_ms,
 };
 pub use history::{
     CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, INCIDENT_SHOWN_HOURS, Incident, LastChange,
-    NodeRef, Phases, Reason, RejectedCandidate, Totals, phases_by_name,
+    NodeRef, Phases, Reason, RejectedCandidate, Standstill, StandstillCause, Statistics, Totals, TypicalFailover,
+    phases_by_name,
 };
 pub use identity::{Identity, IdentityError};
+pub use kafka_outage::KafkaOutage;
 pub use operation::{
     Candidate, Drain, Operation, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState,
     PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Pause, Preflight, Step, StepState, Task, TokenHash,
 };
 pub use options::{Options, Settings};
+pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
 pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
 pub use view::{ControlPlaneMetrics, Liveness, NodeView, PartitionView, View, WithheldView};

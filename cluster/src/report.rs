@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::drill::Fault;
 use crate::operation::TokenHash;
+use crate::readings::RecentReadings;
 
 /// The prefix of [`NodeReport::disk_failed`] while Raft is stopped. Part of the peer protocol: all releases send this text.
 pub(crate) const RAFT_STOPPED: &str = "raft has stopped there";
@@ -92,6 +93,9 @@ pub struct NodeReport {
     /// The URL of the node's HTTP server, such as `http://hotspare-1:7401`. Absent if other hosts cannot reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_address: Option<String>,
+    /// The recent readings of the node's actives. Programs before format level 5 do not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub readings: Option<RecentReadings>,
 }
 
 impl NodeReport {

@@ -7,7 +7,7 @@ use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ProblemReport, Slot, Wa
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::history::{Incident, RejectedCandidate, Totals};
+use crate::history::{Incident, RejectedCandidate, Statistics, Totals};
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;
 
@@ -77,6 +77,8 @@ pub struct View {
     pub store_uuid: String,
     /// Statistics of all history events, including trimmed ones.
     pub totals: Totals,
+    /// Statistics of the retained history, a fraction of a second old.
+    pub statistics: Statistics,
     pub meters: ControlPlaneMetrics,
 }
 
@@ -199,8 +201,8 @@ pub struct PartitionView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct WithheldView {
     pub partition: PartitionId,
-    /// `no_candidate`, `antiflap`, `paused`, `observe_only`, `no_quorum`, or `same_offset` (successive actives died
-    /// before their first commit).
+    /// `no_candidate`, `antiflap`, `paused`, `observe_only`, `no_quorum`, `kafka_unreachable`, or `same_offset`
+    /// (successive actives died before their first commit).
     pub reason: String,
     /// How long the change has been withheld.
     pub for_ms: u64,

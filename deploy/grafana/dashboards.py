@@ -65,6 +65,11 @@ def predicted(title: str, scenario: str) -> stat.Panel:
     return tile(title, text, expr, "percentunit", ((None, "green"), (1, "red")))
 
 
+def recent(statistic: str) -> str:
+    """Exact failover durations by reason. A histogram would round them to its bucket bounds."""
+    return f'max by (cluster, reason) (hotspare_failover_recent_seconds{{{C},statistic="{statistic}"}})'
+
+
 def lines(title, text, *targets, unit="none", width=12, stack=False):
     panel = timeseries.Panel().unit(unit).min(0).fill_opacity(20 if stack else 5).show_points(types.VisibilityMode.NEVER)
     if stack:
@@ -116,18 +121,17 @@ def overview():
         "Failovers by duration.",
         query(f'sum by (le) (max by (cluster, reason, le) (increase(hotspare_failover_duration_seconds_bucket{{{C},kind="failover"}}[$__rate_interval])))', "{{le}}", form="heatmap"))
     objectives = lines(
-        "Slowest failover against objectives", "Percentiles of the last 30 days by reason.",
-        (f'cluster_reason:hotspare_failover_duration_seconds:p50_30d{{{C}}}', "{{reason}} p50"),
-        (f'cluster_reason:hotspare_failover_duration_seconds:p99_30d{{{C}}}', "{{reason}} p99"), OBJECTIVES, unit="s").height(9)
+        "Slowest failover against objectives", "The slowest and the median of the last 30 days by reason, as in hotspare history.",
+        (recent("max_30d"), "{{reason}} slowest"), (recent("p50_30d"), "{{reason}} median"), OBJECTIVES, unit="s").height(9)
     phases = lines(
         "Where the time of failovers goes", "Mean of each phase of the last hour, stacked.",
         (f'max by (phase) (increase(hotspare_failover_phase_seconds_sum{{{C},kind="failover"}}[1h])) / (max by (phase) (increase(hotspare_failover_phase_seconds_count{{{C},kind="failover"}}[1h])) > 0)', "{{phase}}"),
         unit="s", stack=True)
-    availability = lines("Availability, 30 days", "Partition-time with a working active.",
-                         (f'cluster:hotspare_availability:ratio30d{{{C}}}', "{{cluster}}"), unit="percentunit").min(0.999).max(1)
+    availability = lines("Availability, 30 days", "Partition-time outside the failovers, switchovers and standstills of hotspare history.",
+                         (f'min by (cluster) (hotspare_availability_ratio{{{C}}}) or max by (cluster) (cluster:hotspare_availability:ratio30d{{{C}}})', "{{cluster}}"), unit="percentunit").min(None).axis_soft_min(0.999).max(1)
     return (
         board("hotspare-overview", "hotspare: Overview")
-        .with_panel(tile("Partitions without active", "Must be 0.", f'max by (cluster) (hotspare_partitions{{{C},state="no_active"}})', steps=((None, "green"), (1, "red"))))
+        .with_panel(tile("Partitions not working", "No active, no commits, or no Kafka. Must be 0.", f'max by (cluster) (hotspare_unavailable_partitions{{{C}}}) or max by (cluster) (hotspare_partitions{{{C},state="no_active"}})', steps=((None, "green"), (1, "red"))))
         .with_panel(tile("Nodes not live", "Dead or suspect.", f'sum by (cluster) (hotspare_nodes{{{C},state=~"dead|suspect"}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("Survives failures", "How many nodes may die, whichever they are.", f'max by (cluster) (hotspare_failure_tolerance{{{C}}})', steps=((None, "red"), (1, "green"))))
         .with_panel(tile("Fewest promotable standbys", "Of all partitions.", f'min by (cluster) (hotspare_promotable_standbys{{{C}}})', steps=((None, "red"), (1, "green"))))
@@ -139,6 +143,8 @@ def overview():
         .with_panel(tile("Nodes that may be stopped now", "As hotspare can-stop says.", f'sum by (cluster) (hotspare_node_stop_safe{{{C}}})', steps=((None, "red"), (1, "green"))))
         .with_panel(tile("Automatic failover paused", "1 while the cluster or a partition is.", f'max by (cluster) (hotspare_paused{{{C}}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("The pause ends in", "0 without a pause.", f'max by (cluster) (hotspare_pause_end_timestamp_seconds{{{C}}}) - time() or max by (cluster) (hotspare_paused{{{C}}})', "s"))
+        .with_panel(tile("Failovers behind the predictions", "With 0, the predictions use built-in times.", f'max by (cluster) (hotspare_failover_prediction_samples{{{C}}})', steps=((None, "orange"), (1, "green")), width=8))
+        .with_panel(tile("Partition-time lost", "Since the cluster was formed.", f'max by (cluster, kind) (hotspare_unavailable_seconds_total{{{C}}})', "s", width=16, legend="{{kind}}"))
         .with_panel(roles)
         .with_panel(durations)
         .with_panel(objectives)
@@ -194,7 +200,7 @@ def pipeline():
         .with_panel(lines("From a record to its commit", "Of the oldest record of each commit.", *[(f'histogram_quantile({q}, sum by (le) (rate(hotspare_end_to_end_seconds_bucket{{{CS}}}[$__rate_interval])))', f"p{int(q * 100)}") for q in (0.5, 0.99)], unit="s"))
         .with_panel(lines("Input lag", "Of the actives.", (f'max by (partition) (hotspare_input_lag_seconds{{{C}}})', "{{partition}}"), unit="s"))
         .with_row(db.Row("Kafka and process"))
-        .with_panel(lines("Since a broker answered", "Each node asks once a second.", (f'time() - hotspare_kafka_last_contact_timestamp_seconds{{{CS}}}', "{{slot}}"), unit="s"))
+        .with_panel(lines("Since a broker answered", "At the time of the scrape. Each node asks four times a second.", (f'timestamp(hotspare_kafka_last_contact_timestamp_seconds{{{CS}}}) - hotspare_kafka_last_contact_timestamp_seconds{{{CS}}}', "{{slot}}"), unit="s"))
         .with_panel(lines("Round trips to brokers", "Mean, by broker.", (f'hotspare_kafka_rtt_seconds{{{CS}}}', "{{slot}} to broker {{broker}}"), unit="s"))
         .with_panel(lines("Errors of Kafka clients", "By client and class.", (f'sum by (client, class) (increase(hotspare_kafka_errors_total{{{CS}}}[$__rate_interval]))', "{{client}} {{class}}")))
         .with_panel(lines("Age of the runtime's last turn", "High values mean throttling or a frozen host.", (f'hotspare_runtime_tick_age_seconds{{{CS}}}', "{{slot}}"), unit="s"))
@@ -203,16 +209,16 @@ def pipeline():
 
 
 def drills() -> db.Dashboard:
-    slowest = f"max_over_time(cluster_reason:hotspare_failover_duration_seconds:max15m{{{C}}}[$__rate_interval]) and on (cluster) {DRILLED}"
+    slowest = f'max by (cluster, reason) (max_over_time(hotspare_failover_recent_seconds{{{C},statistic="drill_max_15m"}}[$__rate_interval]))'
     ended = f"max by (cluster, scenario, verdict) (hotspare_drills_total{{{C}}})"
     return (
         board("hotspare-drills", "hotspare: Drills", "now-30d")
-        .with_panel(tile("Last drill", "Since it ended. An alert tells of 35 days.", f"cluster:hotspare_drill_age_seconds:min{{{C}}}", "s", ((None, "green"), (35 * 86400, "orange"))))
+        .with_panel(tile("Last drill", "Since it ended. An alert tells of 35 days.", f"time() - max by (cluster) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", ((None, "green"), (35 * 86400, "orange"))))
         .with_panel(tile("Last drill of each scenario", "Since it ended.", f"time() - max by (cluster, scenario) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", width=12, legend="{{scenario}}"))
         .with_panel(tile("Verdicts", "Of all drills so far.", f"sum by (verdict) ({ended})", width=8, legend="{{verdict}}"))
         .with_panel(lines("Drills by scenario and verdict", "All so far. A step is a drill that ended.", (ended, "{{scenario}}: {{verdict}}")))
         .with_panel(
-            lines("Slowest failover of drills against objectives", "By reason, of 15 minutes, rounded up to the bound of a bucket. The report of a drill has the exact times.", (slowest, "{{reason}}"), OBJECTIVES, unit="s")
+            lines("Slowest failover of drills against objectives", "By reason, of 15 minutes.", (slowest, "{{reason}}"), OBJECTIVES, unit="s")
             .show_points(types.VisibilityMode.ALWAYS)
         )
     )

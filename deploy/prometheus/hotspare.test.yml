@@ -356,6 +356,7 @@ tests:
     interval: 10s
     input_series:
       - {series: 'hotspare_kafka_last_contact_timestamp_seconds{cluster="a",slot="s1"}', values: '0+10x5 50+0x19'}
+      - {series: 'hotspare_kafka_last_contact_timestamp_seconds{cluster="a",slot="s2"}', values: '0+10x25'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing"}', eval_time: 50s}
       - {expr: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing"}', eval_time: 60s}
@@ -660,10 +661,9 @@ tests:
       - {series: 'hotspare_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="+Inf"}', values: '0+0x4 1+0x414'}
       - {series: 'hotspare_drill_failovers_total{cluster="a",slot="s1",kind="failover",reason="silent",result="success"}', values: '_x5 1+0x414'}
       - {series: 'hotspare_drill_failovers_total{cluster="a",slot="s1",kind="failover",reason="silent",result="failed"}', values: '_x5 1+0x414'}
+      - {series: 'hotspare_failover_recent_seconds{cluster="a",slot="s1",reason="silent",statistic="drill_max_15m"}', values: '_x5 1.7x90'}
+      - {series: 'hotspare_availability_ratio{cluster="a",slot="s1"}', values: '1x420'}
       - {series: 'hotspare_drill_false_failovers_total{cluster="a",slot="s1",reason="silent"}', values: '_x5 1+0x414'}
-      - {series: 'hotspare_drill_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="0.6"}', values: '_x5 0x414'}
-      - {series: 'hotspare_drill_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="2.5"}', values: '_x5 1+0x414'}
-      - {series: 'hotspare_drill_failover_duration_seconds_bucket{cluster="a",slot="s1",kind="failover",reason="silent",le="+Inf"}', values: '_x5 1+0x414'}
       - {series: 'hotspare_raft_leader_changes_total{cluster="a",slot="s1"}', values: '0+0x4 4+0x414'}
       - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '1+0x4 0+0x4 1+0x410'}
       - {series: 'hotspare_raft_has_leader{cluster="b",slot="s1"}', values: '1x420'}
@@ -738,3 +738,22 @@ tests:
       - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 40s, exp_samples: [{labels: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing",cluster="a",slot="s1",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 20s}
       - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 70s}
+  - name: 'A Kafka outage is one alert, and a stall with a working Kafka is HotsparePartitionStalled'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_kafka_last_contact_timestamp_seconds{cluster="a",slot="s1"}', values: '0x9 100+10x5'}
+      - {series: 'hotspare_kafka_last_contact_timestamp_seconds{cluster="a",slot="s2"}', values: '0x9 100+10x5'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '0x9 1x5'}
+      - {series: 'hotspare_standby_lag_seconds{cluster="a",slot="s2",partition="0"}', values: '0+10x9 0x5'}
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '1x15'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS)', eval_time: 90s, exp_samples: [{labels: '{alertname="HotspareKafkaUnreachable"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 130s, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
+  - name: 'HotspareFailoverSlow compares the exact duration with an objective between two bucket bounds'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_failover_objective_seconds{cluster="a",slot="s1",failure="silent"}', values: '2x9'}
+      - {series: 'hotspare_failover_recent_seconds{cluster="a",slot="s1",reason="silent",statistic="max_15m"}', values: '1.1x4 2.1x4'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 40s}
+      - {expr: 'count by (alertname) (ALERTS)', eval_time: 70s, exp_samples: [{labels: '{alertname="HotspareFailoverSlow"}', value: 1}]}

@@ -1,5 +1,6 @@
 # Alerts and recording rules of hotspare. All nodes must be scraped at least once a minute. The alert for a single
 # target that does not answer wants the job to be called "hotspare". Metrics: docs/reference/metrics.md. Runbooks: docs/operate/runbooks.md.
+# Nodes export exact recovery times and availability. The estimates after "or" serve older nodes, which do not.
 # Tested by: promtool test rules deploy/prometheus/hotspare.test.yml
 groups:
   - name: hotspare-records
@@ -10,7 +11,8 @@ groups:
           max by (cluster, partition, outcome) (rate(hotspare_readings_total[1m]))
       - record: cluster_kind_reason:hotspare_failovers:increase1h
         expr: |
-          max by (cluster, kind, reason) (
+          max by (cluster, kind, reason) (hotspare_failovers_last_hour)
+          or max by (cluster, kind, reason) (
             sum by (cluster, slot, kind, reason) (increase(hotspare_failovers_total[1h]))
           )
       - record: cluster_partition:hotspare_standby_lag_seconds:max
@@ -22,29 +24,32 @@ groups:
           max by (cluster, failure) (hotspare_failover_objective_seconds)
           or label_replace(clamp(max by (cluster) (hotspare_raft_has_leader), 0.25, 0.25), "failure", "killed", "", "")
           or label_replace(clamp(max by (cluster) (hotspare_raft_has_leader), 0.6, 0.6), "failure", "silent", "", "")
-      # The slowest, rounded up to the bound of its bucket: exact for an objective that is such a bound, as the defaults are.
       - record: cluster_reason:hotspare_failover_duration_seconds:max15m
         expr: |
-          histogram_quantile(1, max by (cluster, reason, le) (
+          max by (cluster, reason) (hotspare_failover_recent_seconds{statistic=~"max_15m|drill_max_15m"})
+          or histogram_quantile(1, max by (cluster, reason, le) (
             increase(hotspare_failover_duration_seconds_bucket{kind="failover"}[15m])
           ))
-  # Much to read, and slow to change. Availability counts the time in which the cluster was observed: a point for each five minutes.
+  # Much to read, and slow to change. The estimate of availability counts the time in which the cluster was observed: a point for each five minutes.
   - name: hotspare-month
     interval: 5m
     rules:
       - record: cluster_reason:hotspare_failover_duration_seconds:p50_30d
         expr: |
-          histogram_quantile(0.5, max by (cluster, reason, le) (
+          max by (cluster, reason) (hotspare_failover_recent_seconds{statistic="p50_30d"})
+          or histogram_quantile(0.5, max by (cluster, reason, le) (
             increase(hotspare_failover_duration_seconds_bucket{kind="failover"}[30d])
           ))
       - record: cluster_reason:hotspare_failover_duration_seconds:p99_30d
         expr: |
-          histogram_quantile(0.99, max by (cluster, reason, le) (
+          max by (cluster, reason) (hotspare_failover_recent_seconds{statistic="p99_30d"})
+          or histogram_quantile(0.99, max by (cluster, reason, le) (
             increase(hotspare_failover_duration_seconds_bucket{kind="failover"}[30d])
           ))
       - record: cluster:hotspare_availability:ratio30d
         expr: |
-          1 - sum by (cluster) (max by (cluster, kind) (increase(hotspare_unavailable_seconds_total[30d])))
+          min by (cluster) (hotspare_availability_ratio)
+          or 1 - sum by (cluster) (max by (cluster, kind) (increase(hotspare_unavailable_seconds_total[30d])))
             / (300 * sum_over_time((max by (cluster) (sum by (cluster, slot) (hotspare_partitions)))[30d:5m]))
   - name: hotspare-alerts
     interval: 10s
@@ -56,22 +61,32 @@ groups:
       - record: slot_reason:hotspare_false_failovers:without_drills
         expr: |
           hotspare_false_failovers_total - hotspare_drill_false_failovers_total or hotspare_false_failovers_total
-      - record: slot_reason_le:hotspare_failover_duration_seconds_bucket:without_drills
-        expr: |
-          hotspare_failover_duration_seconds_bucket - hotspare_drill_failover_duration_seconds_bucket
-          or hotspare_failover_duration_seconds_bucket{kind="failover"}
       - record: cluster_reason:hotspare_failover_duration_seconds:max15m_without_drills
         expr: |
-          histogram_quantile(1, max by (cluster, reason, le) (
-            increase(slot_reason_le:hotspare_failover_duration_seconds_bucket:without_drills[15m])
-          ))
+          max by (cluster, reason) (hotspare_failover_recent_seconds{statistic="max_15m"})
+          or cluster_reason:hotspare_failover_duration_seconds:max15m unless on (cluster) hotspare_availability_ratio
       # Time since a drill ran; there is none before the first drill.
       - record: cluster:hotspare_drill_age_seconds:min
         expr: |
           time() - max by (cluster) (hotspare_drill_last_timestamp_seconds or timestamp(hotspare_drill_running == 1))
+      # While no node reaches Kafka, one HotspareKafkaUnreachable stands for all consequences.
+      - record: cluster:hotspare_kafka_silence_seconds:min
+        expr: |
+          min by (cluster) (timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds)
+      - alert: HotsparePartitionStalled
+        expr: |
+          max by (cluster) (hotspare_unavailable_partitions) > 0
+            unless on (cluster) max by (cluster, partition) (hotspare_replica_role{role="active"}) < 1
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
+        for: 20s
+        labels: {severity: critical}
+        annotations:
+          summary: An active of {{ $labels.cluster }} commits nothing.
+          runbook_url: http://localhost:7401/runbooks#hotsparepartitionstalled
       - alert: HotspareNoActive
         expr: |
           max by (cluster, partition) (hotspare_replica_role{role="active"}) < 1
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 20s
         labels: {severity: critical}
         annotations:
@@ -99,6 +114,7 @@ groups:
         expr: |
           max by (cluster, partition) (hotspare_promotable_standbys) < 1
           and on (cluster) max by (cluster) (hotspare_under_replicated_partitions) > 0
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -107,6 +123,7 @@ groups:
       - alert: HotspareRedundancyReduced
         expr: |
           max by (cluster) (hotspare_failure_tolerance) < 1
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -196,6 +213,7 @@ groups:
       - alert: HotspareStandbyLag
         expr: |
           max by (cluster, slot, partition) (hotspare_standby_lag_seconds) > 1
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -204,6 +222,7 @@ groups:
       - alert: HotspareInputLag
         expr: |
           max by (cluster, partition) (hotspare_input_lag_seconds) > 30
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -221,10 +240,12 @@ groups:
       - alert: HotspareKafkaUnreachable
         expr: |
           timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds > 10
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
+          or cluster:hotspare_kafka_silence_seconds:min > 10
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: No broker answers {{ $labels.slot }} of {{ $labels.cluster }}.
+          summary: No broker answers {{ or $labels.slot "any node" }} of {{ $labels.cluster }}.
           runbook_url: http://localhost:7401/runbooks#hotsparekafkaunreachable
       - alert: HotspareTopicSettingWrong
         expr: |
@@ -271,6 +292,7 @@ groups:
           min by (cluster, partition) (
             timestamp(hotspare_checkpoint_last_timestamp_seconds) - hotspare_checkpoint_last_timestamp_seconds
           ) > 1800
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -1,6 +1,7 @@
 //! The documents of `/v1/status`, shared by the server and the CLI. Fields may be added but never renamed or removed.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
@@ -66,6 +67,9 @@ pub struct StatusDoc {
     /// The predicted duration of a failover or switchover now; null if unknown.
     #[serde(default)]
     pub predicted_ms: Option<PredictedDoc>,
+    /// What happened to recent readings; null if no node reports it.
+    #[serde(default)]
+    pub readings: Option<ReadingsDoc>,
     /// Settings of the responding node.
     #[serde(default)]
     pub settings: SettingsDoc,
@@ -114,6 +118,9 @@ pub struct StatusDoc {
     /// The number of incidents in the last 24 hours; `/v1/history` describes them.
     #[serde(default)]
     pub recent_incidents: usize,
+    /// The partition-milliseconds of all standstills so far; `/v1/history` describes them.
+    #[serde(default)]
+    pub standstill_ms_total: u64,
     /// Ids of removed nodes, which are never reused.
     pub tombstones: Vec<NodeId>,
     /// Longest fsync of the Raft log in this process, in microseconds.
@@ -133,6 +140,51 @@ pub struct Finding {
     pub text: String,
     /// The URL of the problem's runbook on the responding node.
     pub runbook_url: Option<String>,
+}
+
+impl Finding {
+    pub(crate) fn new(code: Problem, text: String) -> Self {
+        Self { code: Some(code), health: code.severity().into(), text, runbook_url: None }
+    }
+}
+
+/// The readings of the whole cluster. Rates are per second, averaged over the last minute.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ReadingsDoc {
+    /// Readings that were added to a window.
+    pub counted_per_s: f64,
+    /// Readings whose windows were already closed.
+    pub late_per_s: f64,
+    /// Invalid readings and records.
+    pub rejected_per_s: f64,
+    /// Missing values, filtered readings, duplicates and null records.
+    pub skipped_per_s: f64,
+    /// False if the active of some partition is down, or runs a version that does not report its readings.
+    pub complete: bool,
+    /// Null if no recent reading was late or rejected.
+    pub refusals: Option<RefusalsDoc>,
+}
+
+/// The late and rejected readings of the last minute. With little input, of the newest readings within an hour.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RefusalsDoc {
+    /// Number of late and rejected readings.
+    pub refused: u64,
+    /// Number of counted, late and rejected readings.
+    pub total: u64,
+    /// Whether so many are refused that the cluster is degraded.
+    pub degraded: bool,
+    /// The most frequent reason, as named in dead letters.
+    pub reason: String,
+    /// What to do about that reason.
+    pub repair: String,
+}
+
+impl fmt::Display for RefusalsDoc {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { refused, total, reason, repair, .. } = self;
+        write!(f, "{refused} of the last {total} readings did not count, most often as {reason}. Repair: {repair}")
+    }
 }
 
 /// The settings needed to interpret the status.
@@ -166,6 +218,9 @@ pub struct PredictedDoc {
     pub silent: Option<f64>,
     /// A planned switchover: from when the old active stops reading to the successor's first commit.
     pub switchover: Option<f64>,
+    /// How many of this cluster's failovers the prediction rests on. With 0, it uses built-in times.
+    #[serde(default)]
+    pub measured_failovers: usize,
 }
 
 /// A node's membership, liveness and latest heartbeat.

@@ -53,6 +53,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         problem_code: None,
         barred: false,
         reseeding: false,
+        awaits_first_commit: false,
         open_transaction: None,
     }
 }

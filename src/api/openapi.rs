@@ -24,7 +24,7 @@ const PROBE: &[Parameter] = &[
 pub const WAIT: &[Parameter] = &[("wait", "string", "Wait up to this long for the next change, such as `10s`.")];
 pub const HISTORY: &[Parameter] = &[
     PARTITION,
-    ("kind", "string", "`initial`, `failover`, `switchover` or `incident`."),
+    ("kind", "string", "`initial`, `failover`, `switchover`, `incident` or `standstill`."),
     ("limit", "integer", "Page size from 1 to 1000. Default: 100."),
     ("before", "integer", "Only events with a lower `seq`."),
 ];
@@ -36,6 +36,7 @@ pub const WINDOWS: &[Parameter] = &[
     ("to_ms", "integer", "Only windows that start before this Unix time in milliseconds."),
     MAX_AGE,
     ("role", "string", "The replicas that may respond: `any` (default) or `active`."),
+    ("limit", "integer", "The approximate number of windows on a page, if lower than the node's limit."),
     ("cursor", "string", "The `next` value of the previous page."),
     ("closed", "integer", "Also return this many closed windows per series, at most 100. Needs `device`."),
 ];

@@ -1,6 +1,6 @@
 //! The response bodies other than the status document.
 
-use hotspare_cluster::{HistoryEvent, Incident, Operation, PartitionPreflight};
+use hotspare_cluster::{HistoryEvent, Incident, Operation, PartitionPreflight, Standstill};
 use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,9 @@ pub struct HistoryDoc<E = HistoryEvent> {
     /// The incidents of the history; empty on all pages but the first.
     #[serde(default)]
     pub incidents: Vec<Incident>,
+    /// The periods in which partitions stood still; empty on all pages but the first.
+    #[serde(default)]
+    pub standstills: Vec<Standstill>,
 }
 
 /// A failover, a switchover or the first promotion of a partition.

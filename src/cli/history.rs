@@ -3,13 +3,14 @@
 use std::fmt::Write as _;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::ValueEnum as _;
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
-use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Phases};
+use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Phases, Standstill};
 use hotspare_validation::html;
 
 use crate::failure::{CommandResult, Failure};
@@ -27,6 +28,8 @@ pub(crate) enum Kind {
     Switchover,
     /// Data that Kafka lost or changed, and the repairs.
     Incident,
+    /// Periods in which partitions processed nothing, such as Kafka outages.
+    Standstill,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -50,14 +53,31 @@ pub(crate) struct HistoryArgs {
     pub verbose: bool,
 }
 
-/// Merges events and incidents into one list, newest first.
+fn standstill_line(standstill: &Standstill) -> String {
+    let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+    let partitions: Vec<_> = standstill.partitions.iter().map(ToString::to_string).collect();
+    format!(
+        "standstill  partition {}  {}  {:.1}s  {:.1} partition-seconds",
+        partitions.join(", "),
+        json_name(standstill.cause),
+        seconds(standstill.until.ms_since(standstill.at)),
+        seconds(standstill.unavailable_ms)
+    )
+}
+
+/// Merges events, incidents and standstills into one list, newest first.
 fn render_page(page: &HistoryDoc, verbose: bool) -> String {
     let mut text = String::new();
     let mut events = page.events.as_slice();
-    for Incident { at, node, partition, kind, detail } in &page.incidents {
+    let incidents = page.incidents.iter().map(|Incident { at, node, partition, kind, detail }| {
+        (*at, format!("incident    partition {partition}  {node}  {}  {detail}", kind.name()))
+    });
+    let mut lines: Vec<_> = incidents.chain(page.standstills.iter().map(|it| (it.at, standstill_line(it)))).collect();
+    lines.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+    for (at, line) in &lines {
         let (newer, older) = events.split_at(events.iter().take_while(|event| event.at > *at).count());
         text.push_str(&render(newer, verbose));
-        writeln!(text, "    -  {at}  incident    partition {partition}  {node}  {}  {detail}", kind.name()).ok();
+        writeln!(text, "    -  {at}  {line}").ok();
         events = older;
     }
     text.push_str(&render(events, verbose));
@@ -228,6 +248,7 @@ mod tests {
         let history = HistoryDoc {
             events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
             incidents: vec![incident],
+            standstills: Vec::new(),
         };
         let text = render_page(&history, false);
         assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118"]);

@@ -13,6 +13,7 @@ mod memory;
 mod options;
 mod peers;
 mod process;
+mod reading_watch;
 pub mod replication;
 mod supervisor;
 pub mod topics;
@@ -23,13 +24,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::tls::{PeerTls, TlsError};
-use hotspare_cluster::{Cluster, Fault, NodeReport, Replicas, StartError, TokenHash};
+use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, StartError, TokenHash};
 use hotspare_config::Config;
 use hotspare_config::sections::DrillSection;
 use hotspare_kafka::{KafkaLog, Log, LogError};
 use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
+use hotspare_system::sync::Mutex;
 use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem};
 use kafka_watch::KafkaWatch;
 pub use process::run_process;
@@ -74,6 +76,7 @@ pub enum NodeError {
 struct Reporter {
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
+    readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
     semantics_hash: u64,
     config_hash: u64,
@@ -104,6 +107,7 @@ impl Replicas for Reporter {
             disk_problem_code: disk_failed.is_some().then_some(Problem::CheckpointFailed),
             disk_failed,
             http_address: self.http_address.clone(),
+            readings: Some(self.readings.lock().clone()),
         }
     }
 
@@ -199,6 +203,7 @@ async fn start_control_plane(
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
     let reporter = Reporter {
         statuses: statuses.clone(),
+        readings: reading_watch::start(statuses.clone()),
         watch: KafkaWatch::start(Arc::clone(&log), Arc::clone(health), statuses.meters().clone())?,
         health: Arc::clone(health),
         semantics_hash: config.semantics().settings_hash(),

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use handover::OutgoingHandover;
 use hotspare_cluster::{
-    Assignment, Assignments, Cluster, EventKind, Liveness, OperationKind, PromotionOutcome, PromotionResult, Task, View,
+    Assignment, Assignments, Cluster, EventKind, KafkaOutage, Liveness, OperationKind, PromotionOutcome,
+    PromotionResult, Task, View,
 };
 use hotspare_kafka::{Log, LogError};
 use hotspare_replica::active::{ActiveOptions, StartPosition, Tenure, TenureEnd};
@@ -403,7 +404,10 @@ impl Supervisor {
                     self.options.statuses.update(partition, |status| status.failure = Some(error.clone()));
                 }
                 held.renew_at = Some(Instant::now() + RENEW_AFTER);
-                cluster.report_promotion(outcome(PromotionResult::Failed { error }));
+                // No other node would do better without Kafka, so the promotion stays pending and this node retries it.
+                if !KafkaOutage::of(&cluster.view()).is_some_and(KafkaOutage::is_ongoing) {
+                    cluster.report_promotion(outcome(PromotionResult::Failed { error }));
+                }
             }
         }
     }

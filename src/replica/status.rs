@@ -244,6 +244,8 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
             barred: self.barred.is_some(),
+            awaits_first_commit: self.role == Role::Active
+                && self.progress.as_ref().is_none_or(|progress| progress.epoch < self.epoch),
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             open_transaction: self.open_transaction.filter(|_| self.role == Role::Active).map(|(offset, since)| {
                 OpenTransaction { offset, for_ms: since.elapsed().as_millis().try_into().unwrap_or(u64::MAX) }

@@ -68,6 +68,7 @@ problems! {
     ChangelogForeign: Degraded, "replaced-topics-clusters-and-folders";
     InputReplaced: Degraded, "the-input-topic-was-deleted-and-created-again";
     InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
+    InputRefused: Degraded, "hotsparereadingsrefused";
     OutputsLost: Degraded, "hotspareoutputslost";
     DevicesSplit: Degraded, "a-device-is-on-several-partitions";
     KafkaUnreachable: Degraded, "hotsparekafkaunreachable";

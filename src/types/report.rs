@@ -54,6 +54,9 @@ pub struct ReplicaReport {
     /// The replica is writing its whole state into the changelog, which may take minutes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reseeding: bool,
+    /// The replica has the active role but has not committed in its epoch yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_first_commit: bool,
     /// Active only: an open producer transaction that blocks the input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_transaction: Option<OpenTransaction>,

@@ -15,6 +15,17 @@ impl WallTime {
     pub fn after(self, ms: u64) -> Self {
         Self(self.0.saturating_add_unsigned(ms))
     }
+
+    #[must_use]
+    pub fn before(self, ms: u64) -> Self {
+        Self(self.0.saturating_sub_unsigned(ms))
+    }
+
+    /// The milliseconds since `earlier`, or 0 if `earlier` is later.
+    #[must_use]
+    pub fn ms_since(self, earlier: Self) -> u64 {
+        u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0)
+    }
 }
 
 impl fmt::Display for WallTime {

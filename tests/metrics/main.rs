@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, reason = "a test")]
 
 mod counters;
+mod dashboards;
 mod expressions;
 mod latency;
 mod prometheus;

@@ -26,13 +26,13 @@ fn quick_rules() -> String {
 }
 
 /// A Prometheus with our rules that scrapes a cluster once a second. Ends when dropped.
-struct Prometheus {
+pub struct Prometheus {
     process: Node,
     _port: Port,
 }
 
 impl Prometheus {
-    fn start(cluster: &TestCluster<'_>) -> Prometheus {
+    pub fn start(cluster: &TestCluster<'_>) -> Prometheus {
         let (dir, port) = (cluster.dir().join("prometheus"), Port::reserve());
         let targets: Vec<String> = cluster.nodes.iter().map(|node| node.http.clone()).collect();
         let process = Node(start_prometheus(&dir, &port, &targets, &quick_rules(), 1).expect("Prometheus starts"));
@@ -43,7 +43,7 @@ impl Prometheus {
     }
 
     /// Evaluates an expression `later_s` seconds from now. Returns labels and values.
-    fn query(&self, expression: &str, later_s: f64) -> Vec<(Value, f64)> {
+    pub fn query(&self, expression: &str, later_s: f64) -> Vec<(Value, f64)> {
         let now_s =
             std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs_f64();
         let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
@@ -56,7 +56,7 @@ impl Prometheus {
         samples.map(|sample| (sample["metric"].clone(), value(sample))).collect()
     }
 
-    fn alerts(&self, expression: &str) -> BTreeSet<String> {
+    pub fn alerts(&self, expression: &str) -> BTreeSet<String> {
         let name = |(labels, _): (Value, f64)| labels["alertname"].as_str().expect("a name").to_owned();
         self.query(expression, 0.0).into_iter().map(name).collect()
     }
@@ -74,7 +74,7 @@ fn compared(expression: &str) -> String {
 }
 
 /// All expressions of the dashboards' panels and annotations, with their title.
-fn panels() -> Vec<(String, String)> {
+pub fn panels() -> Vec<(String, String)> {
     let folder = crate::expressions::folder().join("grafana");
     let mut found = Vec::new();
     for file in std::fs::read_dir(folder).expect("dashboards").map(|entry| entry.expect("an entry").path()) {
@@ -210,7 +210,7 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
         ));
     }
     // No drill runs here. The promtool tests cover those expressions.
-    expressions.retain(|(_, expression)| !expression.replace("hotspare_drill_running", "").contains("hotspare_drill"));
+    expressions.retain(|(_, expression)| !expression.replace("hotspare_drill_running", "").contains("drill_"));
     // Kafka loses nothing here, and these series exist only after an incident.
     expressions.retain(|(_, text)| !text.contains("hotspare_incident_last") && !text.contains("hotspare_outputs_lost"));
     for (title, expression) in expressions {

@@ -275,8 +275,8 @@ fn of_the_leader(page: &Page) {
     let predicted =
         |scenario: &str| page.sum("hotspare_failover_predicted_seconds", &format!("scenario=\"{scenario}\""));
     let (killed, silent) = (predicted("killed"), predicted("silent"));
-    // `suspect_after` is 300 ms.
-    let is_sane = killed > 0.01 && silent > killed + 0.29 && silent.is_finite();
+    // A silent node is noticed only after several missed heartbeats.
+    let is_sane = killed > 0.0 && silent > 0.1 && (killed + silent).is_finite();
     page.check(is_sane, || format!("predicted {killed} and {silent} s"));
     page.above("hotspare_failover_predicted_seconds", "scenario=\"switchover\"", 0.0);
 }

@@ -90,16 +90,19 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(0));
-      await page.getByRole("textbox", { name: "Device" }).fill(DEVICE);
-      await page.getByRole("textbox", { name: "Device" }).press("Enter");
+      await page.getByRole("combobox", { name: "Device" }).fill(DEVICE);
+      await page.getByRole("combobox", { name: "Device" }).press("Enter");
       const chart = page.getByRole("img", { name: /windows? of/ }).first();
       await chart.waitFor();
       await page.reload();
       await chart.waitFor();
       await accessible(page, "a device");
-      await page.getByRole("textbox", { name: "Device" }).fill(NASTY);
+      await page.getByRole("combobox", { name: "Device" }).fill(NASTY);
       await page.getByRole("button", { name: "Look up" }).click();
       await page.getByText("no open window").waitFor();
+      await page.getByRole("button", { name: DEVICE }).click();
+      await chart.waitFor();
+      assert.equal(await page.locator("#device-names option").getAttribute("value"), DEVICE);
       await close(page);
     },
   ],
@@ -225,6 +228,32 @@ const scenarios = [
     },
   ],
   [
+    "refused readings, a standstill, a surplus standby and built-in times are shown as such",
+    async () => {
+      const page = await open();
+      const status = await (await page.request.get(address(0, "v1/status"))).json();
+      status.readings.refusals = { refused: 98, total: 99, degraded: true, reason: "no_zone", repair: "set the zone" };
+      status.settings.standbys = 1;
+      status.predicted_ms.measured_failovers = 0;
+      await serve(page, { ...status, standstill_ms_total: 90_000 });
+      const standstills = [
+        { at: "2021-06-15T12:00:00Z", until: "2021-06-15T12:01:30Z", cause: "kafka_unreachable", partitions: [0] },
+      ];
+      await page.route(/kind=standstill/, (route) => route.fulfill({ json: { standstills } }));
+      await page.goto(address(0));
+      await page
+        .getByText("98 of the last 99 readings did not count, most often as no_zone. Repair: set the zone.")
+        .waitFor();
+      assert.match(
+        await page.getByRole("table", { name: "Standstills" }).innerText(),
+        /2021.*kafka unreachable.*90 s/s,
+      );
+      const tiles = await page.locator("#tiles").innerText();
+      assert.ok(tiles.includes("from built-in times") && !tiles.includes("2 of 1"), tiles);
+      await close(page);
+    },
+  ],
+  [
     "incidents are listed in the history",
     async () => {
       const page = await open();
@@ -259,6 +288,8 @@ const scenarios = [
       await page.locator("#change").getByText("reconnect refused").first().waitFor();
       await headline(page).getByText("Degraded").waitFor();
       await accessible(page, "degraded");
+      assert.doesNotMatch(await page.locator("#nodes tr", { hasText: "it does not run" }).innerText(), /caught up/);
+      await page.getByText(/from \d+ measured failover/).waitFor();
       await page.setViewportSize({ width: 1280, height: 830 });
       await picture(page, "light");
       await page.emulateMedia({ colorScheme: "dark" });

@@ -54,6 +54,7 @@ fn command(state: &State, incident: &Incident) -> Command {
         seq: order.map_or(0, |order| order.seq),
         text: format!("{}: {}", incident.kind.name(), incident.detail),
         incident: Some(incident.clone()),
+        standstill: None,
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::assignment::Assignments;
 use crate::drill::Fault;
-use crate::history::{HistoryEvent, Incident};
+use crate::history::{HistoryEvent, Incident, Standstill};
 use crate::identity::{self, Identity, IdentityError};
 use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash};
 use crate::options::Options;
@@ -20,6 +20,7 @@ use crate::state::Command;
 use crate::transport::{Notice, Request, Response, TransportOptions, net, serve_forever};
 use crate::view::{Liveness, NodeView, View};
 
+mod availability;
 mod bootstrap;
 mod election;
 mod event_loop;
@@ -141,6 +142,7 @@ impl Cluster {
         node.spawn_task(event_loop::send_heartbeats(node.clone()));
         node.spawn_task(outbox::run(node.clone()));
         node.spawn_task(incidents::record(node.clone()));
+        node.spawn_task(availability::watch(node.clone()));
         node.spawn_task(raft_restart::supervise(node.clone()));
         for address in &node.options.seeds {
             if *address != node.options.advertise && node.mark_dialled(address) {
@@ -173,6 +175,12 @@ impl Cluster {
     #[must_use]
     pub fn incidents(&self) -> Vec<Incident> {
         incidents::known(&self.node, |_| true)
+    }
+
+    /// The standstills of the history, newest last.
+    #[must_use]
+    pub fn standstills(&self) -> Vec<Standstill> {
+        self.node.replicated.read().history.standstills.list.iter().cloned().collect()
     }
 
     /// The format level of the cluster; 1 until this node has joined. See [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use crate::detector::{Detector, Moment, Observation, PeerView};
-use crate::history::{Incidents, Phases};
+use crate::history::{Incidents, Phases, Statistics};
 use crate::identity::{self, Identity, Lock};
 use crate::operation::{OperationError, OperationRequest, OperationResponse};
 use crate::options::Options;
@@ -91,12 +91,13 @@ pub(crate) struct Peer {
     pub(crate) clock_ahead_ms: Option<i64>,
 }
 
-/// Results of the latest planning round, for the status view.
+/// Results of the latest planning round and statistics of the history, for the status view.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) withheld: Vec<Withheld>,
     pub(crate) withheld_since: BTreeMap<PartitionId, Moment>,
     pub(crate) problems: Vec<ProblemReport>,
+    pub(crate) statistics: Statistics,
 }
 
 /// The state that all tasks of this node's control plane share.

@@ -15,7 +15,7 @@ use crate::state::{Stage, State};
 use crate::transport::Heartbeat;
 use crate::view::{Liveness, NodeView, PartitionView, View, WithheldView};
 
-fn ms(moment: Moment) -> u64 {
+pub(super) fn ms(moment: Moment) -> u64 {
     u64::try_from(moment.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -118,6 +118,7 @@ pub(crate) fn view(node: &Node) -> View {
         raft_fsync_us_max,
         store_uuid: identity.store_uuid,
         totals: state.history.totals.clone(),
+        statistics: findings.statistics,
         meters,
     }
 }

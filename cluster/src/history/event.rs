@@ -254,7 +254,7 @@ pub struct HistoryEvent {
     pub passed_over: Vec<RejectedCandidate>,
     /// Whether the deposed process turned out to be alive.
     pub false_positive: bool,
-    /// Why the failover was withheld: `no_candidate`, `antiflap`, `same_offset`, `paused` or `observe_only`.
+    /// Why the failover was withheld: `no_candidate`, `antiflap`, `same_offset`, `kafka_unreachable`, `paused` or `observe_only`.
     #[serde(default)]
     pub withheld: Option<String>,
     /// The operation that caused the event, or the drill that was running.

@@ -1,12 +1,14 @@
-//! The replicated record of every first assignment, failover, switchover and incident.
+//! The replicated record of every first assignment, failover, switchover, incident and standstill.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use hotspare_types::{Epoch, NodeId, PartitionId, invariants};
+use hotspare_types::{Epoch, NodeId, PartitionId, WallTime, invariants};
 use serde::{Deserialize, Serialize};
 
 mod event;
 mod incident;
+mod standstill;
+mod statistics;
 mod totals;
 
 pub use event::{
@@ -15,6 +17,10 @@ pub use event::{
 pub(crate) use event::{Symptom, is_automatic};
 pub(crate) use incident::Incidents;
 pub use incident::{INCIDENT_SHOWN_HOURS, Incident};
+pub use standstill::{Standstill, StandstillCause};
+pub(crate) use standstill::{StandstillReport, Standstills};
+pub(crate) use statistics::typical_pause_ms;
+pub use statistics::{Statistics, TypicalFailover};
 pub use totals::{LastChange, Totals, phases_by_name};
 
 /// The most recent events, and counters that also cover trimmed events.
@@ -33,6 +39,8 @@ pub(crate) struct History {
     /// What Kafka lost, and what the replicas did about it.
     #[serde(default, skip_serializing_if = "Incidents::is_empty")]
     pub incidents: Incidents,
+    #[serde(default, skip_serializing_if = "Standstills::is_empty")]
+    pub standstills: Standstills,
 }
 
 impl History {
@@ -62,6 +70,20 @@ impl History {
             let same = event.from.as_ref().is_some_and(|f| f.node_id == node) && event.from_incarnation == incarnation;
             by_detector && same && event.result != EventResult::Withheld && !event.false_positive
         })
+    }
+
+    pub(crate) fn record_standstill(&mut self, report: &StandstillReport) {
+        *self.totals.standstill_ms.get_or_insert(0) += self.standstills.record(report);
+    }
+
+    /// Keeps the duration of a promotion that ended at `end` from counting twice if it overlaps a standstill.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub(crate) fn record_overlap(&mut self, event: &HistoryEvent, end: WallTime, is_in_totals: bool) {
+        let Some(total_ms) = event.total_ms.filter(|_| event.kind != EventKind::Initial) else { return };
+        let overlap_ms = self.standstills.record_promotion(event.partition, end, total_ms as u64);
+        if overlap_ms > 0 && is_in_totals {
+            *self.totals.overlap_ms.entry(event.kind.name().to_owned()).or_default() += overlap_ms;
+        }
     }
 
     /// Adds a finished event to the counters.

@@ -22,6 +22,12 @@ pub struct Totals {
     pub false_failovers: BTreeMap<String, u64>,
     /// The number of blocked failovers by reason. Each counts once, however long it is blocked.
     pub withheld: BTreeMap<String, u64>,
+    /// The partition-milliseconds of all standstills; `None` before the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standstill_ms: Option<u64>,
+    /// The part of `durations` that `standstill_ms` also covers, by kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub overlap_ms: BTreeMap<String, u64>,
     /// Results of drills.
     #[serde(default, skip_serializing_if = "DrillTotals::is_empty")]
     pub drills: DrillTotals,
@@ -35,8 +41,6 @@ pub struct Totals {
 pub struct DrillFailovers {
     /// The number of finished failovers by `kind/reason/result`.
     pub ended: BTreeMap<String, u64>,
-    /// Like [`Totals::durations`].
-    pub durations: BTreeMap<String, Histogram>,
     /// Like [`Totals::false_failovers`].
     pub false_failovers: BTreeMap<String, u64>,
 }
@@ -45,9 +49,6 @@ impl DrillFailovers {
     fn record(&mut self, event: &HistoryEvent) {
         let key = format!("{}/{}", event.kind.name(), event.reason.name());
         *self.ended.entry(format!("{key}/{}", event.result.name())).or_default() += 1;
-        if let (EventResult::Success, Some(total_ms)) = (event.result, event.total_ms) {
-            self.durations.entry(key).or_default().observe(TOTAL_BOUNDS_S, total_ms / 1000.0);
-        }
     }
 }
 

@@ -11,6 +11,7 @@ use strum::AsRefStr;
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
 use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
+use crate::kafka_outage::KafkaOutage;
 use crate::options::Settings;
 use crate::report::NodeReport;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
@@ -67,6 +68,15 @@ impl Facts<'_> {
         replica.is_some_and(|replica| replica.reseeding)
     }
 
+    fn kafka_outage(&self) -> Option<KafkaOutage> {
+        let live = self.nodes.values().filter(|node| node.liveness == Liveness::Live);
+        KafkaOutage::from_reports(live.filter_map(|node| node.report), self.voters.len())
+    }
+
+    fn is_kafka_down(&self) -> bool {
+        self.kafka_outage().is_some_and(KafkaOutage::is_ongoing)
+    }
+
     fn is_preferred(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|seen| seen.preferred)
     }
@@ -121,8 +131,8 @@ pub(crate) struct Plan {
     pub(crate) withheld: Vec<Withheld>,
     /// Problems that need an operator's attention.
     pub(crate) problems: Vec<ProblemReport>,
-    /// Partitions whose promotion timeout is suspended because the new active is reseeding the changelog.
-    pub(crate) reseeding: Vec<PartitionId>,
+    /// Partitions whose promotion timeout is suspended because Kafka is down or the new active is reseeding the changelog.
+    pub(crate) timeouts_suspended: Vec<PartitionId>,
 }
 
 impl Plan {
@@ -166,6 +176,8 @@ pub(crate) enum WithheldReason {
     Paused,
     ObserveOnly,
     NoQuorum,
+    /// No node reaches Kafka, so no promotion could succeed.
+    KafkaUnreachable,
 }
 
 /// Why a partition needs a new active or a new epoch.
@@ -216,8 +228,8 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     let mut moves = switchovers_in_progress(state);
     let mut loads = Loads::of(state);
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        if facts.is_reseeding(*partition, entry) {
-            plan.reseeding.push(*partition);
+        if facts.is_reseeding(*partition, entry) || facts.is_kafka_down() {
+            plan.timeouts_suspended.push(*partition);
         }
         let Some(trigger) = find_trigger(facts, state, *partition, entry, settings) else {
             withhold::clear(*partition, entry, &mut plan);
@@ -246,7 +258,7 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     if !busy && !paused {
         placement::standbys(facts, state, settings, &mut loads, &mut plan);
     }
-    if plan.commands.is_empty() && plan.withheld.is_empty() && !paused {
+    if plan.commands.is_empty() && plan.withheld.is_empty() && !paused && facts.kafka_outage().is_none() {
         placement::rebalance(facts, state, settings, &loads, &mut plan);
     }
     plan.commands.truncate(COMMANDS_MAX);

@@ -31,6 +31,10 @@ pub(super) fn find_trigger(
     partition: PartitionId,
     entry: &Partition,
 ) -> Option<Trigger> {
+    if facts.kafka_outage().is_some() {
+        // The waits that actives report include the outage, and Kafka does not bring back all partitions at once.
+        return None;
+    }
     let reseeding = facts.is_reseeding(partition, entry);
     let active = entry.active.filter(|_| entry.stage == Stage::Confirmed || reseeding)?;
     let report = facts.nodes.get(&active)?.report?;

@@ -1,5 +1,5 @@
 //! Withholds a needed change of active because of observe-only mode, an operator's pause, the backoff between repeated failovers
-//! (anti-flap) or the lack of a candidate.
+//! (anti-flap), a Kafka outage or the lack of a candidate.
 
 use std::time::Duration;
 
@@ -29,6 +29,9 @@ pub(super) fn check(
     if let Some(pause) = state.blocking_pause(Some(partition), facts.wall).filter(|_| automatic) {
         let left = u64::try_from(pause.until.0.saturating_sub(facts.wall.0)).unwrap_or(0);
         return Some(withheld(WithheldReason::Paused, Some(Duration::from_millis(left))));
+    }
+    if automatic && facts.is_kafka_down() {
+        return Some(withheld(WithheldReason::KafkaUnreachable, None));
     }
     if let Some(remaining) = antiflap(facts, state, partition, trigger, settings) {
         let stuck = is_crash_looping(state, partition);

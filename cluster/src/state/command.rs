@@ -6,7 +6,9 @@ use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use crate::history::{EventKind, Evidence, HistoryEvent, Incident, Phases, Reason, RejectedCandidate};
+use crate::history::{
+    EventKind, Evidence, HistoryEvent, Incident, Phases, Reason, RejectedCandidate, StandstillReport,
+};
 use crate::operation::OperationRequest;
 use crate::report::PromotionOutcome;
 
@@ -29,6 +31,7 @@ impl Batch {
                 Command::Order(order) => order.standbys.len() + order.evidence.len() + order.passed_over.len(),
                 Command::Form { nodes, .. } => 2 * nodes.len(),
                 Command::SetStandbys { standbys, .. } => standbys.len(),
+                Command::Note { standstill: Some(report), .. } => report.partitions.len(),
                 Command::Note { text, .. } => 2 * text.len() / ITEM_BYTES,
                 Command::Begin { request, steps, .. } => steps.len() + request.reason.len() / ITEM_BYTES,
                 Command::Withheld(withheld) => withheld.event.as_ref().map_or(0, |event| event.passed_over.len()),
@@ -101,13 +104,16 @@ pub(crate) enum Command {
     Fenced { partition: PartitionId, node: NodeId, epoch: Epoch },
     /// A process that was declared dead turned out to be alive.
     FalsePositive { node: NodeId, incarnation: u64 },
-    /// Attaches a note to a history event, or records an incident.
+    /// Attaches a note to a history event, or records an incident or a standstill.
     Note {
         seq: u64,
         text: String,
         /// An incident to record instead of the note. Programs before format level 5 ignore this field and keep the note.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         incident: Option<Incident>,
+        /// A standstill to record instead of the note. Programs before format level 5 ignore this field too.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        standstill: Option<StandstillReport>,
     },
 }
 

@@ -229,7 +229,11 @@ impl State {
                 self.history.incidents.insert(incident);
                 Vec::new()
             }
-            Command::Note { seq, text, incident: None } => {
+            Command::Note { standstill: Some(report), .. } => {
+                self.history.record_standstill(&report);
+                Vec::new()
+            }
+            Command::Note { seq, text, .. } => {
                 match self.history.events.iter_mut().find(|e| e.seq == seq) {
                     Some(event) => event.note = Some(text),
                     None => return ignored("no such event"),
@@ -457,6 +461,7 @@ impl State {
         if first {
             self.history.count_finished(outcome.partition, outcome.epoch);
         }
+        self.history.record_overlap(&event, at, first);
         self.step_ended(&event, at);
         if let Some(entry) = self.partitions.get_mut(&outcome.partition) {
             // A superseded promotion may find the current active's epoch in the changelog. That must not depose the current

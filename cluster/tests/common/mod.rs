@@ -219,6 +219,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         problem_code: None,
         barred: false,
         reseeding: false,
+        awaits_first_commit: false,
         open_transaction: None,
     }
 }

@@ -1,6 +1,8 @@
 //! Computes the status document as a pure function of a snapshot.
 
+mod kafka;
 pub mod prediction;
+mod readings;
 mod verdict;
 
 #[cfg(test)]
@@ -8,7 +10,9 @@ mod tests;
 
 use std::time::Duration;
 
-use hotspare_cluster::{CandidateReason, NodeView, PartitionView, View, can_stop, partition_state, takeover_obstacle};
+use hotspare_cluster::{
+    CandidateReason, KafkaOutage, Liveness, NodeView, PartitionView, View, can_stop, partition_state, takeover_obstacle,
+};
 use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
 pub use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 
@@ -53,7 +57,8 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         findings: Vec::new(),
         tolerance: verdict::tolerance(view, &partitions),
         predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
-            .filter(|_| !verdict::is_majority_stopped(view)),
+            .filter(|_| !verdict::is_majority_stopped(view) && !is_kafka_down(view)),
+        readings: readings::readings(view),
         settings: snapshot.settings,
         has_quorum: has_quorum(view),
         leader: view.leader.map(|id| member(view, id)),
@@ -75,12 +80,22 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         events_total: view.events_total.clone(),
         false_positives_total: view.false_positives_total,
         recent_incidents: view.recent_incidents.len(),
+        standstill_ms_total: view.totals.standstill_ms.unwrap_or(0),
         tombstones: view.tombstones.clone(),
         raft_fsync_us_max: view.raft_fsync_us_max,
         local: snapshot.local.clone(),
     };
     verdict::summarize(&mut document, snapshot);
     document
+}
+
+fn is_kafka_down(view: &View) -> bool {
+    KafkaOutage::of(view).is_some_and(KafkaOutage::is_ongoing)
+}
+
+/// Whether the node has ended, so that its last report says nothing about its lag.
+fn is_down(node: &NodeView) -> bool {
+    matches!(node.state, Liveness::Dead | Liveness::Stopped)
 }
 
 fn member(view: &View, id: NodeId) -> Member {
@@ -101,7 +116,9 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
         report.map(|report| report.replicas.iter().map(|r| replica_doc(r, node)).collect()).unwrap_or_default();
     // If any replica's lag is unknown, the maximum is unknown too.
     let worst = |lag: &dyn Fn(&ReplicaDoc) -> Option<u64>| {
-        report.and(replicas.iter().try_fold(0, |worst: u64, replica| Some(worst.max(lag(replica)?))))
+        report
+            .filter(|_| !is_down(node))
+            .and(replicas.iter().try_fold(0, |worst: u64, replica| Some(worst.max(lag(replica)?))))
     };
     NodeDoc {
         node: NodeView { report: None, ..node.clone() },
@@ -127,7 +144,7 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
 
 /// Adds the heartbeat's own age to the commit age that it reports.
 fn replica_doc(report: &ReplicaReport, node: &NodeView) -> ReplicaDoc {
-    let (lag_records, lag_ms) = reported_lag(report);
+    let (lag_records, lag_ms) = reported_lag(report, node);
     ReplicaDoc {
         partition: report.partition,
         role: report.role,
@@ -148,8 +165,9 @@ fn commit_age_ms(report: &ReplicaReport, node: &NodeView) -> Option<u64> {
     report.commit_age_ms.map(|age| age.saturating_add(node.last_heard_ms.unwrap_or(0)))
 }
 
-fn reported_lag(report: &ReplicaReport) -> (Option<u64>, Option<u64>) {
+fn reported_lag(report: &ReplicaReport, node: &NodeView) -> (Option<u64>, Option<u64>) {
     match report.role {
+        _ if is_down(node) => (None, None),
         Role::Active | Role::Promoting => (Some(0), Some(0)),
         // The replica knows neither its position nor the end of the changelog yet.
         Role::Restoring if report.lag_records == 0 => (None, None),
@@ -190,7 +208,7 @@ fn standby_doc(id: NodeId, partition: &PartitionView, view: &View) -> StandbyDoc
     let Member { slot, node_id } = member(view, id);
     let node = node(view, id);
     let replica = node.and_then(|node| node.report.as_ref()?.replica(partition.partition));
-    let (lag_records, lag_ms) = replica.map_or((None, None), reported_lag);
+    let (lag_records, lag_ms) = replica.zip(node).map_or((None, None), |(replica, node)| reported_lag(replica, node));
     let reason = node
         .map_or(Some("unknown"), |node| takeover_obstacle(view, partition, node).as_ref().map(CandidateReason::name));
     StandbyDoc {

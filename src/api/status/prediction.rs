@@ -1,15 +1,11 @@
-//! Predicts the typical failover and switchover time of the slowest partition. Uses the cluster's own measurements once
-//! there are enough, and built-in times before that.
+//! Predicts the typical failover and switchover time of the slowest partition. Uses the cluster's own measurements from
+//! the first one on, and built-in times before that.
 
 use hotspare_cluster::View;
-use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S};
 
 use crate::document::{PartitionDoc, PredictedDoc, SettingsDoc};
 
-/// The prediction uses a default duration for a failover phase until the cluster has measured that phase this many times.
-const MEASURED_MIN: u64 = 10;
-/// The time to detect a killed process from its reset connections. This is a constant because it barely depends on the
-/// machine, and the history's detection times mix killed and silent nodes.
+/// The time to detect a killed process from its reset connections.
 pub const DETECT_KILLED_MS: f64 = 0.2;
 /// The extra time for an election if the killed node was the Raft leader. A silent leader adds nothing, because the
 /// election ends before the node is declared dead.
@@ -42,20 +38,28 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let worst = |of: &dyn Fn(&PartitionDoc) -> Option<f64>| {
         partitions.iter().map(of).try_fold(0.0, |worst: f64, ms| Some(worst.max(ms?)))
     };
-    let phases = |kind: &str, names: &[&str]| -> f64 { names.iter().map(|name| typical_ms(view, kind, name)).sum() };
-    let failover = phases("failover", &["decide", "fence", "catch_up", "first_output"]);
-    let switchover = phases("switchover", &["last_commit", "fence", "catch_up", "first_output"]);
+    let history = &view.statistics;
+    let built_in = |phases: &[(&str, f64)]| phases.iter().map(|(_, ms)| ms).sum::<f64>();
+    let measured = history.failover.map(|typical| typical.promotion_ms);
+    let promotion = measured.unwrap_or_else(|| built_in(&PROMOTION_MS));
+    // The old active keeps working during the first phase of a switchover.
+    let switchover = history.switchover_pause_ms.or(measured).unwrap_or_else(|| built_in(&PROMOTION_MS[1..]));
     let silence = silence_ms(settings.suspect_after_ms, settings.heartbeat_interval_ms);
+    // A very different detection time was measured with another `failover.suspect_after`.
+    let silent = history.silent.filter(|typical| (silence / 3.0..silence * 3.0).contains(&typical.detect_ms));
+    let silent = silent.map_or(silence + promotion, |typical| typical.total_ms);
     let elect = |partition: &PartitionDoc| {
         let leads = partition.active.as_ref().is_some_and(|active| view.leader == Some(active.node_id));
         if leads { ELECT_MS } else { 0.0 }
     };
     (!partitions.is_empty()).then(|| PredictedDoc {
         killed: worst(&|partition| {
-            Some(DETECT_KILLED_MS + elect(partition) + failover + catch_up_ms(partition, true)?)
+            let estimate = DETECT_KILLED_MS + elect(partition) + promotion;
+            Some(history.killed.map_or(estimate, |typical| typical.total_ms) + catch_up_ms(partition, true)?)
         }),
-        silent: worst(&|partition| Some(silence + failover + catch_up_ms(partition, true)?)),
+        silent: worst(&|partition| Some(silent + catch_up_ms(partition, true)?)),
         switchover: worst(&|partition| Some(switchover + catch_up_ms(partition, false)?)),
+        measured_failovers: history.failover.map_or(0, |typical| typical.samples),
     })
 }
 
@@ -68,27 +72,13 @@ fn catch_up_ms(partition: &PartitionDoc, takes_cold: bool) -> Option<f64> {
     Some(f64::from(u32::try_from(records).unwrap_or(u32::MAX)) / RECORDS_PER_MS)
 }
 
-/// The median measured duration of `phase` in events of this `kind`. With too few samples, falls back to the measurements of
-/// failovers, then to the default duration.
-fn typical_ms(view: &View, kind: &str, phase: &str) -> f64 {
-    let measured = |kind: &str| {
-        let times = view.totals.phases.get(&format!("{kind}/{phase}"));
-        times.filter(|times| times.count() >= MEASURED_MIN).and_then(median_ms)
-    };
-    let built_in = || PROMOTION_MS.iter().find(|(name, _)| *name == phase).map_or(0.0, |(_, ms)| *ms);
-    measured(kind).or_else(|| measured("failover")).unwrap_or_else(built_in)
-}
-
-fn median_ms(times: &Histogram) -> Option<f64> {
-    times.quantile(PHASE_BOUNDS_S, 0.5).map(|seconds| seconds * 1000.0)
-}
-
 #[cfg(test)]
 mod tests {
+    use hotspare_cluster::{HistoryEvent, Phases, Reason, Statistics};
     use hotspare_types::{NodeId, PartitionId};
 
     use super::*;
-    use crate::fixture::{SETTINGS, healthy_view, snapshot};
+    use crate::fixture::{NOW, SETTINGS, events, healthy_view, snapshot};
     use crate::status::status;
 
     /// The prediction for the fully caught-up fixture cluster after applying `change`.
@@ -126,20 +116,28 @@ mod tests {
         assert_eq!(together.silent, apart.silent);
     }
 
+    fn prediction_from(reason: Reason, phases_ms: Phases, totals_ms: &[f64]) -> PredictedDoc {
+        let event = |ms: &f64| HistoryEvent { reason, phases_ms, total_ms: Some(*ms), ..events().remove(1) };
+        let events: Vec<_> = totals_ms.iter().map(event).collect();
+        prediction_after(|view| view.statistics = Statistics::of_events(&events, NOW))
+    }
+
     #[test]
-    fn measured_changes_count_once_there_are_enough() {
-        let measured = |count: u32| {
-            prediction_after(|view| {
-                view.totals.phases.clear();
-                let fence = view.totals.phases.entry("failover/fence".to_owned()).or_default();
-                (0..count).for_each(|_| fence.observe(PHASE_BOUNDS_S, 0.2));
-            })
-        };
-        let before = prediction_after(|view| view.totals.phases.clear());
-        assert_eq!(measured(9), before);
-        // All samples are in the bucket from 0.1 s to 0.25 s, so the interpolated median is 175 ms.
-        near(measured(10).killed, before.killed.unwrap() - 5.5 + 175.0);
-        near(measured(10).switchover, before.switchover.unwrap() - 5.5 + 175.0);
+    fn measured_failovers_count_from_the_first_one() {
+        let first = prediction_from(Reason::ProcessDead, Phases::default(), &[700.0]);
+        assert_eq!((first.killed, first.silent, first.measured_failovers), (Some(700.0), Some(1_010.0), 1));
+        near(prediction_from(Reason::ProcessDead, Phases::default(), &[500.0, 1_000.0, 640.0]).killed, 640.0);
+    }
+
+    #[test]
+    fn a_pause_and_an_earlier_timeout_setting_do_not_distort_the_prediction() {
+        near(
+            prediction_from(Reason::ProcessDead, Phases { held: 60_000.0, ..Phases::default() }, &[60_080.0]).killed,
+            80.0,
+        );
+        let silent = |detect| prediction_from(Reason::Silent, Phases { detect, ..Phases::default() }, &[detect + 50.0]);
+        near(silent(200.0).silent, 250.0);
+        near(silent(5_000.0).silent, 360.0);
     }
 
     #[test]

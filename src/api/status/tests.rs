@@ -1,4 +1,4 @@
-use hotspare_cluster::Liveness;
+use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings};
 use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, Problem, ReplicaReport, Role};
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ fn a_healthy_cluster_is_ok() {
     assert_eq!((status.health, status.problems.len()), (HealthState::Ok, 0), "{:?}", status.problems);
     assert_eq!(
         status.summary,
-        "2 partitions, all active; survives 1 failure; predicted failover 0.02 s killed, 0.33 s silent"
+        "2 partitions, all active; survives 1 failure; predicted failover 0.02 s killed, 0.33 s silent (built-in times)"
     );
 }
 
@@ -333,4 +333,70 @@ fn a_voter_whose_raft_has_stopped_counts_for_no_quorum() {
     assert!(!stopped(&[1]).has_quorum, "the leader has stopped");
     let two = stopped(&[0, 2]);
     assert_eq!((two.has_quorum, two.tolerance, two.predicted_ms), (false, Some(0), None));
+}
+
+#[test]
+fn a_successor_that_has_not_committed_or_is_stuck_again_is_an_outage() {
+    let uncommitted = |s: &mut Snapshot| {
+        s.view.partitions[0].confirmed = false;
+        reported(s, 0, 0).awaits_first_commit = true;
+    };
+    first_problem(uncommitted, HealthState::Outage, "being promoted for 0");
+    let stuck = |s: &mut Snapshot| {
+        s.view.partitions[0].failovers_recent = 1;
+        reported(s, 0, 0).loop_age_ms = 1_000;
+    };
+    first_problem(stuck, HealthState::Outage, "partition 0 stands still");
+    let unconfirmed = status_after(|s| s.view.partitions[0].confirmed = false);
+    assert_eq!(unconfirmed.health, HealthState::Ok, "the commit counts even if Raft has not recorded it");
+}
+
+fn lose_kafka(snapshot: &mut Snapshot, nodes: std::ops::Range<usize>) {
+    for report in snapshot.view.nodes[nodes].iter_mut().flat_map(|node| &mut node.report) {
+        (report.kafka_ok, report.kafka_age_ms, report.kafka_problem) = (false, 134_000, Some("refused".to_owned()));
+    }
+}
+
+#[test]
+fn a_kafka_outage_is_one_problem() {
+    let all = status_after(|s| {
+        lose_kafka(s, 0..3);
+        reported(s, 0, 0).waiting_ms = 134_000;
+        reported(s, 2, 1).problem = Some("the writer is broken".to_owned());
+        role(s, 1, 0, Role::Restoring);
+    });
+    assert_eq!((all.health, all.problems.len(), all.predicted_ms), (HealthState::Outage, 1, None));
+    assert!(all.summary.starts_with("no node has reached Kafka for 134 s"), "{}", all.summary);
+    let one = status_after(|s| lose_kafka(s, 1..2));
+    assert_eq!(one.problems, ["Kafka does not answer hotspare-1 (for 134000 ms): refused"]);
+    let isolated = status_after(|s| {
+        lose_kafka(s, 2..3);
+        s.view.nodes[..2].iter_mut().for_each(|node| node.state = Liveness::Suspect);
+    });
+    assert!(isolated.summary.starts_with("no promotable standby"), "{}", isolated.summary);
+}
+
+#[test]
+fn a_cluster_that_refuses_most_of_its_input_is_degraded() {
+    let with = |counted, rejected| {
+        status_after(|s| {
+            let refused = [("late".to_owned(), 1), ("before_min_time".to_owned(), rejected)].into();
+            let current = ReadingCounts { counted, skipped: 0, refused };
+            let recent = RecentReadings { period_ms: 10_000, current, ..RecentReadings::default() };
+            s.view.nodes[0].report.as_mut().unwrap().readings = Some(recent);
+        })
+    };
+    let status = with(1, 9_767);
+    assert_eq!((status.health, status.findings[0].code), (HealthState::Degraded, Some(Problem::InputRefused)));
+    assert!(status.summary.starts_with("9768 of the last 9769 readings") && status.summary.contains("max_past"));
+    let readings = status.readings.unwrap();
+    assert_eq!((readings.counted_per_s, readings.late_per_s, readings.rejected_per_s), (0.1, 0.1, 976.7));
+    assert!(!readings.complete, "the active of partition 1 reports nothing");
+    assert_eq!([with(100, 99).health, with(0, 3).health], [HealthState::Ok; 2]);
+}
+
+#[test]
+fn the_lag_of_a_dead_node_is_unknown() {
+    let status = status_after(|s| s.view.nodes[1].state = Liveness::Dead);
+    assert_eq!((status.nodes[1].lag_ms, status.partitions[1].standbys[0].lag_records), (None, None));
 }

@@ -8,7 +8,7 @@ use hotspare_cluster::{
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport};
 
-use super::Snapshot;
+use super::{Snapshot, is_kafka_down, kafka};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use crate::health::KAFKA_AGE_MAX;
 
@@ -53,12 +53,12 @@ fn losses(view: &View, findings: &mut Vec<Finding>) {
     for loss in recent_losses(view).take(LOSSES_SHOWN_MAX) {
         let Incident { partition, detail, .. } = loss;
         let text = format!("partition {partition} lost outputs: {detail} (shown until {})", loss.shown_until());
-        findings.push(finding(Problem::OutputsLost, text));
+        findings.push(Finding::new(Problem::OutputsLost, text));
     }
     let more = recent_losses(view).skip(LOSSES_SHOWN_MAX).count();
     if more > 0 {
         let text = format!("outputs were lost in {}: hotspare history --kind incident", counted(more, "more incident"));
-        findings.push(finding(Problem::OutputsLost, text));
+        findings.push(Finding::new(Problem::OutputsLost, text));
     }
 }
 
@@ -87,8 +87,11 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     control_plane(document, snapshot, &mut findings);
     nodes(document, &mut findings);
     replicas(document, snapshot, &mut findings);
-    findings.extend(snapshot.view.problems.iter().map(|problem| finding(problem.code, problem.text.clone())));
+    findings.extend(snapshot.view.problems.iter().map(|problem| Finding::new(problem.code, problem.text.clone())));
     losses(&snapshot.view, &mut findings);
+    let refusals = document.readings.iter().flat_map(|readings| &readings.refusals).filter(|it| it.degraded);
+    findings.extend(refusals.map(|refusals| Finding::new(Problem::InputRefused, refusals.to_string())));
+    kafka::report(&snapshot.view, &mut findings);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));
@@ -111,14 +114,11 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     document.findings = findings;
 }
 
-fn finding(code: Problem, text: String) -> Finding {
-    Finding { code: Some(code), health: code.severity().into(), text, runbook_url: None }
-}
-
 fn predicted(document: &StatusDoc) -> String {
     match document.predicted_ms {
-        Some(PredictedDoc { killed: Some(killed), silent: Some(silent), .. }) => {
-            format!("; predicted failover {:.2} s killed, {:.2} s silent", killed / 1000.0, silent / 1000.0)
+        Some(PredictedDoc { killed: Some(killed), silent: Some(silent), measured_failovers, .. }) => {
+            let source = if measured_failovers == 0 { " (built-in times)" } else { "" };
+            format!("; predicted failover {:.2} s killed, {:.2} s silent{source}", killed / 1000.0, silent / 1000.0)
         }
         // Omit the prediction if a partition has no standby, which is already reported as a problem.
         _ => String::new(),
@@ -137,6 +137,9 @@ fn list(partitions: &[PartitionDoc], which: impl Fn(&PartitionDoc) -> bool) -> O
 
 /// Why a partition produces no output although input is waiting. All nodes reach the same result.
 pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<ProblemReport> {
+    if is_kafka_down(view) {
+        return Some(Problem::KafkaUnreachable.report(format!("partition {} waits for Kafka", partition.partition)));
+    }
     if let Some(node) = reseeding_node(view, partition) {
         let text = format!(
             "partition {}: {} is reseeding the changelog from its state; outputs resume afterwards",
@@ -184,7 +187,7 @@ fn replica_problems(view: &View, findings: &mut Vec<Finding>) {
         partitions.push(partition.partition.to_string());
     }
     for (text, (code, health, partitions)) in by_text {
-        findings.push(Finding { health, ..finding(code, format!("partition {}: {text}", partitions.join(", "))) });
+        findings.push(Finding { health, ..Finding::new(code, format!("partition {}: {text}", partitions.join(", "))) });
     }
 }
 
@@ -192,30 +195,30 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     let (partitions, view) = (&document.partitions, &snapshot.view);
     if partitions.is_empty() {
         let text = "no partition is known here: the cluster is not formed yet, or the input topic was not read";
-        findings.push(finding(Problem::NoPartitions, text.to_owned()));
+        findings.push(Finding::new(Problem::NoPartitions, text.to_owned()));
     }
     if let Some(names) = list(partitions, |p| p.state == PartitionState::NoActive) {
-        findings.push(finding(Problem::NoActive, format!("no active for {names}")));
+        findings.push(Finding::new(Problem::NoActive, format!("no active for {names}")));
     }
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Promoting && p.problem.is_none()) {
-        findings.push(finding(Problem::Promoting, format!("being promoted for {names}")));
+        findings.push(Finding::new(Problem::Promoting, format!("being promoted for {names}")));
     }
     let standstills = view.partitions.iter().filter_map(|partition| standstill(view, partition));
-    findings.extend(standstills.map(|problem| finding(problem.code, problem.text)));
+    findings.extend(standstills.map(|problem| Finding::new(problem.code, problem.text)));
     let known = partitions.len();
     if let Some(count) = view.partitions_of_input.filter(|count| known > 0 && *count as usize > known) {
         let text = format!(
             "the input topic has {count} partitions, and this cluster reads {known} of them. Repair: hotspare adopt-partitions"
         );
-        findings.push(finding(Problem::PartitionsNotAdopted, text));
+        findings.push(Finding::new(Problem::PartitionsNotAdopted, text));
     }
     replica_problems(view, findings);
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Unknown) {
         let text = format!("the active of {names} was not heard of yet");
-        findings.push(finding(Problem::ActiveUnknown, text));
+        findings.push(Finding::new(Problem::ActiveUnknown, text));
     }
     if let Some(names) = list(partitions, |p| p.promotable == 0 && snapshot.settings.standbys > 0) {
-        findings.push(finding(Problem::NoPromotableStandby, format!("no promotable standby for {names}")));
+        findings.push(Finding::new(Problem::NoPromotableStandby, format!("no promotable standby for {names}")));
     }
 }
 
@@ -225,21 +228,21 @@ fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<F
         let stopped = snapshot.view.nodes.iter().filter(|node| node.raft_stopped());
         let slots: Vec<_> = stopped.map(|node| node.slot.0.as_str()).collect();
         let text = format!("no quorum, so no failover is possible: {} cannot write the Raft log", slots.join(", "));
-        findings.push(finding(Problem::RaftStopped, text));
+        findings.push(Finding::new(Problem::RaftStopped, text));
     } else if !has_quorum(&snapshot.view) && !is_listed {
         let text = match (snapshot.view.is_leader, document.quorum_age_ms) {
             (true, Some(age)) => format!("no quorum answered the Raft leader for {age} ms"),
             (true, None) => "no quorum answered the Raft leader yet".to_owned(),
             (false, _) => "no quorum is known here; actives keep working, but no failover is possible".to_owned(),
         };
-        findings.push(finding(Problem::NoQuorum, text));
+        findings.push(Finding::new(Problem::NoQuorum, text));
     }
     for (what, pause) in pauses(document) {
         let text = format!(
             "{what} paused by {} until {}: \"{}\"; hotspare resume ends that",
             pause.by, pause.until, pause.reason
         );
-        findings.push(finding(Problem::FailoverPaused, text));
+        findings.push(Finding::new(Problem::FailoverPaused, text));
     }
     for withheld in &document.withheld {
         let until = withheld.remaining_ms.map(|ms| format!(", {ms} ms to go")).unwrap_or_default();
@@ -247,7 +250,7 @@ fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<F
             withheld.candidates.iter().map(|c| format!("{} {}", c.slot, c.reason.name())).collect();
         let at = withheld.input_offset.map(|at| format!(" (input offset {at})")).unwrap_or_default();
         let candidates = if candidates.is_empty() { String::new() } else { format!(" ({})", candidates.join(", ")) };
-        findings.push(finding(
+        findings.push(Finding::new(
             Problem::FailoverWithheld,
             format!(
                 "failover of {} withheld for {} ms: {}{at}{until}{candidates}",
@@ -267,18 +270,18 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
     let peers: Vec<&NodeDoc> = document.nodes.iter().filter(|node| node.node_id != document.this.node_id).collect();
     if !peers.is_empty() && peers.iter().all(|node| node.state != Liveness::Live) {
         let text = "cut off: this node hears no other node, so this is only its own view";
-        findings.push(finding(Problem::Isolated, text.to_owned()));
+        findings.push(Finding::new(Problem::Isolated, text.to_owned()));
     }
     for (node, drain) in document.nodes.iter().filter_map(|node| Some((node, node.drain.as_ref()?))) {
         let text = format!("{} is drained by {} since {}: \"{}\"", node.slot, drain.by, drain.at, drain.reason);
-        findings.push(finding(Problem::NodeDrained, text));
+        findings.push(Finding::new(Problem::NodeDrained, text));
     }
     for partition in document.partitions.iter().filter(|p| p.next_failover_held_ms > 0) {
         let text = format!(
             "partition {} failed over {} times recently: anti-flap would hold the next one back for {} ms",
             partition.partition, partition.failovers_recent, partition.next_failover_held_ms
         );
-        findings.push(finding(Problem::FailoverFlapping, text));
+        findings.push(Finding::new(Problem::FailoverFlapping, text));
     }
     for node in &document.nodes {
         let state = match node.state {
@@ -289,20 +292,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
             Liveness::Stopped => "stopped",
         };
         let since = node.last_heard_ms.map(|ms| format!(", last heard {ms} ms ago")).unwrap_or_default();
-        findings.push(finding(Problem::NodeDown, format!("node {} is {state}{since}", node.slot)));
-    }
-    for node in document.nodes.iter().filter(|node| node.kafka_ok == Some(false) && node.state == Liveness::Live) {
-        let age = node.kafka_age_ms.map_or_else(|| "?".to_owned(), |ms| ms.to_string());
-        findings
-            .push(finding(Problem::KafkaUnreachable, format!("Kafka does not answer {} (for {age} ms)", node.slot)));
-    }
-    for (node, why) in document.nodes.iter().filter_map(|node| Some((node, node.kafka_problem.as_ref()?))) {
-        if node.state == Liveness::Live {
-            findings.push(finding(
-                node.kafka_problem_code.unwrap_or(Problem::KafkaError),
-                format!("Kafka and {}: {why}", node.slot),
-            ));
-        }
+        findings.push(Finding::new(Problem::NodeDown, format!("node {} is {state}{since}", node.slot)));
     }
     let others = document.nodes.iter().filter(|node| node.settings_differ && node.state == Liveness::Live);
     let others: Vec<&str> = others.map(|node| node.slot.0.as_str()).collect();
@@ -312,12 +302,12 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
              hotspare config diff shows them, hotspare config apply applies them",
             others.join(", ")
         );
-        findings.push(finding(Problem::ConfigMismatch, text));
+        findings.push(Finding::new(Problem::ConfigMismatch, text));
     }
     for node in document.nodes.iter().filter(|node| node.state == Liveness::Live) {
         // This node's own disk failures are reported separately, in more detail.
         if let Some(why) = node.disk_failed.as_ref().filter(|_| node.node_id != document.this.node_id) {
-            findings.push(finding(
+            findings.push(Finding::new(
                 node.disk_problem_code.unwrap_or_default(),
                 format!("the disk of {} failed: {why}", node.slot),
             ));
@@ -330,7 +320,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
                  the ages of its checkpoints do; check its time service",
                 node.slot
             );
-            findings.push(finding(Problem::ClockSkew, text));
+            findings.push(Finding::new(Problem::ClockSkew, text));
         }
     }
 }
@@ -342,17 +332,19 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Findin
     };
     let divergent: Vec<String> = standbys.filter_map(divergent).collect();
     if !divergent.is_empty() {
-        findings
-            .push(finding(Problem::StateDivergence, format!("state divergence: partition {}", divergent.join(", "))));
+        findings.push(Finding::new(
+            Problem::StateDivergence,
+            format!("state divergence: partition {}", divergent.join(", ")),
+        ));
     }
     if let Some(problem) = &snapshot.topics {
-        findings.push(finding(Problem::TopicSettingWrong, problem.clone()));
+        findings.push(Finding::new(Problem::TopicSettingWrong, problem.clone()));
     }
     // Report an unreachable Kafka here only until this node has joined the cluster. Afterwards its heartbeat reports that.
     let is_known = document.nodes.iter().any(|node| node.node_id == document.this.node_id);
     if !is_known && snapshot.kafka_age.is_none_or(|age| age >= KAFKA_AGE_MAX) {
         let age = snapshot.kafka_age.map_or_else(|| "not yet".to_owned(), |age| format!("not for {} s", age.as_secs()));
-        findings.push(finding(Problem::KafkaUnreachable, format!("Kafka answered this node {age}")));
+        findings.push(Finding::new(Problem::KafkaUnreachable, format!("Kafka answered this node {age}")));
     }
     if let Some((device, partitions)) = &snapshot.split_example {
         let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
@@ -363,10 +355,10 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Findin
             device,
             partitions.join(", ")
         );
-        findings.push(finding(Problem::DevicesSplit, text));
+        findings.push(Finding::new(Problem::DevicesSplit, text));
     }
     // Add local checkpoint failures, the only replica problems that heartbeats do not carry.
     for (partition, problem) in &snapshot.checkpoint_problems {
-        findings.push(finding(Problem::CheckpointFailed, format!("partition {partition}: {problem}")));
+        findings.push(Finding::new(Problem::CheckpointFailed, format!("partition {partition}: {problem}")));
     }
 }

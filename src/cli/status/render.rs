@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, StandbyDoc, StatusDoc};
+use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, ReadingsDoc, StandbyDoc, StatusDoc};
 use hotspare_cluster::Liveness;
 use hotspare_types::{NodeId, Role, WallTime};
 
@@ -14,6 +14,7 @@ const ID_CHARS: usize = 4;
 #[must_use]
 pub(crate) fn render(status: &StatusDoc) -> String {
     let mut text = headline(status);
+    text.extend(status.readings.as_ref().map(readings));
     if !status.nodes.is_empty() {
         text.push_str(&nodes(status));
     }
@@ -39,6 +40,26 @@ pub(crate) fn headline(status: &StatusDoc) -> String {
         HealthState::Outage => "OUTAGE",
     };
     format!("{} {id}  {health}: {}\n", status.cluster, status.summary)
+}
+
+fn readings(readings: &ReadingsDoc) -> String {
+    let rate = |per_s: f64| if per_s > 0.0 && per_s < 10.0 { format!("{per_s:.2}") } else { format!("{per_s:.0}") };
+    let mut text = format!(
+        "Readings a second, last minute: {} counted, {} late, {} rejected, {} skipped{}\n",
+        rate(readings.counted_per_s),
+        rate(readings.late_per_s),
+        rate(readings.rejected_per_s),
+        rate(readings.skipped_per_s),
+        if readings.complete { "" } else { " (some partitions do not report)" }
+    );
+    if let Some(refusals) = &readings.refusals {
+        // Refusals that degrade the cluster are listed with the problems.
+        if !refusals.degraded {
+            writeln!(text, "{refusals}").ok();
+        }
+        text.push_str("hotspare dead-letters shows the late and rejected readings.\n");
+    }
+    text
 }
 
 fn nodes(status: &StatusDoc) -> String {

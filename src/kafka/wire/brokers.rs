@@ -70,6 +70,8 @@ struct MetadataCache {
     by_id: BTreeMap<i32, String>,
     /// The time of the last failure, by address.
     failed: BTreeMap<String, Instant>,
+    /// The addresses that have ever accepted a connection.
+    reached: BTreeSet<String>,
     leaders: BTreeMap<(String, i32), String>,
     topic_ids: BTreeMap<String, Uuid>,
 }
@@ -92,12 +94,17 @@ impl Brokers {
         match opened {
             Ok(connection) => {
                 cache.failed.remove(address);
+                cache.reached.insert(address.to_owned());
                 Ok(connection)
             }
             Err(error) => {
                 cache.failed.insert(address.to_owned(), Instant::now());
-                let is_advertised = !settings.bootstrap()?.iter().any(|server| server == address);
-                Err(if is_advertised { error.advertised() } else { error })
+                // An address that worked before, or that fails along with all bootstrap servers, belongs to a stopped broker.
+                let bootstrap = settings.bootstrap()?;
+                let is_misadvertised = !cache.reached.contains(address)
+                    && !bootstrap.iter().any(|server| server == address)
+                    && bootstrap.iter().any(|server| !cache.failed.contains_key(server));
+                Err(if is_misadvertised { error.advertised() } else { error })
             }
         }
     }

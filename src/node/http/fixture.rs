@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 pub(super) use hotspare_api::fixture::*;
 use hotspare_cluster::{
     Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationKind, OperationRequest,
-    OperationResponse, PartitionSelector, Preflight, TokenHash, View,
+    OperationResponse, PartitionSelector, Preflight, Standstill, TokenHash, View,
 };
 use hotspare_replica::machine::DigestChecks;
 use hotspare_replica::queries::{QueryError, QueryResponse};
@@ -194,6 +194,10 @@ impl Source for Fake {
 
     fn history(&self) -> Vec<HistoryEvent> {
         events()
+    }
+
+    fn standstills(&self) -> Vec<Standstill> {
+        Vec::new()
     }
 
     fn incidents(&self) -> Vec<Incident> {

@@ -1,4 +1,4 @@
-//! `/v1/history`: failovers, switchovers and incidents.
+//! `/v1/history`: failovers, switchovers, incidents and standstills.
 
 use std::sync::Arc;
 
@@ -30,20 +30,25 @@ pub(super) async fn history(
             "parameter \"limit\" is {limit}; write a number from 1 to {EVENTS_MAX}"
         )));
     }
-    let only_incidents = parameters.text("kind") == Some("incident");
-    let kind = parameters.text("kind").filter(|_| !only_incidents).map(parse_kind).transpose()?;
-    // Incidents have no sequence number to page by, so only the first page includes them.
-    let mut incidents = if kind.is_none() && before.is_none() { shared.source.incidents() } else { Vec::new() };
+    let name = parameters.text("kind");
+    let without_events = matches!(name, Some("incident" | "standstill"));
+    let kind = name.filter(|_| !without_events).map(parse_kind).transpose()?;
+    // Incidents and standstills have no sequence number to page by, so only the first page includes them.
+    let includes = |list| before.is_none() && name.is_none_or(|name| name == list);
+    let mut standstills = if includes("standstill") { shared.source.standstills() } else { Vec::new() };
+    standstills.retain(|standstill| partition.is_none_or(|partition| standstill.partitions.contains(&partition)));
+    let standstills = standstills.into_iter().rev().take(limit).collect();
+    let mut incidents = if includes("incident") { shared.source.incidents() } else { Vec::new() };
     incidents.retain(|incident| partition.is_none_or(|partition| incident.partition == partition));
     let incidents = incidents.into_iter().rev().take(limit).collect();
-    let mut events = if only_incidents { Vec::new() } else { shared.source.history() };
+    let mut events = if without_events { Vec::new() } else { shared.source.history() };
     events.retain(|event| {
         partition.is_none_or(|partition| event.partition == partition)
             && kind.is_none_or(|kind| event.kind == kind)
             && before.is_none_or(|before| event.seq < before)
     });
     let newest = events.into_iter().rev().take(limit);
-    Ok(Json(HistoryDoc { events: newest.map(HistoryEntry::from).collect(), incidents }))
+    Ok(Json(HistoryDoc { events: newest.map(HistoryEntry::from).collect(), incidents, standstills }))
 }
 
 fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
@@ -52,7 +57,7 @@ fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
         "failover" => Ok(EventKind::Failover),
         "switchover" => Ok(EventKind::Switchover),
         _ => Err(HttpError::bad_request(format!(
-            "parameter \"kind\" is \"{name}\"; write initial, failover, switchover or incident"
+            "parameter \"kind\" is \"{name}\"; write initial, failover, switchover, incident or standstill"
         ))),
     }
 }

@@ -40,7 +40,7 @@ use futures_util::future::BoxFuture;
 pub use health::Health;
 use hotspare_cluster::{
     Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationRequest, OperationResponse,
-    TokenHash, View,
+    Standstill, TokenHash, View,
 };
 use hotspare_config::Config;
 use hotspare_config::sections::HttpSection;
@@ -83,6 +83,7 @@ pub trait Source: Send + Sync + 'static {
     fn history(&self) -> Vec<HistoryEvent>;
     /// The incidents of the history, newest last.
     fn incidents(&self) -> Vec<Incident>;
+    fn standstills(&self) -> Vec<Standstill>;
     fn replicas(&self) -> BTreeMap<PartitionId, ReplicaStatus>;
     fn health(&self) -> &Health;
     fn meters(&self) -> &Meters;
@@ -120,6 +121,10 @@ impl Source for App {
 
     fn history(&self) -> Vec<HistoryEvent> {
         self.cluster.history()
+    }
+
+    fn standstills(&self) -> Vec<Standstill> {
+        self.cluster.standstills()
     }
 
     fn incidents(&self) -> Vec<Incident> {

@@ -1,6 +1,7 @@
 //! `GET /v1/windows`: queries this node's replicas for open windows.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +62,8 @@ impl WindowsRequest {
                 "parameter \"closed\" needs \"device\", and is at most {CLOSED_MAX}"
             )));
         }
+        let limit: Option<NonZeroUsize> = parameters.parse("limit", "a number from 1")?;
+        let windows_max = limit.map_or(windows_max, |limit| limit.get().min(windows_max));
         let from = cursor.and_then(|(_, from)| from);
         Ok(Self {
             query: Query { device: text("device"), metric: text("metric"), from, windows_max },

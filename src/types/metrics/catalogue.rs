@@ -105,19 +105,24 @@ catalogue! {
     FAILOVER_PHASE = "failover_phase_seconds", Histogram(PHASE_BOUNDS_S), History, ["kind": KINDS, "phase": PHASES], "Duration of each phase of successful failovers and switchovers.";
     FAILOVER_LAST_DURATION = "failover_last_duration_seconds", Gauge, History, ["kind": KINDS], "Duration of the last successful failover or switchover.";
     FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When the last successful failover or switchover was decided.";
-    UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": KINDS], "Partition-seconds without a working active: the durations added up.";
+    UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Time that a failover shares with a standstill counts as standstill.";
+    AVAILABILITY = "availability_ratio", Gauge, History, [], "Share of partition-time outside failovers, switchovers and standstills, over 30 days or the retained history.";
+    FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact durations of successful failovers in the retained history; max_15m leaves out those of drills. Absent without such a failover.";
+    FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Failovers and switchovers of the last hour that have ended.";
     FALSE_FAILOVERS = "false_failovers_total", Counter, History, ["reason": FAILOVER_REASONS], "Failovers whose old active turned out to be alive.";
-    FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only"]], "Failovers that were needed but withheld; a reason counts once while it lasts.";
+    FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only", "kafka_unreachable"]], "Failovers that were needed but withheld; a reason counts once while it lasts.";
     FAILOVERS_BLOCKED_NO_QUORUM = "failovers_blocked_no_quorum_total", Counter, Node, [], "Actives that died while there was no quorum to replace them.";
     SUSPICIONS = "suspicions_total", Counter, Node, ["outcome": ["confirmed", "refuted", "cleared"]], "Suspected failures of other nodes, by outcome.";
 
     NODES = "nodes", GaugeSum, Leader, ["state": ["live", "suspect", "dead", "draining", "removed"]], "Nodes by state; a node that never started counts as dead.";
     PARTITIONS = "partitions", GaugeSum, Leader, ["state": ["active", "promoting", "no_active"]], "Partitions by state.";
+    UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Leader, [], "Partitions that are not being processed: no active, no commits, or no Kafka.";
     PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
     FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary nodes can fail without losing the quorum or a partition.";
 
     FAILOVER_PREDICTED = "failover_predicted_seconds", Gauge, Leader, ["scenario": ["killed", "silent", "switchover"]], "Predicted time to replace the active of the slowest partition; +Inf if a partition has no standby that could take over.";
+    FAILOVER_PREDICTION_SAMPLES = "failover_prediction_samples", Gauge, Leader, [], "Failovers of this cluster that the prediction rests on; 0 while it uses built-in times.";
     FAILOVER_OBJECTIVE = "failover_objective_seconds", Gauge, Leader, ["failure": ["killed", "silent"]], "How long a failover may take: failover.objective and failover.objective_silent.";
     NODE_STOP_SAFE = "node_stop_safe", Gauge, Leader, ["target": ANY], "1 if hotspare can-stop allows stopping the node now.";
     PAUSED = "paused", Gauge, History, [], "1 while automatic failovers are paused for the cluster or any partition.";

@@ -36,7 +36,7 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "a_pause_counts_until_its_end_also_that_of_one_partition",
     ),
     (
-        "drill_failovers_total drill_failover_duration_seconds drill_false_failovers_total",
+        "drill_failovers_total drill_false_failovers_total",
         "tests/drill.rs",
         "a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace",
     ),
@@ -49,6 +49,11 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "incidents_total incident_last_timestamp_seconds outputs_lost_timestamp_seconds",
         "src/node/http/metrics/tests.rs",
         "incidents_are_counted_by_kind_and_a_loss_names_its_windows",
+    ),
+    (
+        "failover_recent_seconds failovers_last_hour availability_ratio failover_prediction_samples unavailable_partitions",
+        "src/node/http/metrics/tests.rs",
+        "recent_durations_and_availability_are_exact",
     ),
     ("raft_stopped", "tests/faults/disks.rs", "a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else"),
     ("kafka_rtt_seconds", "src/node/http/metrics/tests.rs", "a_broker_that_is_gone_has_no_round_trip"),

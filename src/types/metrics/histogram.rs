@@ -48,23 +48,6 @@ impl Histogram {
         self.sum_millionths as f64 / 1e6
     }
 
-    /// Estimates a quantile by linear interpolation, like Prometheus's `histogram_quantile`. The result is capped at
-    /// the last bound, and is `None` for an empty histogram.
-    #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
-    pub fn quantile(&self, bounds: &[f64], part: f64) -> Option<f64> {
-        let rank = part * self.count() as f64;
-        let (mut below, mut lower) = (0.0, 0.0);
-        for (bound, cumulative) in self.cumulative(bounds).filter(|_| self.count() > 0) {
-            let cumulative = cumulative as f64;
-            if cumulative >= rank && cumulative > below {
-                return Some(lower + (bound - lower) * (rank - below) / (cumulative - below));
-            }
-            (below, lower) = (cumulative, bound);
-        }
-        bounds.last().copied().filter(|_| self.count() > 0)
-    }
-
     /// Yields each bound with the number of values less than or equal to it.
     pub fn cumulative<'a>(&'a self, bounds: &'a [f64]) -> impl Iterator<Item = (f64, u64)> + 'a {
         let counts = self.counts.iter().copied().chain(std::iter::repeat(0));
@@ -78,24 +61,6 @@ impl Histogram {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_quantile_lies_within_the_bounds_of_its_value() {
-        let (mut histogram, bounds) = (Histogram::default(), [0.1, 0.2, 1.0]);
-        assert_eq!(histogram.quantile(&bounds, 0.5), None);
-        for value in [0.05, 0.15, 0.15, 0.15] {
-            histogram.observe(&bounds, value);
-        }
-        let near = |part, wanted: f64| {
-            let found = histogram.quantile(&bounds, part).unwrap();
-            assert!((found - wanted).abs() < 1e-9, "{found}, not {wanted}");
-        };
-        near(0.25, 0.1);
-        near(0.5, 0.1 + 0.1 / 3.0);
-        near(1.0, 0.2);
-        histogram.observe(&bounds, 7.0);
-        assert_eq!(histogram.quantile(&bounds, 0.99), Some(1.0), "no bound is above it");
-    }
 
     #[test]
     fn upper_bounds_are_inclusive() {

@@ -7,7 +7,7 @@ use hotspare_types::{PartitionId, Problem};
 use super::Scenario;
 
 /// Problems of past or incoming data. They do not make a failover less safe, and no failover fixes them.
-const DATA_PROBLEMS: &[Problem] = &[Problem::OutputsLost, Problem::DevicesSplit];
+const DATA_PROBLEMS: &[Problem] = &[Problem::OutputsLost, Problem::DevicesSplit, Problem::InputRefused];
 
 /// Describes the worst problem that matters for a failover.
 fn health_problem(status: &StatusDoc) -> Option<String> {

@@ -113,8 +113,8 @@ impl Leader {
         self.track_order_times(now);
         let plan = self.plan(now, since);
         self.publish_findings(&plan, now);
-        for partition in &plan.reseeding {
-            // The promotion timeout starts again when the reseed ends.
+        for partition in &plan.timeouts_suspended {
+            // The promotion timeout starts again when the reseed or the Kafka outage ends.
             self.ordered_at.remove(partition);
         }
         if !plan.commands.is_empty() {

@@ -4,7 +4,7 @@ use hotspare_types::{NodeId, PartitionId, ReplicaReport, Slot};
 
 use super::{Approval, check_partition, find_node, refused};
 use crate::health::WARM_LAG_MS_MAX;
-use crate::history::{CandidateReason, EventKind, EventResult, Reason};
+use crate::history::{CandidateReason, EventKind, Reason, typical_pause_ms};
 use crate::operation::{Candidate, OperationError, PartitionPreflight, PartitionSelector, Preflight, StepState};
 use crate::planner::candidates::{Choice, choose};
 use crate::planner::{Facts, Loads, NodeFacts, OperatorIntent, Trigger};
@@ -144,18 +144,9 @@ impl MoveCheck<'_> {
             partition,
             from: entry.active.map(named),
             to: choice.target.map(named),
-            predicted_ms: self.predicted_ms(),
+            predicted_ms: typical_pause_ms(self.state.history.events.iter()),
             candidates: candidates.collect(),
         }
-    }
-
-    /// The median processing pause of the successful switchovers in the history.
-    fn predicted_ms(&self) -> Option<f64> {
-        let events = self.state.history.events.iter();
-        let good = events.filter(|e| e.kind == EventKind::Switchover && e.result == EventResult::Success);
-        let mut pauses: Vec<f64> = good.filter_map(|event| event.pause_ms).collect();
-        pauses.sort_by(f64::total_cmp);
-        pauses.get(pauses.len() / 2).copied()
     }
 
     /// The details shown next to a candidate's eligibility.

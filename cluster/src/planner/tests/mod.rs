@@ -280,6 +280,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         problem_code: None,
         barred: false,
         reseeding: false,
+        awaits_first_commit: false,
         open_transaction: None,
     }
 }

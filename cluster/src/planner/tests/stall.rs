@@ -206,10 +206,39 @@ fn a_reseed_may_take_minutes_unless_its_node_loses_kafka_or_dies() {
         assert!(failover_of(&world, 0).is_some(), "{stage:?}");
         world.replica(active, 0).reseeding = true;
         assert_eq!(failover_of(&world, 0), None);
-        assert_eq!(world.plan().reseeding, [PartitionId(0)]);
+        assert_eq!(world.plan().timeouts_suspended, [PartitionId(0)]);
         world.nodes.get_mut(&NodeId(active)).unwrap().report.kafka_age_ms = 5_000;
         assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
         world.die(active, Cause::ProcessDead);
         assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::ProcessDead);
     }
+}
+
+fn set_kafka_contact(world: &mut World, age_ms: u64, gap_ms: u64) {
+    for sim in world.nodes.values_mut() {
+        (sim.report.kafka_age_ms, sim.report.kafka_gap_ms) = (age_ms, gap_ms);
+    }
+}
+
+#[test]
+fn a_dead_active_is_replaced_only_when_kafka_is_back() {
+    let (mut world, active) = healthy(1);
+    set_kafka_contact(&mut world, 3_000, 260);
+    world.die(active, Cause::ProcessDead);
+    world.settle();
+    assert_eq!(world.active(0), active);
+    assert_eq!(world.state.history.events.back().unwrap().withheld.as_deref(), Some("kafka_unreachable"));
+    assert_eq!(world.plan().timeouts_suspended, [PartitionId(0)]);
+    set_kafka_contact(&mut world, 10, 134_000);
+    assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::ProcessDead);
+}
+
+#[test]
+fn the_last_active_to_resume_after_a_kafka_outage_is_not_replaced() {
+    let (mut world, active) = healthy(3);
+    world.replica(active, 0).waiting_ms = 136_000;
+    set_kafka_contact(&mut world, 10, 134_000);
+    assert_eq!(world.plan().commands, []);
+    set_kafka_contact(&mut world, 10, 260);
+    assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
 }

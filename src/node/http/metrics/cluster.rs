@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
-use hotspare_cluster::{Liveness, Operation, View, can_stop};
+use hotspare_cluster::{Liveness, Operation, View, can_stop, unavailable_for_ms};
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 
@@ -109,11 +109,14 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
         }
     });
     let too_few = status.partitions.iter().filter(|partition| partition.promotable < status.settings.standbys).count();
+    let unavailable = view.partitions.iter().filter(|partition| unavailable_for_ms(view, partition).is_some());
+    page.one(&all::UNAVAILABLE_PARTITIONS, Some(count(unavailable.count())));
+    page.one(&all::FAILOVER_PREDICTION_SAMPLES, status.predicted_ms.map(|it| count(it.measured_failovers)));
     page.one(&all::UNDER_REPLICATED, Some(count(too_few)));
     page.one(&all::FAILURE_TOLERANCE, status.tolerance.map(f64::from));
     page.fill(&all::FAILOVER_PREDICTED, |series| {
         let Some(predicted) = &status.predicted_ms else { return };
-        let PredictedDoc { killed, silent, switchover } = *predicted;
+        let PredictedDoc { killed, silent, switchover, .. } = *predicted;
         for (scenario, ms) in [("killed", killed), ("silent", silent), ("switchover", switchover)] {
             series.add(&[scenario], ms.map_or(f64::INFINITY, |ms| ms / 1000.0));
         }
@@ -156,7 +159,6 @@ pub(super) fn history(page: &mut Page, view: &View) {
     if let Some(drilled) = &totals.drill_failovers {
         counted(page, &all::DRILL_FAILOVERS, &drilled.ended);
         counted(page, &all::DRILL_FALSE_FAILOVERS, &drilled.false_failovers);
-        histograms(page, &all::DRILL_FAILOVER_DURATION, Vec::new(), &drilled.durations);
     }
     counted(page, &all::FALSE_FAILOVERS, &totals.false_failovers);
     counted(page, &all::FAILOVERS_WITHHELD, &totals.withheld);
@@ -178,7 +180,25 @@ pub(super) fn history(page: &mut Page, view: &View) {
         for (key, times) in totals.durations.iter().filter(|(key, _)| is_change(key)) {
             series.add(&[key.split('/').next().unwrap_or_default()], times.sum());
         }
+        totals.overlap_ms.iter().for_each(|(kind, ms)| series.add(&[kind], -number(*ms) / 1000.0));
+        series.add(&["standstill"], number(totals.standstill_ms.unwrap_or(0)) / 1000.0);
     });
+}
+
+/// Exports exact figures of the retained history, which Prometheus could only estimate from counters and buckets.
+pub(super) fn statistics(page: &mut Page, facts: &ScrapeInput<'_>) {
+    let statistics = &facts.view.statistics;
+    page.fill(&all::FAILOVER_RECENT, |series| {
+        statistics.durations.iter().for_each(|(reason, name, ms)| series.add(&[reason.name(), name], ms / 1000.0));
+    });
+    page.fill(&all::FAILOVERS_LAST_HOUR, |series| {
+        for labels in kinds_and_reasons() {
+            series.add(&labels, number(statistics.last_hour.get(&labels.join("/")).copied().unwrap_or(0)));
+        }
+    });
+    let period_ms = statistics.since.map_or(0, |since| facts.status.at.ms_since(since));
+    let total_ms = number(period_ms) * count(facts.view.partitions.len());
+    page.one(&all::AVAILABILITY, (total_ms > 0.0).then(|| (1.0 - statistics.unavailable_ms / total_ms).max(0.0)));
 }
 
 /// A partition's initial promotion does not count as a change of its active.

@@ -60,6 +60,7 @@ pub(super) fn text(facts: &ScrapeInput<'_>) -> prometheus::Result<String> {
     cluster::planner(&mut page, facts);
     if facts.history_known {
         cluster::history(&mut page, facts.view);
+        cluster::statistics(&mut page, facts);
     }
     replicas::export(&mut page, facts);
     let mut families = node::process();

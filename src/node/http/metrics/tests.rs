@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hotspare_api::status::status;
-use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Totals, View};
+use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Statistics, Totals, View};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END,
@@ -78,6 +78,11 @@ fn scrape(change: impl FnOnce(&mut Scene)) -> Vec<String> {
     lines
 }
 
+fn value(lines: &[String], begin: &str) -> f64 {
+    let line = lines.iter().find(|line| line.starts_with(begin)).unwrap_or_else(|| panic!("{begin}: {lines:?}"));
+    line.rsplit_once(' ').unwrap().1.parse().unwrap()
+}
+
 /// Makes the node the leader and records one of every event, so that each metric has a series.
 fn see_everything(scene: &mut Scene) {
     (scene.view.is_leader, scene.view.leader, scene.view.quorum_age_ms) = (true, Some(NodeId(57)), Some(10));
@@ -88,12 +93,12 @@ fn see_everything(scene: &mut Scene) {
     scene.view.partitions[0].pause = Some(pause(NOW.0 + 60_000));
     scene.view.recent_incidents = incidents();
     drill(&mut scene.view);
+    scene.view.statistics = Statistics::of_events(&hotspare_api::fixture::events(), NOW);
     let drilled = scene.view.totals.drill_failovers.get_or_insert_default();
     for reason in FAILOVER_REASONS {
         drilled
             .ended
             .extend(["success", "failed", "superseded"].map(|result| (format!("failover/{reason}/{result}"), 1)));
-        drilled.durations.entry(format!("failover/{reason}")).or_default();
         drilled.false_failovers.insert(reason.to_owned(), 1);
     }
     scene.meters.count(&HTTP_REQUESTS, &["/metrics", "200"]);
@@ -340,10 +345,6 @@ fn the_leader_says_what_a_failover_would_take_and_who_may_be_stopped() {
         });
         lines.into_iter().filter(|line| line.contains("predicted") || line.contains("stop_safe")).collect::<Vec<_>>()
     };
-    let value = |lines: &[String], begin: &str| -> f64 {
-        let line = lines.iter().find(|line| line.starts_with(begin)).unwrap_or_else(|| panic!("{begin}: {lines:?}"));
-        line.rsplit_once(' ').unwrap().1.parse().unwrap()
-    };
     let mut one_is_cold = healthy_view();
     one_is_cold.nodes[2].report.as_mut().unwrap().replicas[0].lag_ms = 41_200;
     let lines = shown(one_is_cold);
@@ -484,5 +485,22 @@ fn incidents_are_counted_by_kind_and_a_loss_names_its_windows() {
         r#"hotspare_outputs_lost_timestamp_seconds{detail="partition 1: window 14:00 of \"pump\" is gone"} 1772373600"#,
     ] {
         assert!(lines.contains(&line.to_owned()), "{line}");
+    }
+}
+
+#[test]
+fn recent_durations_and_availability_are_exact() {
+    let lines = scrape(|scene| {
+        see_everything(scene);
+        scene.view.partitions[0].active = None;
+    });
+    for (series, expected) in [
+        (r#"hotspare_failover_recent_seconds{reason="process_dead",statistic="max_30d"}"#, 0.0459),
+        (r#"hotspare_failovers_last_hour{kind="failover",reason="process_dead"}"#, 1.0),
+        ("hotspare_availability_ratio", 1.0 - 0.0459 / (2.0 * 9.0)),
+        ("hotspare_failover_prediction_samples", 1.0),
+        ("hotspare_unavailable_partitions", 1.0),
+    ] {
+        assert!((value(&lines, series) - expected).abs() < 1e-9, "{series} is {}", value(&lines, series));
     }
 }

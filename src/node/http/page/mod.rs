@@ -12,7 +12,7 @@ use super::error::HttpError;
 const HTML: &str = include_str!("assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 15] = [
+const ASSETS: [(&str, &str); 16] = [
     ("actions.js", include_str!("assets/actions.js")),
     ("api.js", include_str!("assets/api.js")),
     ("banner.js", include_str!("assets/banner.js")),
@@ -26,6 +26,7 @@ const ASSETS: [(&str, &str); 15] = [
     ("page.js", include_str!("assets/page.js")),
     ("partitions.js", include_str!("assets/partitions.js")),
     ("place.js", include_str!("assets/place.js")),
+    ("readings.js", include_str!("assets/readings.js")),
     ("style.css", include_str!("assets/style.css")),
     ("text.js", include_str!("assets/text.js")),
 ];

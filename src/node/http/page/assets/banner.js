@@ -78,7 +78,8 @@ export function verdict(state) {
           "Does not survive another failure",
         );
   const killed = status.predicted_ms?.killed;
-  const predicted = typeof killed === "number" ? `Predicted failover ${(killed / 1000).toFixed(2)} s.` : "";
+  const source = status.predicted_ms?.measured_failovers ? "" : " (built-in times)";
+  const predicted = typeof killed === "number" ? `Predicted failover ${(killed / 1000).toFixed(2)} s${source}.` : "";
   return {
     look: status.health,
     word: WORDS[status.health],
@@ -198,6 +199,8 @@ export function tiles(state) {
   const slow =
     predicted !== null &&
     (killed === null || silent === null || killed > settings.objective_ms || silent > settings.objective_silent_ms);
+  const measured = predicted?.measured_failovers;
+  const source = measured ? `from ${counted(measured, "measured failover")}` : "from built-in times";
   const objectives = `at most ${took(settings.objective_ms)}, silent ${took(settings.objective_silent_ms)}`;
   return [
     tile(
@@ -208,7 +211,7 @@ export function tiles(state) {
     ),
     tile(
       "Ready to take over",
-      `${fewest.promotable} of ${settings.standbys}`,
+      fewest.promotable > settings.standbys ? whole(fewest.promotable) : `${fewest.promotable} of ${settings.standbys}`,
       fewest.promotable < settings.standbys
         ? `standbys of partition ${fewest.partition}, the fewest`
         : "standbys of every partition",
@@ -220,8 +223,8 @@ export function tiles(state) {
       killed === null
         ? "no standby could take over"
         : slow
-          ? `wanted: ${objectives}`
-          : `predicted; ${took(silent)} if a node falls silent`,
+          ? `${source}; wanted: ${objectives}`
+          : `${source}; ${took(silent)} if a node falls silent`,
       slow,
     ),
     tile(

@@ -133,7 +133,8 @@ function waterfall(state, change, changes) {
     const style = {
       "--from": at / end,
       "--took": ms / end,
-      "--usual": median(phase) / end,
+      // The pale bar starts where this phase did, so it may not fit into the rest of the track.
+      "--usual": Math.min(median(phase), end - at) / end,
     };
     at += ms;
     const bar = h(

@@ -1,7 +1,7 @@
 // "The hour so far" of a device: its open windows, as this node holds them.
 
 import { Problem, Refused, get } from "./api.js";
-import { h, row, table } from "./dom.js";
+import { byId, draw, h, row, table } from "./dom.js";
 import { pageAt } from "./feed.js";
 import { placeWith } from "./place.js";
 import { clock, counted, listed, shown, span, whole } from "./text.js";
@@ -68,6 +68,28 @@ export async function lookUp(device, metric) {
     // That the node does not answer at all, the banner tells.
     if (error instanceof Problem) seen.problem = error.message;
   }
+}
+
+/** The page suggests the devices of this many open windows. */
+const SUGGESTED_WINDOWS = 1000;
+/** This many suggestions are also shown as buttons. */
+const EXAMPLES = 6;
+
+/**
+ * Fills in the suggested device names. Returns whether there are any.
+ * @param {(device: string) => void} choose
+ */
+export async function suggestDevices(choose) {
+  // Suggestions are optional, and the banner reports a node that does not respond.
+  const answer = await get(`/v1/windows?limit=${SUGGESTED_WINDOWS}&max_age=1h`).catch(() => null);
+  const names = [...new Set(answer ? windows(answer).map((window) => window.device) : [])];
+  if (names.length === 0) return false;
+  names.sort(new Intl.Collator("en", { numeric: true }).compare);
+  const options = names.map((value) => h("option", { value }));
+  const buttons = names.slice(0, EXAMPLES).map((name) => h("button", { onclick: () => choose(name) }, shown(name)));
+  draw(byId("device-names"), options);
+  draw(byId("device-examples"), [h("span", null, "For example"), ...buttons]);
+  return true;
 }
 
 /** @param {Windows} answer */

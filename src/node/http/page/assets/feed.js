@@ -11,6 +11,7 @@ import { placeWith } from "./place.js";
  * @property {string | null} refused Why the node demands a token.
  * @property {Map<number, import("hotspare-api").HistoryEntry>} changes The history by sequence number.
  * @property {import("hotspare-api").Incident[]} incidents Newest first.
+ * @property {import("hotspare-api").Standstill[]} standstills Newest first.
  * @property {Map<number, Record<string, number>>} phases The completed phases of pending changes.
  * @property {Map<number, number>} begun When the page first saw each pending change.
  */
@@ -37,6 +38,7 @@ export function nothingKnown() {
     refused: null,
     changes,
     incidents: [],
+    standstills: [],
     phases,
     begun,
   };
@@ -48,20 +50,24 @@ export function nothingKnown() {
  * @param {() => void} changed
  */
 export async function follow(state, changed) {
-  /** The value of `recent_incidents` when the incidents were last requested; -1 repeats the request at the next status. */
-  let incidentsLoadedAt = -1;
-  const loadIncidents = async (/** @type {number} */ count) => {
-    incidentsLoadedAt = count;
+  /** The counter of each list in the status when the list was last requested; -1 repeats the request at the next status. */
+  const loadedAt = { incident: -1, standstill: 0 };
+  const reload = async (/** @type {keyof typeof loadedAt} */ kind, counter = 0) => {
+    if (loadedAt[kind] === counter) return;
+    loadedAt[kind] = counter;
     try {
-      state.incidents = (await get("/v1/history?kind=incident&limit=1000")).incidents ?? [];
+      state[`${kind}s`] = (await get(`/v1/history?kind=${kind}&limit=1000`))[`${kind}s`] ?? [];
       changed();
     } catch {
-      incidentsLoadedAt = -1;
+      loadedAt[kind] = -1;
     }
   };
   const take = (/** @type {string} */ kind, /** @type {any} */ data) => {
     state.heardAt = performance.now();
-    if (kind === "status" && data.recent_incidents !== incidentsLoadedAt) loadIncidents(data.recent_incidents);
+    if (kind === "status") {
+      reload("incident", data.recent_incidents);
+      reload("standstill", data.standstill_ms_total);
+    }
     if (kind === "status") [state.status, state.statusAt] = [data, state.heardAt];
     if (kind === "history") keep(state, data);
     if (kind === "phase")

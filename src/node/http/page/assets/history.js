@@ -2,7 +2,7 @@
 
 import { KINDS, cause } from "./change.js";
 import { h, row, table } from "./dom.js";
-import { clock, counted, quantile, shown, took, whole, words } from "./text.js";
+import { clock, counted, listed, quantile, shown, took, whole, words } from "./text.js";
 
 /**
  * @typedef {import("./feed.js").State} State
@@ -11,6 +11,7 @@ import { clock, counted, quantile, shown, took, whole, words } from "./text.js";
 
 const HEADS = ["Time", "What", "Partition", "From", "To", "Cause", "Result", "Took", ""];
 const INCIDENT_HEADS = ["Time", "Incident", "Partition", "Node", "Description"];
+const STANDSTILL_HEADS = ["Time", "Standstill", "Partition", "Took"];
 const ROWS = 12;
 const all = { shown: false };
 
@@ -26,12 +27,11 @@ const PERCENTILES = /** @type {[string, number, number][]} */ ([
  * @param {string} filter
  */
 export function found(state, filter) {
-  const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   const text = (/** @type {Change} */ change) =>
     `${change.kind} ${change.cause} ${cause(change)} ${change.result} ${change.from?.slot ?? ""} ${change.to.slot} ${change.by ?? ""} ${change.false_positive ? "false" : ""} ${change.drill ? "drill" : ""}`.toLowerCase();
-  const is = (/** @type {Change} */ change) => (/** @type {string} */ word) =>
-    /^\d+$/.test(word) ? change.partition === Number(word) : text(change).includes(word);
-  return [...state.changes.values()].filter((change) => words.every(is(change))).sort((a, b) => b.seq - a.seq);
+  return [...state.changes.values()]
+    .filter((change) => matches(filter, [change.partition], text(change)))
+    .sort((a, b) => b.seq - a.seq);
 }
 
 /**
@@ -40,14 +40,36 @@ export function found(state, filter) {
  * @param {string} filter
  */
 function matchingIncidents(state, filter) {
-  const terms = filter.toLowerCase().split(/\s+/).filter(Boolean);
   return state.incidents.filter(({ partition, kind, node, detail }) =>
-    terms.every((term) =>
-      /^\d+$/.test(term)
-        ? partition === Number(term)
-        : `incident ${kind} ${node} ${detail}`.toLowerCase().includes(term),
-    ),
+    matches(filter, [partition], `incident ${kind} ${node} ${detail}`),
   );
+}
+
+/**
+ * @param {State} state
+ * @param {string} filter
+ */
+function matchingStandstills(state, filter) {
+  return state.standstills.filter(({ partitions, cause }) => matches(filter, partitions, `standstill ${cause}`));
+}
+
+/**
+ * Whether each term of the filter is one of the partitions or occurs in the text.
+ * @param {string} filter
+ * @param {number[]} partitions
+ * @param {string} text
+ */
+function matches(filter, partitions, text) {
+  const terms = filter.toLowerCase().split(/\s+/).filter(Boolean);
+  return terms.every((term) =>
+    /^\d+$/.test(term) ? partitions.includes(Number(term)) : text.toLowerCase().includes(term),
+  );
+}
+
+/** @param {import("hotspare-api").Standstill} standstill */
+function standstillRow({ at, until, cause, partitions }) {
+  const time = h("time", { datetime: at, title: at }, clock(at));
+  return row(at, STANDSTILL_HEADS, [time, words(cause), listed(partitions), took(Date.parse(until) - Date.parse(at))]);
 }
 
 /**
@@ -108,7 +130,10 @@ export function history(state, filter, choose, changed) {
     );
   const incidents = matchingIncidents(state, filter);
   const incidentRows = incidents.slice(0, all.shown ? incidents.length : ROWS).map(incidentRow);
-  const hidden = changes.length - rows.length + incidents.length - incidentRows.length;
+  const standstills = matchingStandstills(state, filter);
+  const standstillRows = standstills.slice(0, all.shown ? standstills.length : ROWS).map(standstillRow);
+  const hidden =
+    changes.length - rows.length + incidents.length - incidentRows.length + standstills.length - standstillRows.length;
   const wrong = changes.filter((change) => change.false_positive).length;
   const whole_history = filter
     ? ""
@@ -120,6 +145,7 @@ export function history(state, filter, choose, changed) {
       `${times(changes, "failover")}; ${times(changes, "switchover")}; ${counted(wrong, "false positive")}${whole_history}.`,
     ),
     changes.length === 0 ? h("p", null, "No change matches.") : table("History", HEADS, rows),
+    ...(standstills.length > 0 ? [table("Standstills", STANDSTILL_HEADS, standstillRows)] : []),
     ...(incidents.length > 0 ? [table("Incidents", INCIDENT_HEADS, incidentRows)] : []),
     ...(hidden > 0
       ? [h("button", { onclick: () => ((all.shown = true), changed()) }, `Show ${whole(hidden)} more`)]
@@ -133,7 +159,15 @@ export function history(state, filter, choose, changed) {
  * @param {string} filter
  */
 export function save(state, filter) {
-  const text = JSON.stringify({ events: found(state, filter), incidents: matchingIncidents(state, filter) }, null, 2);
+  const text = JSON.stringify(
+    {
+      events: found(state, filter),
+      incidents: matchingIncidents(state, filter),
+      standstills: matchingStandstills(state, filter),
+    },
+    null,
+    2,
+  );
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([text], { type: "application/json" }));
   link.download = "hotspare-history.json";

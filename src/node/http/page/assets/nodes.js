@@ -35,7 +35,7 @@ export function nodes(status) {
       mayStop(node),
       whole(node.actives),
       whole(node.standbys),
-      node.lag_ms === null ? "?" : node.lag_ms < 10 ? "level" : took(node.lag_ms),
+      node.state !== "live" ? "–" : node.lag_ms === null ? "?" : node.lag_ms < 10 ? "caught up" : took(node.lag_ms),
       shown(node.version) || "?",
       h(
         "button",

@@ -4,13 +4,14 @@ import { act, isActing } from "./actions.js";
 import { Refused, hasToken, setToken } from "./api.js";
 import { banner, origin, others, spoken, tiles, verdict } from "./banner.js";
 import { lastChange } from "./change.js";
-import { device, lookUp } from "./device.js";
+import { device, lookUp, suggestDevices } from "./device.js";
 import { byId, draw, h } from "./dom.js";
 import { askAgain, follow, moveOn, nothingKnown, silentFor } from "./feed.js";
 import { history, save } from "./history.js";
 import { nodes, views } from "./nodes.js";
 import { partitions } from "./partitions.js";
 import { place, setPlace } from "./place.js";
+import { readings } from "./readings.js";
 import { clock, shown, took } from "./text.js";
 
 /** How often a device is looked at. */
@@ -58,6 +59,7 @@ function show() {
   draw(byId("origin"), origin(state, before.node));
   draw(byId("pause"), pause(status));
   draw(byId("tiles"), tiles(state));
+  draw(byId("readings"), readings(status));
   draw(byId("others"), others(status));
   byId("others-box").hidden = !byId("others").hasChildNodes();
   const latest = Math.max(0, ...state.changes.keys());
@@ -138,6 +140,17 @@ byId("device-form").onsubmit = (event) => {
   look();
   changed();
 };
+
+let hasSuggestions = false;
+async function suggest() {
+  if (!state.status || state.refused !== null || silentFor(state)) return;
+  hasSuggestions = await suggestDevices((name) => {
+    input("device-name").value = name;
+    /** @type {HTMLFormElement} */ (byId("device-form")).requestSubmit();
+  });
+}
+input("device-name").onfocus = suggest;
+setInterval(() => hasSuggestions || suggest(), DEVICE_MS);
 
 follow(state, changed);
 moveOn(state, () => !isActing());

@@ -78,7 +78,7 @@ export function sentence(text) {
 }
 
 /**
- * The time of day here, with the day where it is another.
+ * The time of day here, with the date if it is not today.
  * @param {string | number} at
  */
 export function clock(at) {
@@ -86,7 +86,7 @@ export function clock(at) {
   const day =
     time.toDateString() === new Date().toDateString()
       ? ""
-      : `${time.toLocaleDateString("en", { month: "short", day: "numeric" })} `;
+      : `${time.toLocaleDateString("en", { year: "numeric", month: "short", day: "numeric" })} `;
   return `${day}${time.toLocaleTimeString("en", { hourCycle: "h23" })}`;
 }
 

@@ -1,0 +1,41 @@
+//! Recognises an outage of Kafka itself from the reports of the live nodes. Pure: the planner and the status share it.
+
+use crate::report::NodeReport;
+use crate::view::{Liveness, View};
+
+/// A node has lost Kafka after this long without a response.
+const SILENCE_MS: u64 = 3_000;
+
+/// The phase of a Kafka outage that affects all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KafkaOutage {
+    /// No node has had a response for `for_ms`.
+    Ongoing { for_ms: u64 },
+    /// Kafka came back within the last 10 to 20 seconds. Its partitions and coordinators become available one by one.
+    Recovering,
+}
+
+impl KafkaOutage {
+    /// Returns `None` if the reports come from a minority, which may itself be cut off.
+    pub(crate) fn from_reports<'a>(live: impl Iterator<Item = &'a NodeReport>, voters: usize) -> Option<Self> {
+        let (mut nodes, mut for_ms) = (0, u64::MAX);
+        for report in live {
+            if report.kafka_age_ms.max(report.kafka_gap_ms) < SILENCE_MS {
+                return None;
+            }
+            (nodes, for_ms) = (nodes + 1, for_ms.min(report.kafka_age_ms));
+        }
+        (nodes > voters / 2).then_some(if for_ms >= SILENCE_MS { Self::Ongoing { for_ms } } else { Self::Recovering })
+    }
+
+    #[must_use]
+    pub fn of(view: &View) -> Option<Self> {
+        let live = view.nodes.iter().filter(|node| node.state == Liveness::Live);
+        Self::from_reports(live.filter_map(|node| node.report.as_ref()), view.voters.len())
+    }
+
+    #[must_use]
+    pub fn is_ongoing(self) -> bool {
+        self != Self::Recovering
+    }
+}

@@ -1,0 +1,77 @@
+//! The outcomes of recent readings, which each node reports for its actives.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// Fewer readings say too little about the share of refused ones.
+pub const READINGS_SAMPLE_MIN: u64 = 10;
+
+/// Numbers of readings by outcome.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadingCounts {
+    pub counted: u64,
+    /// Missing values, filtered readings, duplicates and null records.
+    pub skipped: u64,
+    /// Readings by the reason in their dead letters: `late`, or the name of a rejection reason.
+    pub refused: BTreeMap<String, u64>,
+}
+
+impl ReadingCounts {
+    pub fn add(&mut self, other: &Self) {
+        self.counted += other.counted;
+        self.skipped += other.skipped;
+        for (reason, count) in &other.refused {
+            *self.refused.entry(reason.clone()).or_default() += count;
+        }
+    }
+
+    #[must_use]
+    pub fn late(&self) -> u64 {
+        self.refused.get("late").copied().unwrap_or(0)
+    }
+
+    /// Late and rejected readings.
+    #[must_use]
+    pub fn refused_total(&self) -> u64 {
+        self.refused.values().sum()
+    }
+
+    /// Counted and refused readings.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.counted + self.refused_total()
+    }
+
+    #[must_use]
+    pub fn leading_reason(&self) -> Option<&str> {
+        self.refused.iter().max_by_key(|(_, count)| **count).map(|(reason, _)| reason.as_str())
+    }
+
+    #[must_use]
+    pub fn is_mostly_refused(&self) -> bool {
+        self.total() >= READINGS_SAMPLE_MIN && self.refused_total() > self.counted
+    }
+}
+
+/// The recent readings of some partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecentReadings {
+    /// The length of the period of `current`: a minute, or less after a start.
+    pub period_ms: u64,
+    pub current: ReadingCounts,
+    /// The newest readings before that period, of partitions with little input. At most an hour old.
+    pub earlier: ReadingCounts,
+}
+
+impl RecentReadings {
+    /// The readings by which the input is judged. Earlier ones count only if there are too few current ones.
+    #[must_use]
+    pub fn sample(&self) -> ReadingCounts {
+        let mut sample = self.current.clone();
+        if sample.total() < READINGS_SAMPLE_MIN {
+            sample.add(&self.earlier);
+        }
+        sample
+    }
+}

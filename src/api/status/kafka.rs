@@ -1,0 +1,67 @@
+//! Reports trouble with Kafka once: for each affected node, or for the whole cluster.
+
+use hotspare_cluster::{KafkaOutage, Liveness, NodeView, View, unavailable_for_ms};
+use hotspare_types::Problem;
+
+use crate::document::{Finding, HealthState};
+
+/// The problems that a Kafka outage causes, and that last until the partitions have resumed.
+const SYMPTOMS: [Problem; 7] = [
+    Problem::KafkaUnreachable,
+    Problem::KafkaError,
+    Problem::CommitFailed,
+    Problem::TenureFailed,
+    Problem::Fenced,
+    Problem::Promoting,
+    Problem::PartitionStalled,
+];
+
+/// The problems that can be neither judged nor repaired without Kafka. Older nodes send their Kafka errors without a code.
+const BLOCKED: [Problem; 11] = [
+    Problem::NoActive,
+    Problem::NoPartitions,
+    Problem::ActiveUnknown,
+    Problem::NoPromotableStandby,
+    Problem::FailoverWithheld,
+    Problem::RestoreFailed,
+    Problem::Reseeding,
+    Problem::ReplicaLagging,
+    Problem::OpenTransaction,
+    Problem::TopicSettingWrong,
+    Problem::Unknown,
+];
+
+/// Adds the Kafka problems. During an outage of Kafka, one finding replaces all of its consequences.
+pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
+    let live = || view.nodes.iter().filter(|node| node.state == Liveness::Live);
+    findings.extend(live().filter_map(node_finding));
+    let Some(outage) = KafkaOutage::of(view) else { return };
+    let text = if let KafkaOutage::Ongoing { for_ms } = outage {
+        let error = live().find_map(|node| node.report.as_ref()?.kafka_problem.as_deref()).unwrap_or("no response");
+        let repair = if error.contains("Repair:") { "" } else { ". Repair: check the brokers and the network" };
+        format!(
+            "no node has reached Kafka for {} s, so all partitions stand still until it is back: {}{repair}",
+            for_ms / 1000,
+            error.trim_start_matches("kafka: ")
+        )
+    } else {
+        match view.partitions.iter().filter(|partition| unavailable_for_ms(view, partition).is_some()).count() {
+            0 => return,
+            count => format!("Kafka is back; {count} of {} partitions have yet to resume", view.partitions.len()),
+        }
+    };
+    let is_consequence = |code| SYMPTOMS.contains(&code) || (outage.is_ongoing() && BLOCKED.contains(&code));
+    findings.retain(|finding| !finding.code.is_some_and(is_consequence));
+    findings.insert(0, Finding { health: HealthState::Outage, ..Finding::new(Problem::KafkaUnreachable, text) });
+}
+
+fn node_finding(node: &NodeView) -> Option<Finding> {
+    let (slot, report) = (&node.slot, node.report.as_ref()?);
+    let error = report.kafka_problem.as_ref().map(|error| format!(": {error}"));
+    if report.kafka_ok {
+        let code = report.kafka_problem_code.unwrap_or(Problem::KafkaError);
+        return Some(Finding::new(code, format!("Kafka and {slot}{}", error?)));
+    }
+    let text = format!("Kafka does not answer {slot} (for {} ms){}", report.kafka_age_ms, error.unwrap_or_default());
+    Some(Finding::new(Problem::KafkaUnreachable, text))
+}

@@ -1,0 +1,33 @@
+//! Adds up the recent readings that the nodes report.
+
+use hotspare_cluster::{Liveness, RecentReadings, View};
+use hotspare_types::rejection::repair;
+
+use crate::document::{ReadingsDoc, RefusalsDoc};
+
+/// Returns `None` if no live node reports its readings.
+#[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
+pub(super) fn readings(view: &View) -> Option<ReadingsDoc> {
+    let (mut document, mut all, mut reporters) = (ReadingsDoc::default(), RecentReadings::default(), Vec::new());
+    for node in view.nodes.iter().filter(|node| node.state == Liveness::Live) {
+        let Some(recent) = node.report.as_ref().and_then(|report| report.readings.as_ref()) else { continue };
+        let per_s = |count: u64| count as f64 * 1000.0 / recent.period_ms.max(1) as f64;
+        document.counted_per_s += per_s(recent.current.counted);
+        document.late_per_s += per_s(recent.current.late());
+        document.rejected_per_s += per_s(recent.current.refused_total() - recent.current.late());
+        document.skipped_per_s += per_s(recent.current.skipped);
+        all.current.add(&recent.current);
+        all.earlier.add(&recent.earlier);
+        reporters.push(Some(node.node_id));
+    }
+    document.complete = view.partitions.iter().all(|partition| reporters.contains(&partition.active));
+    let sample = all.sample();
+    document.refusals = sample.leading_reason().map(|reason| RefusalsDoc {
+        refused: sample.refused_total(),
+        total: sample.total(),
+        degraded: sample.is_mostly_refused(),
+        reason: reason.to_owned(),
+        repair: repair(reason).to_owned(),
+    });
+    (!reporters.is_empty()).then_some(document)
+}

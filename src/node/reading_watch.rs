@@ -1,0 +1,137 @@
+//! Samples the replicas' counters once a second, to report and log what happens to recent readings.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings};
+use hotspare_system::sync::Mutex;
+use hotspare_types::rejection::repair;
+use hotspare_types::{Epoch, PartitionId, Role};
+use hotspare_windows::changelog::Counters;
+use hotspare_windows::formats::{Outcome, Reason};
+
+use crate::replication::{ReplicaStatus, Statuses};
+
+const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+/// The period of the rates, and the minimum time between two warnings.
+const PERIOD: Duration = Duration::from_mins(1);
+/// How long the last readings of a quiet partition are remembered.
+const AGE_MAX: Duration = Duration::from_hours(1);
+
+/// Keeps the returned value current until it is dropped.
+pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
+    let latest = Arc::new(Mutex::new(RecentReadings::default()));
+    let shared = Arc::downgrade(&latest);
+    tokio::spawn(async move {
+        let (mut sampler, mut warned_at) = (Sampler::new(Instant::now()), None::<Instant>);
+        loop {
+            tokio::time::sleep(SAMPLE_EVERY).await;
+            let Some(latest) = shared.upgrade() else { return };
+            let recent = sampler.sample(&statuses.all(), Instant::now());
+            let sample = recent.sample();
+            if let Some(reason) = recent.current.leading_reason()
+                && sample.is_mostly_refused()
+                && warned_at.is_none_or(|at| at.elapsed() >= PERIOD)
+            {
+                let (refused, total) = (sample.refused_total(), sample.total());
+                tracing::warn!(refused, total, reason, repair = repair(reason), "most readings are late or rejected");
+                warned_at = Some(Instant::now());
+            }
+            *latest.lock() = recent;
+        }
+    });
+    latest
+}
+
+/// Samples standbys too, so that the figures survive a failover.
+struct Sampler {
+    started_at: Instant,
+    partitions: BTreeMap<PartitionId, PartitionSamples>,
+}
+
+#[derive(Default)]
+struct PartitionSamples {
+    previous: Option<Counters>,
+    /// What the counters gained between two samples, oldest first.
+    increases: VecDeque<(Instant, ReadingCounts)>,
+}
+
+impl Sampler {
+    fn new(started_at: Instant) -> Self {
+        Self { started_at, partitions: BTreeMap::new() }
+    }
+
+    /// Returns the recent readings of this node's actives.
+    fn sample(&mut self, replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> RecentReadings {
+        for (partition, samples) in &mut self.partitions {
+            samples.previous.take_if(|_| !replicas.contains_key(partition));
+        }
+        let period_ms = (now - self.started_at).min(PERIOD).as_millis().try_into().unwrap_or(u64::MAX);
+        let mut recent = RecentReadings { period_ms, ..RecentReadings::default() };
+        for (partition, status) in replicas.iter().filter(|(_, status)| status.role != Role::Restoring) {
+            let is_active = matches!(status.role, Role::Active | Role::Promoting);
+            // The first active of a partition may have consumed a whole backlog before the first sample.
+            let previous = (is_active && status.epoch == Epoch(1)).then(Counters::default);
+            let samples =
+                self.partitions.entry(*partition).or_insert(PartitionSamples { previous, increases: VecDeque::new() });
+            samples.record(status.progress.as_ref().map(|progress| progress.counters.clone()).unwrap_or_default(), now);
+            for (at, counts) in samples.increases.iter().filter(|_| is_active) {
+                let sum = if now - *at < PERIOD { &mut recent.current } else { &mut recent.earlier };
+                sum.add(counts);
+            }
+        }
+        recent
+    }
+}
+
+impl PartitionSamples {
+    fn record(&mut self, counters: Counters, now: Instant) {
+        if let Some(previous) = self.previous.as_ref().filter(|previous| **previous != counters) {
+            self.increases.push_back((now, increase(previous, &counters)));
+        }
+        self.previous = Some(counters);
+        let mut newer: u64 = self.increases.iter().map(|(_, counts)| counts.total()).sum();
+        self.increases.retain(|(at, counts)| {
+            newer -= counts.total();
+            now - *at < if counts.total() > 0 && newer < READINGS_SAMPLE_MIN { AGE_MAX } else { PERIOD }
+        });
+    }
+}
+
+fn increase(from: &Counters, to: &Counters) -> ReadingCounts {
+    let gain = |counter: &dyn Fn(&Counters) -> u64| counter(to).saturating_sub(counter(from));
+    let rejected = Reason::ALL.map(|reason| (reason.name(), gain(&|it| it.rejected.get(reason))));
+    let refused = rejected.into_iter().chain([(Outcome::Late.label(), gain(&|it| it.late))]);
+    ReadingCounts {
+        counted: gain(&|it| it.counted),
+        skipped: gain(&|it| it.missing + it.duplicate + it.null_record),
+        refused: refused.filter(|(_, count)| *count > 0).map(|(reason, count)| (reason.to_owned(), count)).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hotspare_types::rejection::GENERIC_REPAIR;
+
+    use super::*;
+
+    #[test]
+    fn every_reason_has_its_own_repair() {
+        for reason in Reason::ALL {
+            assert_ne!(repair(reason.name()), GENERIC_REPAIR, "{reason}");
+        }
+    }
+
+    #[test]
+    fn a_burst_is_remembered_until_newer_readings_replace_it_or_an_hour_has_passed() {
+        let (start, mut samples) = (Instant::now(), PartitionSamples::default());
+        let mut late_after = |seconds, counted, late| {
+            samples.record(Counters { counted, late, ..Counters::default() }, start + Duration::from_secs(seconds));
+            samples.increases.iter().map(|(_, counts)| counts.late()).sum::<u64>()
+        };
+        assert_eq!(late_after(0, 0, 500), 0, "restored counters are not recent");
+        assert_eq!([late_after(1, 0, 600), late_after(900, 9, 600), late_after(901, 10, 600)], [100, 100, 0]);
+        assert_eq!([late_after(1_000, 10, 650), late_after(4_599, 10, 650), late_after(4_600, 10, 650)], [50, 50, 0]);
+    }
+}
