@@ -46,6 +46,10 @@ impl Aggregates {
         self.time_weighted_mean.is_some() || self.increase.is_some()
     }
 
+    pub(crate) fn has_increase(&self, metric: &str) -> bool {
+        PerMetric::get(&self.increase, metric).is_some()
+    }
+
     /// Returns the settings of a metric's time-ordered aggregates, or `None` if it has none.
     pub(crate) fn ordered(&self, metric: &str) -> Option<OrderedSettings> {
         let mean = PerMetric::get(&self.time_weighted_mean, metric).copied();

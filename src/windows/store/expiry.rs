@@ -7,6 +7,9 @@ use super::series::Series;
 use crate::changelog::SeriesMetadata;
 use crate::settings::{Emit, Semantics};
 
+/// How long `idle_close` waits after the end of a window for a meter reading that was taken exactly then, even without a grace.
+const EDGE_WAIT_MS: i64 = 60_000;
+
 /// The action to take at a deadline. The numbers are indices of `[[window]]` tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ExpiryAction {
@@ -24,9 +27,14 @@ pub(super) fn deadlines(series: &Series, semantics: &Semantics) -> impl Iterator
     let is_known = series.metadata.watermark_ms > i64::MIN;
     let definitions = move || Definition::all(semantics).filter(move |_| is_known);
     let close = definitions().filter_map(move |definition| {
-        let idle_ms = active_ms.saturating_add(definition.rules.idle_close_ms?);
-        let is_early = (definition.rules.closes_early || semantics.is_legacy()) && series.has_open_windows(definition);
-        let due_ms = if is_early { idle_ms } else { idle_ms.max(definition.due_ms(series.next_to_close(definition)?)) };
+        let idle_ms = definition.rules.idle_close_ms?;
+        let window = series.next_to_close(definition)?;
+        let mut due_ms = active_ms.saturating_add(idle_ms);
+        if !definition.rules.closes_early && !semantics.is_legacy() {
+            let wait_ms =
+                if semantics.aggregates().has_increase(series.key().metric) { idle_ms.min(EDGE_WAIT_MS) } else { 0 };
+            due_ms = due_ms.max(definition.due_ms(window)).max(window.end_ms.saturating_add(wait_ms));
+        }
         Some((due_ms, ExpiryAction::Close(definition.index)))
     });
     let announce = definitions().filter(|_| semantics.emit() == Emit::OnTime).filter_map(|definition| {

@@ -126,3 +126,12 @@ fn restarts_and_dropped_steps_are_explained_and_counted() {
     assert_eq!(lines.iter().filter(|line| line.contains("increase:")).count(), 2);
     assert_eq!((store.counters().meter_restarts, store.counters().steps_dropped), (1, 1));
 }
+
+#[test]
+fn idle_close_without_a_grace_waits_for_a_meter_reading_on_the_edge() {
+    let mut store = store(&semantics("[window]\nidle_close = \"10m\"\n[output.increase]\n"));
+    commit(&mut store, &reading("d", 0, "100"));
+    let delayed = Record { timestamp_ms: BASE_MS + 60 * MINUTE_MS + 300, ..reading("d", 60, "107") };
+    assert!(texts(&commit(&mut store, &delayed))[0].contains("\"increase\":7,"));
+    assert!(store.is_expiry_due(BASE_MS + 121 * MINUTE_MS));
+}
