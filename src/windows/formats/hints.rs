@@ -64,6 +64,7 @@ pub(super) fn json(candidate: &Candidate<'_>, decode: Option<&DecodeRules>, valu
                 .then_some("the string is base64: set decode_base64 = true in [input]")
         }
         (_, Outcome::Rejected(Reason::NoDevice | Reason::NoTime | Reason::NoValue | Reason::NoRecords)) => {
+            value.iter().find(|byte| byte.is_ascii_graphic()).filter(|byte| **byte == b'"')?;
             let Content::Text(text) = scratch.parse(value, None).ok()?.content(NodeId::ROOT) else { return None };
             let is_json = Scratch::default().parse(text.as_bytes(), None).ok()?.is_object(NodeId::ROOT);
             (is_json && decode.is_none())

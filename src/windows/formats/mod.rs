@@ -58,6 +58,8 @@ pub use tables::{
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
 
+const HINTED_BODIES_MAX: u32 = 8;
+
 /// The decoder of the configured format. An enum instead of a trait object, so that the callback for each reading can be inlined.
 #[derive(Clone, Debug)]
 enum Decoder {
@@ -147,8 +149,9 @@ impl Candidate<'_> {
     /// The likely cause of a rejection and its fix, for `hotspare try --explain`.
     pub(crate) fn hint(&self, input: &Input, value: Option<&[u8]>) -> Option<String> {
         let mut buffer = Vec::new();
-        self.reading.err()?;
-        let value = input.decompressed(value?, &mut buffer).ok()?;
+        // A hint reads the whole value again, so only the first bodies get one.
+        self.reading.err().filter(|_| self.body < Some(HINTED_BODIES_MAX))?;
+        let value = if self.metric.is_some() { value? } else { input.decompressed(value?, &mut buffer).ok()? };
         hints::other_format(self, input.format, value)
             .or_else(|| with_decoder!(input, |decoder| decoder.hint(self, value)))
     }

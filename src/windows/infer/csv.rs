@@ -64,7 +64,7 @@ fn guess_names(lines: &[Line<'_>], width: usize) -> Vec<String> {
         let text = others().find(|at| is_most(&|(cells, _)| !cells[*at].is_empty() && !is_number(&cells[*at])));
         let is_id =
             |at: &usize| distinct(at) * 2 <= lines.len() && lines.iter().all(|(it, _)| it[*at].parse::<u64>().is_ok());
-        text.or_else(|| others().next().filter(|at| others().count() > 1 && is_id(at)))
+        text.or_else(|| others().take(2).find(|at| others().next_back() != Some(*at) && is_id(at)))
     };
     let name = |at| match Some(at) {
         column if column == time => "ts".to_owned(),

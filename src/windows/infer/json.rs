@@ -16,6 +16,7 @@ use crate::formats::{Format, base64_decimal};
 
 /// The generated TOML lists at most this many skipped fields for each reason to skip them.
 const EXCLUSIONS_LISTED_MAX: usize = 12;
+const MEMBERS_LISTED_MAX: usize = 40;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordCounts {
@@ -207,8 +208,8 @@ fn write_values(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
         writer.table("[[input.value]]");
         writer.set("pointer", &quoted(object), "the object with the measurements");
         writer.set("members", "true", "every number in it, because not all bodies have the same ones");
-        let names: Vec<_> = values.values.iter().map(|value| value.metric.as_str()).collect();
-        writer.note(&format!("In the sample: {}", names.join(", ")));
+        let names: Vec<_> = values.values.iter().take(MEMBERS_LISTED_MAX).map(|value| value.metric.as_str()).collect();
+        writer.note(&format!("The sample has {}, such as {}", values.values.len(), names.join(", ")));
     } else {
         for value in &values.values {
             write_value(writer, view, value, values);
@@ -254,6 +255,9 @@ fn write_value(writer: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, valu
                 &quoted(metric),
                 "UNSURE: a metric for each position of the array; for samples, use input.unnest",
             );
+        }
+        None if time::is_time(&last_token(pointer)) => {
+            writer.set("name", &quoted(metric), "UNSURE: this name is a time; see input.unnest and from = \"member\"");
         }
         None => writer.set("name", &quoted(metric), "the metric in the outputs"),
         Some((name_pointer, names)) => {

@@ -64,7 +64,7 @@ const QUANTITIES: &str = "\
 /// Generic value names that do not identify the metric.
 const VALUE_NAMES: &str = "\
     value v val reading result data measurement doublevalue integervalue floatvalue intvalue longvalue numericvalue \
-    numbervalue valuenumber measuredvalue sensorvalue";
+    numbervalue valuenumber measuredvalue sensorvalue values samples payload";
 /// Names of fields whose value is a metric name.
 const METRIC_NAMES: &str = "\
     metric metricname measurement measurementname measurementtype quantity parameter parametername param \

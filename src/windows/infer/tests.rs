@@ -62,6 +62,7 @@ fn shapes_are_recognized_and_arrays_are_never_taken_for_granted() {
         (r#"{"ts":@,"t":[@001,@002],"x":[1,2]}"#, &["unnest = ['/t', '/x']  # UNSURE", "pointer = '/t'"]),
         (r#"{"x":[[@001,1],[@002,2]]}"#, &["unnest = ['/x']  # UNSURE", "pointer = '/x/0'"]),
         (r#"{"x":{"@001":1,"@002":2}}"#, &["unnest = ['/x']", "from = 'member'"]),
+        (r#"[{"name":"a","t":[@001,@002],"values":[1,2]}]"#, &["records = ''", "name_pointer = '/name'"]),
         (r#"{"ts":@,"volts":[230,231]}"#, &["name = 'volts.0'  # UNSURE"]),
         (r#"{"phases":[{"ts":@,"volts":230},{"ts":@,"volts":231}]}"#, &["records = '/phases'  # UNSURE"]),
     ] {
@@ -94,6 +95,6 @@ fn a_proposal_that_rejects_most_of_its_sample_gets_the_setting_that_helps() {
         let value = format!(r#"{{"ts":"{time}","temp":2#}}"#);
         assert_proposes(&sample(b"d%", value.as_bytes()), 6, &["most of the sample does not count", setting]);
     }
-    let text = propose(&sample(b"", b"#"), "t").unwrap();
+    let text = propose(&sample(b"7#", b"#"), "t").unwrap();
     assert!(text.contains("(no_device: 6 of 6). Repair: set input.device"), "{text}");
 }

@@ -1,6 +1,6 @@
 //! Infers the measurement fields and their metric names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::device::{self, Device};
 use super::field::{Field, Fields, last_token, normalized, parent, tokens};
@@ -181,11 +181,10 @@ fn members_of(view: &View<'_>, values: &[FieldRef<'_>], has_names: bool) -> Opti
     let bodies = view.bodies.iter().filter(|body| body.value.pointer(object).is_some_and(serde_json::Value::is_object));
     let bodies = bodies.count();
     let is_varied = values.iter().filter(|(_, field)| field.present * 10 < bodies * 9).count() * 2 >= values.len();
+    let measured: BTreeSet<_> = values.iter().map(|(pointer, _)| *pointer).collect();
     // Every number in the object must be a measurement without sentinel values.
     let is_clean = |(pointer, field): (&str, &Field)| {
-        !is_of(pointer)
-            || field.numbers.is_empty()
-            || (values.iter().any(|(value, _)| *value == pointer) && field.sentinels().is_empty())
+        !is_of(pointer) || field.numbers.is_empty() || (measured.contains(pointer) && field.sentinels().is_empty())
     };
     let is_clean = || view.body.in_order().into_iter().all(is_clean);
     let all = !object.is_empty() && !has_names && values.iter().all(|(pointer, _)| is_of(pointer));
@@ -213,9 +212,11 @@ fn metrics(pointers: &[&str]) -> Vec<String> {
     let name = |parts: &[String], count: usize| parts[parts.len().saturating_sub(count)..].join(".");
     loop {
         let names: Vec<String> = parts.iter().zip(&counts).map(|(parts, count)| name(parts, *count)).collect();
-        let is_alone = |index: usize| names.iter().filter(|name| **name == names[index]).count() == 1;
-        let longer: Vec<_> =
-            (0..names.len()).filter(|index| !is_alone(*index) && counts[*index] < parts[*index].len()).collect();
+        let mut seen = BTreeSet::new();
+        let repeated: BTreeSet<_> = names.iter().filter(|name| !seen.insert(*name)).collect();
+        let longer: Vec<_> = (0..names.len())
+            .filter(|index| repeated.contains(&names[*index]) && counts[*index] < parts[*index].len())
+            .collect();
         if longer.is_empty() {
             return unique(names, pointers);
         }
@@ -225,14 +226,15 @@ fn metrics(pointers: &[&str]) -> Vec<String> {
 
 /// Replaces duplicate or empty names with the full pointer path.
 fn unique(names: Vec<String>, pointers: &[&str]) -> Vec<String> {
-    let mut unique: Vec<String> = Vec::new();
+    let (mut unique, mut used) = (Vec::new(), BTreeSet::<String>::new());
     for (name, pointer) in names.into_iter().zip(pointers) {
-        let is_free = |name: &String| !name.is_empty() && !unique.contains(name);
+        let is_free = |name: &String| !name.is_empty() && !used.contains(name);
         let whole = pointer.trim_start_matches('/').replace('/', ".");
         let mut name = if is_free(&name) { name } else { whole };
         while !is_free(&name) {
             name.push_str(if name.is_empty() { "value" } else { "_" });
         }
+        used.insert(name.clone());
         unique.push(name);
     }
     unique

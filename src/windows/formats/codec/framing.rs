@@ -114,8 +114,10 @@ impl Framing {
 /// The schema ids that the value and the key seem to have, when the framing is not known.
 pub fn possible_schema_ids(record: &InputRecord<'_>) -> [Option<SchemaId>; 2] {
     [RecordPart::Value, RecordPart::Key].map(|part| {
-        // Registries count from 1, so four zero bytes are the upper half of a longer id.
-        let short = Framing::Confluent.schema_id(part, record, true).filter(|id| *id != SchemaId::Number(0));
-        short.or_else(|| Framing::Apicurio.schema_id(part, record, true))
+        // Registries count from 1, so four zero bytes are the upper half of a longer id. A huge id is some other data.
+        let short = Framing::Confluent
+            .schema_id(part, record, true)
+            .filter(|id| !matches!(id, SchemaId::Number(0 | 0x100_0000..)));
+        short.or_else(|| Framing::Apicurio.schema_id(part, record, true).filter(|id| *id < SchemaId::Global(1 << 32)))
     })
 }

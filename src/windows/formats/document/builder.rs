@@ -61,6 +61,7 @@ pub(crate) struct Name(u32, u32);
 
 impl Names {
     pub(crate) fn add(&mut self, name: &str) -> Name {
+        self.0.push(' '); // so that even an empty name has a start of its own
         let start = self.0.len() as u32;
         self.0.push_str(name);
         Name(start, self.0.len() as u32)
@@ -75,29 +76,43 @@ pub(crate) struct Builder {
     names: Arc<Names>,
     nodes_max: usize,
     depth: u32,
+    /// Identifies the record type, if the document is one record without nested values.
+    flat_type: Option<u32>,
+    /// The `flat_type` of the last finished document.
+    last_flat_type: Option<u32>,
 }
 
 impl Builder {
     /// Starts the document of a payload with this many bytes.
+    #[inline]
     pub(crate) fn begin(&mut self, bytes: usize) {
         if self.scratch.nodes.capacity() > KEPT_NODES_MAX {
             *self = Self::default();
         }
-        self.scratch.nodes.clear();
-        self.text.clear();
-        self.depth = 0;
         self.nodes_max = (NODES_FREE + bytes * NODES_PER_BYTE).min(NODES_MAX);
+        self.clear();
     }
 
+    pub(crate) fn clear(&mut self) {
+        self.scratch.nodes.clear();
+        self.text.clear();
+        (self.depth, self.flat_type) = (0, None);
+    }
+
+    #[inline]
     pub(crate) fn use_names(&mut self, names: &Arc<Names>) {
         if !Arc::ptr_eq(&self.names, names) {
-            self.names = Arc::clone(names);
+            (self.names, self.last_flat_type) = (Arc::clone(names), None);
             self.scratch.pattern.lookups.clear();
         }
     }
 
+    #[inline]
     pub(crate) fn finish(&mut self, decode: Option<&DecodeRules>) -> Result<Document<'_>, BadJson> {
-        self.scratch.pattern.learn_structure(&self.text, &self.scratch.nodes);
+        if self.flat_type.is_none() || self.flat_type != self.last_flat_type {
+            self.scratch.pattern.learn_structure(&self.text, &self.scratch.nodes);
+            self.last_flat_type = self.flat_type;
+        }
         self.scratch.document(&self.text, Some(&self.names.0), decode)
     }
 
@@ -141,6 +156,15 @@ impl Builder {
     pub(crate) fn close(&mut self, container: usize) {
         self.depth -= 1;
         self.scratch.nodes[container].next = self.scratch.nodes.len() as u32;
+    }
+
+    /// Closes an object that has all fields of its type, in the order of the schema.
+    #[inline]
+    pub(crate) fn close_record(&mut self, object: usize, fields: usize) {
+        self.close(object);
+        if self.scratch.nodes.len() == 1 + 2 * fields {
+            self.flat_type = self.scratch.nodes.get(1).map(|first_name| first_name.start);
+        }
     }
 
     #[inline]
@@ -220,6 +244,7 @@ impl Builder {
     }
 
     /// Appends a number that only decimal text holds exactly.
+    #[inline(never)]
     pub(crate) fn number(&mut self, number: impl Display) {
         self.push_text(Kind::Number, |text| write!(text, "{number}").unwrap_or_default());
     }
@@ -260,6 +285,7 @@ impl Builder {
         Ok(())
     }
 
+    #[inline(never)]
     pub(crate) fn display(&mut self, value: impl Display) {
         self.push_text(Kind::Text, |text| write!(text, "{value}").unwrap_or_default());
     }
@@ -277,6 +303,7 @@ impl Builder {
     }
 
     /// Appends binary data as a base64 string.
+    #[inline(never)]
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.push_text(Kind::Text, |text| base64::engine::general_purpose::STANDARD.encode_string(bytes, text));
     }

@@ -66,6 +66,7 @@ impl Pattern {
     }
 
     /// For the nodes of a builder: keeps the cached lookups if only scalar values differ from the last document.
+    #[inline(never)]
     pub(super) fn learn_structure(&mut self, text: &str, nodes: &[Node]) {
         let is_alike = |(old, new): (&Node, &Node)| {
             old.next == new.next

@@ -22,7 +22,7 @@ fn assert_exactly(format: &str, tables: &str, value: &[u8], expected: Value) {
 fn avro_types() {
     let logical = |base: &str, name: &str| json!({"type": base, "logicalType": name, "precision": 9, "scale": 2});
     let fixed = json!({"type": "fixed", "name": "D", "size": 2, "logicalType": "decimal", "precision": 4, "scale": 1});
-    let list = json!({"type": "record", "name": "L", "namespace": "a", "fields": [
+    let list = json!({"type": "record", "name": "L", "namespace": "db-1.a", "doc": null, "fields": [
         {"name": "x", "type": fixed}, {"name": "y", "type": "D"}, {"name": "next", "type": ["null", "L"], "default": 7}]});
     for (schema, value, expected) in [
         (logical("bytes", "decimal"), &b"\x04\xf8\xc6"[..], json!(-18.5)),
@@ -67,7 +67,7 @@ fn protobuf_types() {
             json!({"a": [-1, 1, 2], "b": true}),
         ),
         ("sfixed32 a = 1;", b"\x10\x07\x1b\x08\x01\x1c\x0d\xff\xff\xff\xff", json!({"a": -1})),
-        ("oneof o { int32 a = 1; int32 b = 2; }", b"\x10\x07\x08\0", json!({"a": 0, "b": null})),
+        ("oneof o { int32 a = 1; int32 b = 2; }", b"\x10\x07\x08\0", json!({"a": 0})),
         ("enum E { OK = 0; } E a = 1; E b = 2;", b"\x10\x07", json!({"a": "OK", "b": 7})),
         ("map<int32, int32> a = 1;", b"\x0a\x02\x08\x05\x0a\x02\x10\x06", json!({"a": {"5": 0, "0": 6}})),
         (

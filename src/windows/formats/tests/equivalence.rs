@@ -46,13 +46,16 @@ fn avro((device, ts, line, temp, hum): &Row) -> Vec<u8> {
 
 fn protobuf((device, ts, line, temp, hum): &Row) -> Vec<u8> {
     let mut out = Vec::new();
-    hum.iter().for_each(|hum| encoding::float::encode(9, hum, &mut out));
     encoding::string::encode(1, device, &mut out);
     encoding::int64::encode(2, ts, &mut out);
     encoding::sint64::encode(3, line, &mut out);
     if *temp != 0.0 {
         encoding::double::encode(4, temp, &mut out);
     }
+    let before = out.len();
+    hum.iter().for_each(|hum| encoding::float::encode(9, hum, &mut out));
+    // Some records have their fields out of order.
+    out.rotate_left(if ts % 2 == 0 { before } else { 0 });
     out
 }
 

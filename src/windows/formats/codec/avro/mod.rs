@@ -27,17 +27,32 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    fn value(&mut self, schema: &Type) -> Result<(), DecodeError> {
+    /// Reads the common types without a call.
+    #[inline(always)]
+    fn value(&mut self, mut schema: &'a Type) -> Result<(), DecodeError> {
+        loop {
+            match schema {
+                Type::Union(branches) => schema = choice(&mut self.input, branches)?,
+                Type::Named(index) => schema = &self.named[*index],
+                Type::Integer => return self.input.signed().map(|value| self.out.integer(value)),
+                Type::Float => return self.input.array().map(|bytes| self.out.float(f32::from_le_bytes(bytes))),
+                Type::Double => return self.input.array().map(|bytes| self.out.double(f64::from_le_bytes(bytes))),
+                Type::String => return self.out.string(bytes(&mut self.input, None)?),
+                _ => return self.other_value(schema),
+            }
+        }
+    }
+
+    fn other_value(&mut self, schema: &'a Type) -> Result<(), DecodeError> {
         match schema {
+            Type::Union(_) | Type::Named(_) | Type::Integer | Type::Float | Type::Double | Type::String => {
+                self.value(schema)?
+            }
             Type::Null => self.out.null(),
             Type::Boolean => match self.input.array()? {
                 [byte @ (0 | 1)] => self.out.boolean(byte == 1),
                 _ => return Err(DecodeError::SchemaMismatch),
             },
-            Type::Integer => self.out.integer(self.input.signed()?),
-            Type::Float => self.out.float(f32::from_le_bytes(self.input.array()?)),
-            Type::Double => self.out.double(f64::from_le_bytes(self.input.array()?)),
-            Type::String => self.out.string(bytes(&mut self.input, None)?)?,
             Type::Bytes(length) => self.out.bytes(bytes(&mut self.input, *length)?),
             Type::Uuid(length) => self.out.display(Uuid(Cursor(bytes(&mut self.input, *length)?).array()?)),
             Type::Decimal { length, scale } => self.out.decimal(bytes(&mut self.input, *length)?, *scale)?,
@@ -53,26 +68,20 @@ impl<'a> Decoder<'a> {
             Type::Enum(symbols) => self.out.symbol(*choice(&mut self.input, symbols)?),
             Type::Array(items) => self.blocks(items, false)?,
             Type::Map(values) => self.blocks(values, true)?,
-            Type::Union(branches) => return choice(&mut self.input, branches).and_then(|branch| self.value(branch)),
-            Type::Named(index) => return self.value(self.named(*index)),
             Type::Record(fields) => {
                 let object = self.out.open(true)?;
                 for (name, schema) in fields {
                     self.out.name(*name);
                     self.value(schema)?;
                 }
-                self.out.close(object);
+                self.out.close_record(object, fields.len());
             }
         }
         Ok(())
     }
 
-    fn named(&self, index: usize) -> &'a Type {
-        &self.named[index]
-    }
-
     /// Reads an array or a map: blocks of items, up to an empty block.
-    fn blocks(&mut self, items: &Type, is_map: bool) -> Result<(), DecodeError> {
+    fn blocks(&mut self, items: &'a Type, is_map: bool) -> Result<(), DecodeError> {
         let container = self.out.open(is_map)?;
         while let count @ (..=-1 | 1..) = self.input.signed()? {
             if count < 0 {

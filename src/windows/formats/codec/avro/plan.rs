@@ -1,10 +1,10 @@
 //! Compiles an Avro schema into a decoding plan.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
-use apache_avro::Schema;
 use apache_avro::schema::{InnerDecimalSchema, UuidSchema};
+use apache_avro::{AvroResult, Schema, validator};
 use serde_json::Value;
 
 use crate::formats::document::{Name, Names};
@@ -54,12 +54,14 @@ pub(super) enum Precision {
 
 impl Plan {
     pub(crate) fn compile(text: &str, references: &BTreeMap<String, String>) -> Result<Self, String> {
-        let mut references = references.values().map(|text| without_defaults(text)).collect::<Result<Vec<_>, _>>()?;
+        AnyName::install();
+        let mut references =
+            references.values().map(|text| without_annotations(text)).collect::<Result<Vec<_>, _>>()?;
         // Several reference names may lead to one schema.
         references.sort();
         references.dedup();
         let (root, references) =
-            Schema::parse_str_with_list(&without_defaults(text)?, references).map_err(|error| error.to_string())?;
+            Schema::parse_str_with_list(&without_annotations(text)?, references).map_err(|error| error.to_string())?;
         let mut compiler = Compiler::default();
         for reference in &references {
             compiler.compile(reference);
@@ -71,13 +73,13 @@ impl Plan {
     }
 }
 
-/// Removes defaults. They do not affect the bytes, and registries hold schemas with defaults that the parser rejects.
-fn without_defaults(text: &str) -> Result<String, String> {
+/// Removes what does not affect the bytes. Registries hold schemas whose defaults or comments the parser rejects.
+fn without_annotations(text: &str) -> Result<String, String> {
     fn strip(value: &mut Value) {
         match value {
             Value::Array(elements) => elements.iter_mut().for_each(strip),
             Value::Object(members) => {
-                members.remove("default");
+                members.retain(|name, _| !["default", "doc", "aliases", "order"].contains(&name.as_str()));
                 members.values_mut().for_each(strip);
             }
             _ => {}
@@ -86,6 +88,47 @@ fn without_defaults(text: &str) -> Result<String, String> {
     let mut schema = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
     strip(&mut schema);
     Ok(schema.to_string())
+}
+
+/// Accepts names that the specification forbids but producers write, such as a namespace with a hyphen.
+struct AnyName;
+
+impl AnyName {
+    fn install() {
+        static INSTALL: Once = Once::new();
+        INSTALL.call_once(|| {
+            // These fail only if a schema was parsed before, and nothing else in the program parses one.
+            _ = validator::set_schema_name_validator(Box::new(Self));
+            _ = validator::set_schema_namespace_validator(Box::new(Self));
+            _ = validator::set_enum_symbol_name_validator(Box::new(Self));
+            _ = validator::set_record_field_name_validator(Box::new(Self));
+        });
+    }
+}
+
+impl validator::SchemaNameValidator for AnyName {
+    /// Returns the offset after the namespace.
+    fn validate(&self, name: &str) -> AvroResult<usize> {
+        Ok(name.rfind('.').map_or(0, |dot| dot + 1))
+    }
+}
+
+impl validator::SchemaNamespaceValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}
+
+impl validator::EnumSymbolNameValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}
+
+impl validator::RecordFieldNameValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
 }
 
 #[derive(Default)]

@@ -15,7 +15,7 @@ use super::cursor::{Cursor, zigzag};
 use crate::formats::document::{Builder, DecodeError};
 
 const DEPTH_MAX: u32 = 127;
-/// The stack of occurrences shrinks to this size between records.
+/// A larger stack of occurrences is freed before the next record.
 const KEPT_OCCURRENCES_MAX: usize = 65_536;
 
 /// One tag and its value in the payload. The default is the zero value of any type.
@@ -31,6 +31,7 @@ pub(super) struct Occurrence {
 }
 
 /// Removes the reference to a message that follows a schema id, and returns the index of that message.
+#[inline(always)]
 pub(super) fn take_message(plan: &Plan, bytes: &mut &[u8]) -> Result<usize, DecodeError> {
     // Apicurio's serializer writes a delimited message whose first field is the name.
     if let [outer, 0x0A, length, rest @ ..] = *bytes
@@ -61,10 +62,18 @@ pub(super) fn decode(
 ) -> Result<(), DecodeError> {
     let message = plan.messages.get(message).filter(|message| !matches!(message.form, Form::MapEntry));
     out.use_names(&plan.names);
-    stack.clear();
-    stack.shrink_to(KEPT_OCCURRENCES_MAX);
-    stack.push(Occurrence { field: 0, is_delimited: true, bits: payload.len() as u64, end: payload.len() });
-    Decoder { plan, payload, stack, out, depth: 0 }.message(message.ok_or(DecodeError::UnknownMessage)?, 0..1)
+    if stack.capacity() > KEPT_OCCURRENCES_MAX {
+        *stack = Vec::new();
+    }
+    let message = message.ok_or(DecodeError::UnknownMessage)?;
+    let mut decoder = Decoder { plan, payload, stack, out, depth: 1 };
+    if message.is_simple && decoder.ordered_object(&message.fields).is_ok() {
+        return Ok(());
+    }
+    decoder.out.clear();
+    decoder.depth = 0;
+    decoder
+        .delimited(message, Occurrence { field: 0, is_delimited: true, bits: payload.len() as u64, end: payload.len() })
 }
 
 /// Whether the bytes are well-formed fields, after a path of message indexes if `has_path` is set.
@@ -95,6 +104,37 @@ impl<'a> Decoder<'a> {
     #[inline]
     fn bytes(&self, Occurrence { is_delimited, bits, end, .. }: Occurrence) -> &'a [u8] {
         if is_delimited { &self.payload[end - bits as usize..end] } else { &[] }
+    }
+
+    /// Reads the whole payload in one pass. Fails unless its fields are known, unique and in order, as serializers write them.
+    #[inline]
+    fn ordered_object(&mut self, fields: &[Field]) -> Result<(), DecodeError> {
+        let (plan, object, mut input) = (self.plan, self.out.open(true)?, Cursor(self.payload));
+        for field in fields {
+            self.out.name(field.name);
+            let (mut rest, mut found) = (input, Occurrence::default());
+            if rest.varint() == Ok(field.number << 3 | u64::from(field.wire_type)) {
+                found.bits = read(&mut rest, field.wire_type)?;
+                (found.is_delimited, found.end) = (field.wire_type == DELIMITED, self.payload.len() - rest.0.len());
+                input = rest;
+            } else if field.cardinality == Cardinality::Optional {
+                self.out.null();
+                continue;
+            }
+            match &field.kind {
+                Type::Message(index) => self.delimited(&plan.messages[*index], found)?,
+                kind => self.value(kind, found, 0..0)?,
+            }
+        }
+        self.out.close_record(object, fields.len());
+        input.expect_end()
+    }
+
+    /// Reads a message that occurs once, outside any scanned message.
+    fn delimited(&mut self, message: &Message, occurrence: Occurrence) -> Result<(), DecodeError> {
+        self.stack.clear();
+        self.stack.push(occurrence);
+        self.message(message, 0..1)
     }
 
     /// Pushes the known fields in `stack[parts]`, sorted by field. A message that occurs several times is merged.
@@ -164,15 +204,19 @@ impl<'a> Decoder<'a> {
         for (index, field) in (0..).zip(fields) {
             let mut own = self.run(next, index);
             next = own.end;
-            if matches!(field.cardinality, Cardinality::OneOf(_)) && !own.is_empty() {
+            let is_in_oneof = matches!(field.cardinality, Cardinality::OneOf(_));
+            if is_in_oneof && !own.is_empty() {
                 // Setting another member of a oneof clears this one.
                 let is_rival =
                     |it: &&Occurrence| it.field != index && fields[it.field as usize].cardinality == field.cardinality;
                 let cleared_at = self.stack[base..].iter().filter(is_rival).map(|it| it.end).max().unwrap_or(0);
                 own.start += self.stack[own.clone()].partition_point(|it| it.end < cleared_at);
             }
-            self.out.name(field.name);
-            self.field(field, own)?;
+            // The other members of a oneof are absent instead of null: they are not missing measurements.
+            if !is_in_oneof || !own.is_empty() {
+                self.out.name(field.name);
+                self.field(field, own)?;
+            }
         }
         self.out.close(object);
         Ok(())
@@ -243,7 +287,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Appends a scalar from its `last` occurrence, or a message from `all`.
-    #[inline]
+    #[inline(always)]
     fn value(&mut self, kind: &Type, last: Occurrence, all: Range<usize>) -> Result<(), DecodeError> {
         let (plan, bits) = (self.plan, last.bits);
         match kind {

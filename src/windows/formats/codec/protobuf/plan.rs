@@ -23,6 +23,8 @@ pub(super) struct Message {
     pub(super) fields: Vec<Field>,
     pub(super) nested: Vec<usize>,
     pub(super) form: Form,
+    /// Whether it is an object without repeated fields, maps and oneofs.
+    pub(super) is_simple: bool,
 }
 
 /// How a message appears in the document.
@@ -60,6 +62,7 @@ pub(super) enum Cardinality {
 }
 
 #[derive(Debug)]
+#[repr(u8)]
 pub(super) enum Type {
     Null,
     Bool,
@@ -147,7 +150,9 @@ impl Compiler {
         let counts_map_entries = self.counts_map_entries;
         let nested = message.child_messages().filter(|child| counts_map_entries || !child.is_map_entry());
         let nested = nested.map(|child| self.index(child)).collect();
-        Message { full_name: message.full_name().to_owned(), fields, nested, form }
+        let is_single = |field: &Field| matches!(field.cardinality, Cardinality::Implicit | Cardinality::Optional);
+        let is_simple = matches!(form, Form::Object) && fields.iter().all(is_single);
+        Message { full_name: message.full_name().to_owned(), fields, nested, form, is_simple }
     }
 
     fn field(&mut self, field: &FieldDescriptor, is_in_map: bool) -> Field {
