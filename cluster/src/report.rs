@@ -1,7 +1,8 @@
 //! Reports from the data plane to the control plane.
 
 use hotspare_types::{
-    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, Offset, PartitionId, Problem, PromotionPhases, ReplicaReport,
+    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, Offset, PartitionId, Problem, ProblemReport, PromotionPhases,
+    ReplicaReport,
 };
 use serde::{Deserialize, Serialize};
 
@@ -96,6 +97,9 @@ pub struct NodeReport {
     /// The recent readings of the node's actives. Programs before format level 5 do not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readings: Option<RecentReadings>,
+    /// Limits of the state or of memory that are nearly reached.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ProblemReport>,
 }
 
 impl NodeReport {

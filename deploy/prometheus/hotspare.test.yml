@@ -599,6 +599,30 @@ tests:
       - {series: 'hotspare_state_bytes_limit{cluster="a",slot="s2"}', values: '0+0x60'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareStateMemory",alertstate="firing"}', eval_time: 590s}
+  - name: 'HotspareStateLimit fires before the limit is reached'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_state_limit_ratio{cluster="a",slot="s1",partition="0"}', values: '0.85+0x12'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareStateLimit",alertstate="firing"}', eval_time: 90s, exp_samples: [{labels: 'ALERTS{alertname="HotspareStateLimit",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
+  - name: 'HotspareStateLimit does not fire while there is room'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_state_limit_ratio{cluster="a",slot="s1",partition="0"}', values: '0.75+0x12'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareStateLimit",alertstate="firing"}', eval_time: 90s}
+  - name: 'HotspareMemoryLow fires before the limit is reached'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_memory_limit_ratio{cluster="a",slot="s1"}', values: '0.85+0x12'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareMemoryLow",alertstate="firing"}', eval_time: 90s, exp_samples: [{labels: 'ALERTS{alertname="HotspareMemoryLow",alertstate="firing",cluster="a",slot="s1",severity="warning"}', value: 1}]}
+  - name: 'HotspareMemoryLow does not fire while there is room'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_memory_limit_ratio{cluster="a",slot="s1"}', values: '0.75+0x12'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareMemoryLow",alertstate="firing"}', eval_time: 90s}
   - name: 'HotsparePausedTooLong fires after an hour, whichever nodes tell of it'
     interval: 10s
     input_series:

@@ -306,6 +306,22 @@ groups:
         annotations:
           summary: The states of {{ $labels.slot }} take more than nine tenths of what they may.
           runbook_url: http://localhost:7401/runbooks#hotsparestatememory
+      - alert: HotspareStateLimit
+        expr: |
+          max by (cluster, partition) (hotspare_state_limit_ratio) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Partition {{ $labels.partition }} of {{ $labels.cluster }} has used at least 80 % of max_series or max_entries.
+          runbook_url: http://localhost:7401/runbooks#hotsparestatelimit
+      - alert: HotspareMemoryLow
+        expr: |
+          max by (cluster, slot) (hotspare_memory_limit_ratio) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.slot }} of {{ $labels.cluster }} needs at least 80 % of its memory limit.
+          runbook_url: http://localhost:7401/runbooks#hotsparememorylow
       # A node that was removed knocks until it is stopped.
       - alert: HotspareIdentityRejected
         expr: |

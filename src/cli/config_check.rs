@@ -15,6 +15,7 @@ use hotspare_types::units::Timespan;
 use hotspare_validation::outage::percentile;
 
 use crate::failure::CommandResult;
+use crate::sizing::{FleetArgs, estimate};
 use crate::table::Align::{Left, Right};
 use crate::table::table;
 
@@ -32,6 +33,8 @@ pub(crate) struct CheckArgs {
     /// PEM file of the certificate authority that signed the nodes' certificates. Required for https.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_CA")]
     pub ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub fleet: FleetArgs,
 }
 
 /// The time from the failover decision to the successor's first output, and the source of that figure.
@@ -55,6 +58,7 @@ pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> Com
     for risk in config.risks() {
         writeln!(out, "warning: {risk}")?;
     }
+    out.write_all(estimate(&args.fleet, config).unwrap_or_default().as_bytes())?;
     if cluster.voters == 1 || standbys == 0 {
         let why = if standbys == 0 { "replication.standbys is 0" } else { "cluster.voters is 1" };
         writeln!(out, "no failover: {why}, so no node can take over when a node dies")?;
@@ -130,6 +134,10 @@ mod tests {
     use super::*;
 
     fn checked(sets: &[&str]) -> String {
+        checked_for(FleetArgs::default(), sets)
+    }
+
+    fn checked_for(fleet: FleetArgs, sets: &[&str]) -> String {
         let minimal = [
             "cluster.name=plant",
             "cluster.expected_slots=a,b,c",
@@ -138,10 +146,21 @@ mod tests {
         ];
         let sets: Vec<String> = minimal.iter().chain(sets).map(|set| (*set).to_owned()).collect();
         let config = load(None, std::iter::empty(), &sets).unwrap();
-        let args = CheckArgs { show_origin: true, live: None, token_file: None, ca: None };
+        let args = CheckArgs { show_origin: true, live: None, token_file: None, ca: None, fleet };
         let (exit, out, err) = crate::failure::capture(|out| run(&args, &config, out));
         assert_eq!((exit, err.as_str()), (Exit::Done, ""));
         out
+    }
+
+    #[test]
+    fn a_fleet_is_sized_and_compared_with_the_limits() {
+        let fleet = FleetArgs { devices: Some(600), rate: Some(20.0), metrics: Some(2), partitions: Some(4) };
+        let text = checked_for(fleet, &["window.size=1m", "window.grace=9m", "input.limits.max_entries=3500"]);
+        assert!(
+            text.contains("nothing limits the series of a partition. Repair: input.limits.max_series = 600"),
+            "{text}"
+        );
+        assert!(text.contains("a partition needs about 3000 entries, and the limit is 3500"), "{text}");
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod outputs;
 mod parser;
 mod printable;
 mod recover;
+mod sizing;
 mod state;
 mod status;
 mod table;

@@ -1,5 +1,6 @@
 //! The traits through which replicas use Kafka.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -41,6 +42,11 @@ pub trait Reader: Send {
 
     /// Passes a bounded number of events to the sink. Waits up to `timeout` for the first one.
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>));
+
+    /// Like [`Reader::poll`]. Once the sink sets `pause`, the reader may keep the remaining events for the next poll.
+    fn poll_until(&mut self, timeout: Duration, _pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) {
+        self.poll(timeout, sink);
+    }
 
     /// The log start offset and the last stable offset.
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;

@@ -1,6 +1,7 @@
 //! A node: wires the replicas, the control plane and the servers together, and shuts them down in order.
 
 pub mod backup;
+mod capacity;
 pub mod certificates;
 mod closed_windows;
 pub mod devices;
@@ -74,6 +75,7 @@ pub enum NodeError {
 
 /// The control plane's access to this node's replicas.
 struct Reporter {
+    slot: String,
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
     readings: Arc<Mutex<RecentReadings>>,
@@ -90,7 +92,11 @@ impl Replicas for Reporter {
     fn report(&self) -> NodeReport {
         let (kafka_problem, disk_failed) = (self.watch.problem(), self.statuses.checkpoint_problem());
         let in_force = self.statuses.settings_hashes();
+        let replicas = self.statuses.all();
+        let active = replicas.iter().filter(|(_, status)| status.role == hotspare_types::Role::Active);
+        let limits = active.filter_map(|(partition, status)| Some((*partition, status.limit?)));
         NodeReport {
+            warnings: capacity::warnings(&self.slot, limits, capacity::memory_usage(&replicas)),
             partitions_of_input: self.watch.partitions(),
             kafka_ok: self.watch.is_ok(),
             kafka_age_ms: self.watch.age_ms(),
@@ -202,6 +208,7 @@ async fn start_control_plane(
 ) -> Result<SupervisorOptions, NodeError> {
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
     let reporter = Reporter {
+        slot: config.node.slot.to_string(),
         statuses: statuses.clone(),
         readings: reading_watch::start(statuses.clone()),
         watch: KafkaWatch::start(Arc::clone(&log), Arc::clone(health), statuses.meters().clone())?,

@@ -29,6 +29,15 @@ pub(crate) fn pin_mmap_threshold() {
     }
 }
 
+/// Returns the free pages inside the heap to the kernel. By itself, glibc releases only the end of the heap.
+pub(crate) fn trim_heap() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: `malloc_trim` touches only free memory, under the allocator's locks.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Starts an idle helper process that shares this address space and exits right after this process. Returns its pid.
 /// Call this before starting other threads.
 ///

@@ -82,6 +82,7 @@ pub(super) fn active(config: &Config) -> ActiveOptions {
         },
         commit_interval: config.active.commit_interval.get(),
         commit_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
+        reseed_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
         commit_bytes_max: usize::try_from(config.active.commit_bytes_max.get()).unwrap_or(usize::MAX),
         promote_timeout: config.failover.promote_timeout.get(),
         transaction_timeout: config.active.transaction_timeout.get(),

@@ -32,6 +32,7 @@ pub fn run_process(config: Config) -> Result<(), NodeError> {
     if let Err(error) = memory::spawn_memory_holder() {
         tracing::warn!(%error, "cannot start the memory helper; with a large state, peers will detect a crash later");
     }
+    crate::capacity::watch_memory()?;
     run_on_runtime(config).inspect_err(|error| tracing::error!(%error, "node ends"))
 }
 

@@ -7,6 +7,7 @@ mod promotion;
 mod recovery;
 mod tasks;
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,7 @@ use handover::Handover;
 pub use handover::Predecessor;
 use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
 use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::batch::BatchSize;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::record::InputRecord;
@@ -37,6 +39,8 @@ const POLL_WHILE_QUERIED: Duration = Duration::from_millis(2);
 /// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How many timers fire between two checks of the commit limits.
+const TIMERS_PER_CHECK: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy)]
@@ -49,10 +53,30 @@ pub struct ActiveOptions {
     pub commit_entries_max: usize,
     /// The max size of one transaction.
     pub commit_bytes_max: usize,
+    /// The max number of entries in one transaction of a reseed.
+    pub reseed_entries_max: usize,
     /// A promotion fails if it takes longer than this.
     pub promote_timeout: Duration,
     /// The broker aborts a transaction that stays open for longer than this.
     pub transaction_timeout: Duration,
+}
+
+impl ActiveOptions {
+    #[inline]
+    fn is_full(&self, batch: BatchSize) -> bool {
+        batch.entries >= self.commit_entries_max || batch.bytes >= self.commit_bytes_max
+    }
+
+    /// Calls `fire` with a number of timers until it returns true. Returns false if the batch is full first.
+    #[inline]
+    fn fire_timers<M: StateMachine>(&self, state: &mut M, fire: impl Fn(&mut M, usize) -> bool) -> bool {
+        while !fire(state, TIMERS_PER_CHECK.min(self.commit_entries_max)) {
+            if self.is_full(state.pending()) {
+                return false;
+            }
+        }
+        true
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -129,7 +153,7 @@ struct ActiveLoop<M: StateMachine> {
 
 enum ReadOutcome {
     More,
-    /// Advancing log time to the next record fires so many timers that the batch must be committed first.
+    /// The batch was full before a delivered record could be applied, so that record must be read again.
     Full,
     Again(ApplyPanic),
     /// The input has lost its records from this offset on.
@@ -274,8 +298,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 status.waiting_since.get_or_insert_with(Instant::now);
             });
         }
-        let full = pending.entries >= self.tenure.rules.commit_entries_max
-            || pending.bytes >= self.tenure.rules.commit_bytes_max;
+        let full = self.tenure.rules.is_full(pending);
         if at_once || full || (!pending.is_empty() && self.committed_at.elapsed() >= interval) {
             self.commit(at_once)?;
             return Ok(pending.records);
@@ -287,16 +310,21 @@ impl<M: StateMachine> ActiveLoop<M> {
     fn read(&mut self, wait: Duration) -> ReadOutcome {
         let (replica, next_input) = (&mut self.owned.0, &mut self.next_input);
         let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
-        let (batch_begin, timers_max) = (self.batch_begin, self.tenure.rules.commit_entries_max);
+        let (batch_begin, rules, is_full) = (self.batch_begin, self.tenure.rules, Cell::new(false));
         let (idle_clock, oldest_ms, in_flight) = (&mut self.idle_clock, &mut self.oldest_ms, self.in_flight.is_some());
         let mut outcome = ReadOutcome::More;
-        self.input.poll(wait, &mut |event| {
+        self.input.poll_until(wait, &is_full, &mut |event| {
             if !matches!(outcome, ReadOutcome::More) {
                 return;
             }
             match event {
                 Event::Record(_, record) if record.offset < *next_input => {}
-                Event::Record(_, record) if !replica.state_mut().advance_time(record.timestamp_ms, timers_max) => {
+                Event::Record(_, record)
+                    if is_full.get()
+                        || !rules.fire_timers(replica.state_mut(), |state, max| {
+                            state.advance_time(record.timestamp_ms, max)
+                        }) =>
+                {
                     outcome = ReadOutcome::Full;
                 }
                 Event::Record(_, record) => {
@@ -313,7 +341,15 @@ impl<M: StateMachine> ActiveLoop<M> {
                         value: record.value,
                         headers: record.headers(),
                     };
-                    match replica.apply(&record, batch_begin) {
+                    let applied = loop {
+                        let applied = replica.apply(&record, batch_begin);
+                        is_full.set(rules.is_full(replica.pending()));
+                        if !replica.state().is_mid_record() || is_full.get() || applied.is_err() {
+                            break applied;
+                        }
+                    };
+                    match applied {
+                        Ok(()) if replica.state().is_mid_record() => outcome = ReadOutcome::Full,
                         Ok(()) => *next_input = next,
                         Err(panicked) => outcome = ReadOutcome::Again(panicked),
                     }
@@ -352,11 +388,13 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Advances log time while the input is idle, so that timers fire without new records.
     fn advance_idle_time(&mut self) {
-        let (next, timers_max) = (self.next_input, self.tenure.rules.commit_entries_max);
+        let (next, rules) = (self.next_input, self.tenure.rules);
         let log_time_ms = self.replica().state().summary().log_time_ms;
         let now_ms = self.idle_clock.tick(log_time_ms, Instant::now(), wall_clock_ms());
-        if let Some(now_ms) = now_ms {
-            self.replica().state_mut().tick(next, now_ms, timers_max);
+        if let Some(now_ms) = now_ms
+            && !rules.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, now_ms, max))
+        {
+            self.idle_clock.tick_again();
         }
     }
 

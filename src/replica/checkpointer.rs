@@ -151,10 +151,12 @@ impl<M: StateMachine> Checkpointer<M> {
         let mut snapshot = Snapshot::new();
         replica.state().for_each_entry(|key, value| snapshot.entry(key, value));
         let (directory, statuses, partition) = (Arc::clone(&self.directory), self.statuses.clone(), self.partition);
+        statuses.update(partition, |status| status.snapshot_bytes = snapshot.bytes());
         let (failed, busy) = (Arc::clone(&self.failed), Arc::clone(&self.busy));
         thread::spawn(move || {
             let (meters, begin) = (statuses.meters(), Instant::now());
             let result = directory.write_snapshot(&header, snapshot);
+            statuses.update(partition, |status| status.snapshot_bytes = 0);
             failed.store(result.is_err(), Ordering::Release);
             match result {
                 Ok(written) => {

@@ -9,7 +9,7 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
-use hotspare_types::state_machine::StateMachine;
+use hotspare_types::state_machine::{LimitUsage, StateMachine};
 use hotspare_types::{
     Epoch, FORMAT_LEVEL, IncidentKind, IncidentReport, Offset, OpenTransaction, PartitionId, Problem, ProblemReport,
     RecentMax, ReplicaReport, Role,
@@ -55,6 +55,10 @@ pub struct ReplicaStatus<C> {
     pub series: usize,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
+    /// The size of the copy of the state from which a checkpoint is being written, or 0.
+    pub snapshot_bytes: u64,
+    /// The limit of the state that is nearest to being reached.
+    pub limit: Option<LimitUsage>,
     /// The number of unread input records. Set only for an active.
     pub input_lag_records: Option<i64>,
     /// Whether the digest equals the active's.
@@ -136,6 +140,8 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             rate: Rate::default(),
             series: 0,
             state_bytes: 0,
+            snapshot_bytes: 0,
+            limit: None,
             input_lag_records: None,
             digest_equal: None,
             checks: DigestChecks::default(),
@@ -180,6 +186,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         self.lso = self.lso.max(self.applied);
         self.series = summary.keys;
         self.state_bytes = summary.bytes;
+        self.limit = summary.limit;
         self.digest_equal = replica.digest_equal();
         self.checks = replica.checks();
         self.unreadable_records = replica.unreadable_records();

@@ -66,7 +66,7 @@ pub struct Node<M: StateMachine> {
     pub standbys: Standbys<M>,
     pub statuses: Statuses<M>,
     pub cluster_id: &'static str,
-    pub commit_entries_max: usize,
+    pub reseed_entries_max: usize,
     /// The events of replicas that the standby thread has dropped.
     pub troubles: Arc<Mutex<Vec<String>>>,
     pub restore: Restorer<M>,
@@ -118,14 +118,14 @@ impl<M: StateMachine> Node<M> {
             distrusted: Arc::default(),
         };
         standbys.link().follow(restore.run(P0, || true).expect("wanted"));
-        Self { world, log, standbys, statuses, cluster_id: "ours", commit_entries_max: 50, troubles, restore, folder }
+        Self { world, log, standbys, statuses, cluster_id: "ours", reseed_entries_max: 50, troubles, restore, folder }
     }
 
     /// Runs a tenure, and renews it after each interruption, as the supervisor does.
     pub fn promote(&self, epoch: u64) -> Running {
         let control = Arc::new(TenureControl::default());
         let (log, standbys, statuses) = (Arc::clone(&self.log), self.standbys.link(), self.statuses.clone());
-        let (cluster_id, commit_entries_max, shared) = (self.cluster_id, self.commit_entries_max, Arc::clone(&control));
+        let (cluster_id, reseed_entries_max, shared) = (self.cluster_id, self.reseed_entries_max, Arc::clone(&control));
         let tenure = move |renewed| Tenure {
             partition: P0,
             epoch: Epoch(epoch),
@@ -139,7 +139,8 @@ impl<M: StateMachine> Node<M> {
                 input_start: StartPosition::Earliest,
                 transaction_timeout: Duration::from_secs(10),
                 commit_interval: Duration::from_millis(2),
-                commit_entries_max,
+                reseed_entries_max,
+                commit_entries_max: 50,
                 commit_bytes_max: 1 << 20,
                 promote_timeout: WITHIN,
             },

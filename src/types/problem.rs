@@ -63,6 +63,8 @@ problems! {
     ReplicaLagging: Degraded, "hotsparestandbylag";
     StateDivergence: Degraded, "hotsparestatedivergence";
     StateTooLarge: Degraded, "hotsparestatememory";
+    StateLimit: Degraded, "hotsparestatelimit";
+    MemoryLow: Degraded, "hotsparememorylow";
     ChangelogDamaged: Degraded, "the-changelog-lost-records-or-was-deleted";
     ChangelogLost: Degraded, "the-changelog-is-lost-and-no-active-is-left";
     ChangelogForeign: Degraded, "replaced-topics-clusters-and-folders";
@@ -102,7 +104,7 @@ impl Problem {
 }
 
 /// One occurrence of a problem, with a description for the operator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProblemReport {
     pub code: Problem,
     pub text: String,

@@ -39,6 +39,12 @@ pub fn repair(reason: &str) -> &'static str {
         "no_value" => "point input.value.pointer to the measured value",
         "not_numeric" => "point input.value.pointer to a number, or set input.booleans or input.missing_text",
         "not_finite" => "correct the device, or list its text for \"no measurement\" in input.missing_text",
+        "too_many_series" => {
+            "check that device names repeat, then set window.retention or raise input.limits.max_series"
+        }
+        "state_full" => {
+            "shorten window.grace or input.dedup.keep, set window.retention, or raise input.limits.max_entries"
+        }
         "internal_error" => "this is a bug in hotspare; report it with the record from the dead-letter topic",
         _ => GENERIC_REPAIR,
     }

@@ -75,14 +75,22 @@ pub trait StateMachine: Send + Sized + 'static {
         None
     }
 
+    /// Whether [`Self::apply`] stopped within its record to keep the batch small. The caller may commit, with that record as the
+    /// next input, and must then apply it again.
+    fn is_mid_record(&self) -> bool {
+        false
+    }
+
     /// Advances log time to the timestamp of the next record, firing at most about `timers_max` timers. Returns false if more
     /// timers are due; the caller then commits and calls again.
     fn advance_time(&mut self, _log_time_ms: i64, _timers_max: usize) -> bool {
         true
     }
 
-    /// Advances log time while no input follows `next_input`, if that fires any timer.
-    fn tick(&mut self, _next_input: Offset, _log_time_ms: i64, _timers_max: usize) {}
+    /// Advances log time while no input follows `next_input`, if that fires any timer. Returns false if more are due.
+    fn tick(&mut self, _next_input: Offset, _log_time_ms: i64, _timers_max: usize) -> bool {
+        true
+    }
 
     /// Applies the entries that [`Self::restore`] has buffered.
     fn flush(&mut self) {}
@@ -157,8 +165,26 @@ pub struct Summary {
     pub keys: usize,
     /// The approximate memory use.
     pub bytes: u64,
+    /// The limit of the state that is nearest to being reached.
+    pub limit: Option<LimitUsage>,
     /// The hash of the settings without their history, which is comparable with a configuration file.
     pub settings_hash: u64,
+}
+
+/// How much of a limit is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LimitUsage {
+    /// What sets the limit, for messages.
+    pub key: &'static str,
+    pub used: u64,
+    pub max: u64,
+}
+
+impl LimitUsage {
+    #[must_use]
+    pub fn percent(&self) -> u64 {
+        self.used.saturating_mul(100) / self.max.max(1)
+    }
 }
 
 /// An operator's request for new settings.

@@ -10,7 +10,7 @@ const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby Redundan
     FailoverFailed FailoverFlapping PredictedFailoverSlow StateDivergence InvariantViolated ReadingsUnaccounted \
     TwoActiveClaims StandbyLag InputLag ReadingsRefused KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
     RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \
-    OutputsLost KafkaIncident RaftStopped PartitionStalled";
+    OutputsLost KafkaIncident RaftStopped PartitionStalled StateLimit MemoryLow";
 
 pub fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("deploy")

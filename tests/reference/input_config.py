@@ -84,6 +84,7 @@ class Input:
     min_time_ms: int
     max_name_bytes: int
     max_readings: int
+    max_series: int
     dedup_by: str  # none, id, header, reading
     dedup_source: str | None
     dedup_keep_ms: int
@@ -240,6 +241,7 @@ def _limits(table):
         "min_time_ms": from_iso(table.take("min_time", "2000-01-01T00:00:00Z"), None),
         "max_name_bytes": table.take("max_device_id", 256),
         "max_readings": table.take("max_readings_per_record", 10_000),
+        "max_series": table.take("max_series", 2**32),
     }
     table.finish()
     return settings

@@ -56,7 +56,7 @@ impl Pair {
     fn start(fate: Fate) -> Self {
         let kafka = broker();
         // Keep transactions tiny, so that a reseed needs several.
-        let [active, standby] = [0, 1].map(|seed| Node { commit_entries_max: 2, ..start_node(&kafka, seed, 0) });
+        let [active, standby] = [0, 1].map(|seed| Node { reseed_entries_max: 2, ..start_node(&kafka, seed, 0) });
         let mut pair = Self { running: active.promote(1), kafka, active, standby, fate, fed: 0 };
         for _ in 0..if fate == Fate::Idles { 3 } else { 2 } {
             pair.replicate_batch();

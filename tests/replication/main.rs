@@ -226,3 +226,25 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
     let end = node.promote(2).1.join().expect("no panic");
     assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("up to offset 5000, and it ends at 50")), "{end:?}");
 }
+
+#[test]
+fn commit_limits_hold_after_each_record_and_within_a_large_one() {
+    let kafka = broker();
+    let settings = "[input]\ntopic = 'readings'\n[window]\nsize = '1s'\ngrace = '3h'";
+    let node = Node::start(&kafka, Semantics::from_toml(settings).unwrap(), 0, 0);
+    let record = |second: i64| {
+        let ts = BEGIN_MS - 86_400_000 + second * 1000;
+        let value = format!(r#"{{"device_id":"d","ts":{ts},"value":1}}"#);
+        NewRecord { timestamp_ms: ts, value: Some(value.into()), ..NewRecord::default() }
+    };
+    // The last record closes the windows of all others.
+    let records: Vec<_> = (0..4200).chain([80_000]).map(record).collect();
+    kafka.lock().append("readings", 0, &records).expect("they are in order");
+    let running = node.promote(1);
+    node.wait_consumed(1, 4201, &running);
+    assert!(matches!(finish(running), TenureEnd::Stopped));
+    let progress = node.statuses.all()[&P0].progress.clone().expect("a commit");
+    // Test nodes commit after 50 entries.
+    assert!(progress.commit >= 4200 / 50 + 2, "{progress:?}");
+    assert_eq!((committed(&kafka, "windows").len(), progress.counters.counted, progress.entries), (4200, 4201, 1));
+}

@@ -79,6 +79,7 @@ fn other_problems_degrade_the_cluster() {
         (|s| s.view.problems.push(Problem::RaftStopped.report("raft has stopped")), "raft has stopped"),
         (|s| s.topics = Some("topic x has y".into()), "topic x has y"),
         (|s| reported(s, 0, 0).problem = Some("odd".into()), "partition 0: odd"),
+        (|s| s.view.nodes[1].report.as_mut().unwrap().warnings.push(Problem::StateLimit.report("at 80")), "at 80"),
         (|s| s.checkpoint_problems.push((PartitionId(0), "full".into())), "partition 0: full"),
     ];
     for (change, problem) in cases {

@@ -88,6 +88,9 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     nodes(document, &mut findings);
     replicas(document, snapshot, &mut findings);
     findings.extend(snapshot.view.problems.iter().map(|problem| Finding::new(problem.code, problem.text.clone())));
+    let live = snapshot.view.nodes.iter().filter(|node| node.state == Liveness::Live);
+    let warnings = live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.warnings);
+    findings.extend(warnings.map(|warning| Finding::new(warning.code, warning.text.clone())));
     losses(&snapshot.view, &mut findings);
     let refusals = document.readings.iter().flat_map(|readings| &readings.refusals).filter(|it| it.degraded);
     findings.extend(refusals.map(|refusals| Finding::new(Problem::InputRefused, refusals.to_string())));

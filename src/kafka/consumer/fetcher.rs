@@ -1,6 +1,7 @@
 //! The consumer. Records borrow from the fetch response, and the next fetch is in flight while the caller processes
 //! them.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -141,7 +142,7 @@ impl Fetcher {
     }
 
     /// Passes completed fetches to the sink. Returns false if there were no events.
-    fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
+    fn deliver(&mut self, pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let mut left = EVENTS_MAX;
         while left > 0 {
             let Some(CompletedFetch { partition, assignment, result }) = self.completed.front_mut() else {
@@ -155,8 +156,8 @@ impl Fetcher {
             };
             match result {
                 Ok((batches, stable, has_undecided)) => {
-                    match batches.deliver(left, &mut |record| sink(Event::Record(partition, record))) {
-                        Ok(given) if given == left => return true,
+                    match batches.deliver_until(left, pause, &mut |record| sink(Event::Record(partition, record))) {
+                        Ok(given) if given == left || pause.get() => return true,
                         Ok(given) => left -= given,
                         Err(error) => {
                             // Discard the fetch in flight, which starts after the corrupt batch.
@@ -518,8 +519,12 @@ impl Reader for Fetcher {
     }
 
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
+        self.poll_until(timeout, &Cell::new(false), sink);
+    }
+
+    fn poll_until(&mut self, timeout: Duration, pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) {
         let until = Instant::now() + timeout;
-        while !self.deliver(sink) {
+        while !self.deliver(pause, sink) {
             self.send_fetches();
             let left = until.saturating_duration_since(Instant::now());
             if !self.wait(left) && left.is_zero() {

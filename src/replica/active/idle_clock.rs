@@ -48,6 +48,11 @@ impl IdleClock {
         (self.is_at_end, self.undecided) = (false, None);
     }
 
+    /// Allows the next tick at once, because the last one left due timers.
+    pub(super) fn tick_again(&mut self) {
+        self.ticked_at = None;
+    }
+
     /// Returns the log time to advance to, if any. Both the wall clock and the elapsed monotonic time limit the result,
     /// so a wall clock that jumps ahead fires no timers.
     pub(super) fn tick(&mut self, log_time_ms: i64, now: Instant, wall_ms: i64) -> Option<i64> {

@@ -132,7 +132,7 @@ impl<M: StateMachine> Tenure<M> {
         checkpoints.save_aside(replica);
         let origin =
             Origin { node: self.writer.node.clone(), ..replica.origin().map(Arc::as_ref).cloned().unwrap_or_default() };
-        let limits = Limits { entries: self.rules.commit_entries_max, bytes: self.rules.commit_bytes_max };
+        let limits = Limits { entries: self.rules.reseed_entries_max, bytes: self.rules.commit_bytes_max };
         let done = reseed(&*self.log, writer, replica.state(), self.epoch, origin, limits)?;
         let commit = replica.progress().map_or(0, |progress| progress.commit);
         if done.records > 0 || done.found_commit != commit {

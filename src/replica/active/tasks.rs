@@ -10,6 +10,9 @@ use crate::control::{TaskKind, TenureEvent};
 impl<M: StateMachine> ActiveLoop<M> {
     /// Runs the queued task, if any, and reports the result.
     pub(super) fn run_task(&mut self, report: &impl Fn(TenureEvent)) -> Result<(), TenureEnd> {
+        if self.owned.0.state().is_mid_record() {
+            return Ok(());
+        }
         if self.tenure.control.take_rules_check() && self.owned.0.state().plan_upgrade(self.next_input).is_some() {
             self.upgrade_rules()?;
         }

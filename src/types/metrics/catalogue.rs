@@ -151,7 +151,9 @@ catalogue! {
     LAST_COMMIT = "last_commit_timestamp_seconds", Gauge, Node, ["partition": ANY], "When the active last committed.";
     STATE_ENTRIES = "state_entries", GaugeSum, Node, ["partition": ANY], "Entries of the state at the last commit.";
     STATE_SERIES = "state_series", GaugeSum, Node, ["partition": ANY], "Series of the state.";
-    STATE_BYTES = "state_bytes", GaugeSum, Node, ["partition": ANY], "Approximate memory allocated for the state.";
+    STATE_BYTES = "state_bytes", GaugeSum, Node, ["partition": ANY], "Memory held for the state, including working copies, commit buffers and the copy for a running checkpoint.";
+    STATE_LIMIT_RATIO = "state_limit_ratio", Gauge, Node, ["partition": ANY], "The larger used share of input.limits.max_series and max_entries. From 1 on, new series are rejected; 0: no limit.";
+    MEMORY_LIMIT_RATIO = "memory_limit_ratio", Gauge, Node, [], "The memory that the node needs during a checkpoint, as a share of what its cgroup, ulimit -d or machine allows.";
     STATE_BYTES_LIMIT = "state_bytes_limit", Gauge, Node, [], "node.state_bytes_max: above it this node is not ready; 0: no limit.";
     DEVICES_ON_TWO_PARTITIONS = "devices_on_two_partitions", Gauge, Node, [], "Devices on more than one partition of this node's replicas: their windows are split.";
     RESTORE_REMAINING = "restore_remaining_records", GaugeSum, Node, ["partition": ANY], "Changelog records that a restoring replica has still to apply.";

@@ -152,6 +152,8 @@ impl<'a> Check<'a> {
         let start = self.start(input_begin, &replayed)?;
         let progress = changelog.progress().cloned();
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
+        // The clean run has no state that matches a commit within a record.
+        let reaches_newest = reaches_newest && !changelog.is_mid_record();
         let since_ms = start.as_ref().map(|start| start.at_ms);
         // After a reseed from an older state, the active reprocesses input whose results were published before the reseed. Read
         // back to the state's log time to find those results.

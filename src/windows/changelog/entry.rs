@@ -31,6 +31,7 @@ pub enum EntryKey<'a> {
     Identity(SeriesKey<'a>, Identity),
     /// A schema from the registry, with its encoded id.
     Schema(&'a [u8]),
+    UnfinishedRecord,
     /// A key whose first byte, the entry kind, is unknown to this release.
     Unknown,
 }
@@ -62,6 +63,7 @@ impl<'a> EntryKey<'a> {
             EntryKey::Series(key) => series::write_series_key(out, *key),
             EntryKey::LogTime(before) => series::write_fact_key(out, *before),
             EntryKey::Identity(key, identity) => series::write_identity_key(out, *key, identity),
+            EntryKey::UnfinishedRecord => out.push(kind::UNFINISHED_RECORD),
             EntryKey::Schema(id) => out.extend([kind::SCHEMA].iter().chain(*id)),
             EntryKey::Unknown => {}
         }
@@ -81,6 +83,7 @@ impl<'a> EntryKey<'a> {
             (&kind::IDENTITY, rest) => {
                 series::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
             }
+            (&kind::UNFINISHED_RECORD, rest) => rest.is_empty().then_some(EntryKey::UnfinishedRecord),
             (&kind::SCHEMA, id) => Some(EntryKey::Schema(id)),
             _ => Some(EntryKey::Unknown),
         }

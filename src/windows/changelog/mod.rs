@@ -10,6 +10,7 @@
 //! | 5 reseed | empty | empty; marks an unfinished reseed and is not part of the state |
 //! | 7 auxiliary | lane, `[[window]]` index, device, metric, time | a pane, encoded as a window, or see `auxiliary.rs` |
 //! | 16 schema | the id in the schema registry | input offset of its first use, texts (`store/schemas.rs`) |
+//! | 17 unfinished record | empty | how far the next input record has been applied (`unfinished.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -25,6 +26,7 @@ mod counters;
 mod entry;
 mod progress;
 mod series;
+mod unfinished;
 
 pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
@@ -35,6 +37,7 @@ pub use progress::Progress;
 pub(crate) use series::{
     SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
 };
+pub(crate) use unfinished::UnfinishedRecord;
 
 /// The first byte of each kind of key.
 pub mod kind {
@@ -49,6 +52,7 @@ pub mod kind {
     /// Marks an unfinished reseed.
     pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
     pub const SCHEMA: u8 = 16;
+    pub const UNFINISHED_RECORD: u8 = 17;
 }
 
 /// The version byte of window and series values that do not fit format version 1.

@@ -143,7 +143,7 @@ mod tests {
         assert!(matches!(Progress::decode(&bytes), Err(ChangelogError::Corrupt { .. })));
         // Give the last rejection reason an invalid code. Code 255 used to cause a panic.
         bytes.pop();
-        for code in [0, 1, 19, 255] {
+        for code in [0, 1, Reason::COUNT.try_into().unwrap(), 255] {
             let at = bytes.len() - 2;
             bytes[at] = code;
             let is_sound = Progress::decode(&bytes).is_ok();

@@ -37,6 +37,8 @@ pub(super) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
         past_max_ms,
         time_min_ms,
         name_bytes_max: usize::try_from(input.limits.max_device_id).ok()?,
+        series_max: input.limits.max_series,
+        entries_max: input.limits.max_entries,
         readings_max: usize::try_from(input.limits.max_readings_per_record).ok()?,
     })
 }
@@ -332,6 +334,8 @@ fn compile_limits(limits: &LimitsSection, errors: &mut Errors) -> Option<Limits>
     for (key, limit) in [
         ("input.limits.max_device_id", limits.max_device_id),
         ("input.limits.max_readings_per_record", limits.max_readings_per_record),
+        ("input.limits.max_series", limits.max_series.unwrap_or(u32::MAX)),
+        ("input.limits.max_entries", limits.max_entries.unwrap_or(u32::MAX)),
     ] {
         if limit == 0 {
             errors.add(key, "must be above 0");

@@ -55,6 +55,8 @@ impl Canonical {
         self.number("input.limits.min_time", rules.time_min_ms, 946_684_800_000);
         self.number("input.limits.max_device_id", signed(rules.name_bytes_max), 256);
         self.number("input.limits.max_readings_per_record", signed(rules.readings_max), 10_000);
+        self.number("input.limits.max_series", rules.series_max.map_or(0, i64::from), 0);
+        self.number("input.limits.max_entries", rules.entries_max.map_or(0, i64::from), 0);
         if let Some(dedup) = &rules.dedup {
             self.dedup(dedup);
         }

@@ -65,6 +65,10 @@ pub enum Reason {
     UnknownSchema = 26,
     /// The schema of the record does not compile.
     BadSchema = 27,
+    /// The series is new, and the partition has `max_series` series.
+    TooManySeries = 28,
+    /// The partition has reached `max_entries`.
+    StateFull = 29,
 }
 
 impl Reason {
@@ -136,6 +140,6 @@ mod tests {
             assert_eq!(Reason::from_code(reason.code()), Some(reason));
             assert_eq!(Reason::ALL.iter().filter(|other| other.name() == reason.name()).count(), 1);
         }
-        assert_eq!(Reason::from_code(Reason::COUNT as u8), None);
+        assert_eq!(Reason::from_code(Reason::COUNT.try_into().unwrap()), None);
     }
 }

@@ -27,6 +27,8 @@ pub struct InputRules {
     /// The length limit for device names, and for metric names that come from the data.
     pub(crate) name_bytes_max: usize,
     pub(crate) readings_max: usize,
+    pub(crate) series_max: Option<u32>,
+    pub(crate) entries_max: Option<u32>,
 }
 
 /// One `[[input.keep]]` or `[[input.drop]]` filter.

@@ -272,6 +272,14 @@ pub struct LimitsSection {
     pub max_readings_per_record: u32,
     /// Maximum size of a record value in bytes after `input.compression` is undone.
     pub max_decompressed_bytes: u32,
+    /// Maximum number of series in one partition. At the limit, readings of new series are rejected and known series continue.
+    /// If absent: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_series: Option<u32>,
+    /// Maximum number of state entries in one partition, such as open windows and deduplication keys. At the limit, readings of
+    /// new series are rejected. At twice the limit, the largest series stop growing too. If absent: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_entries: Option<u32>,
 }
 
 pub(crate) const DECOMPRESSED_BYTES_DEFAULT: u32 = 4 << 20;
@@ -285,6 +293,8 @@ impl Default for LimitsSection {
             max_device_id: 256,
             max_readings_per_record: 10_000,
             max_decompressed_bytes: DECOMPRESSED_BYTES_DEFAULT,
+            max_series: None,
+            max_entries: None,
         }
     }
 }

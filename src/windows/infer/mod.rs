@@ -97,7 +97,7 @@ pub fn propose(sample: &Sample, topic: &str) -> Result<String, ProposeError> {
     };
     let (outcomes, warnings) =
         remedy::improve(&mut toml, |toml| Outcomes::of(toml, sample, is_record_time, usize::MAX))?;
-    Ok(trial::header(sample, &outcomes, &warnings) + &toml)
+    Ok(trial::header(sample, &outcomes, &warnings) + &remedy::with_state_limits(&toml))
 }
 
 /// Tries each choice of `decode` and `records`, and returns the proposal that yields the most readings.

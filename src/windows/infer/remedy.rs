@@ -34,6 +34,13 @@ fn with_setting(toml: &str, table: &str, setting: &str) -> String {
     }
 }
 
+/// Adds limits, so that unexpected data cannot exhaust the memory of a new cluster.
+pub(super) fn with_state_limits(toml: &str) -> String {
+    let limits = "max_series = 100000  # per partition; check your fleet with hotspare config check --devices N --rate R\n\
+        max_entries = 1000000  # per partition; an open window is one entry";
+    with_setting(toml, LIMITS, limits)
+}
+
 /// Adds settings to `toml` while most readings are lost and `trial` shows that a setting helps. Returns the final
 /// outcomes, and warnings as TOML comments.
 pub(super) fn improve(

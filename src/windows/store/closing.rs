@@ -9,7 +9,7 @@ use super::series::Series;
 use super::value::Value;
 use crate::aggregates::Bounds;
 use crate::changelog::Counters;
-use crate::settings::Semantics;
+use crate::settings::{Emit, Semantics};
 use crate::window::{Content, WindowView};
 
 impl Series {
@@ -43,24 +43,32 @@ impl Series {
                 || definition.rules.fill_ms.is_some_and(is_filled))
     }
 
-    /// Closes the windows whose grace the watermark has passed.
+    /// Closes the windows whose grace the watermark has passed. Returns `false` if the count of final windows reaches `pause_at`
+    /// first.
     pub(super) fn close_due(
         &mut self,
         semantics: &Semantics,
         partition: PartitionId,
         (open, counters): (&mut OpenBatch, &mut Counters),
-    ) {
-        self.due_ms = i64::MAX;
+        pause_at: u64,
+    ) -> bool {
+        let mut next_due_ms = i64::MAX;
         for definition in Definition::all(semantics) {
             while let Some(window) = self.next_to_close(definition) {
                 let due_ms = definition.due_ms(window);
                 if self.metadata.watermark_ms < due_ms {
-                    self.due_ms = self.due_ms.min(due_ms);
+                    next_due_ms = next_due_ms.min(due_ms);
                     break;
+                }
+                // Older releases cannot resume a record, and non-final outputs must not show half of one.
+                if counters.windows_final >= pause_at && !semantics.is_legacy() && semantics.emit() == Emit::Final {
+                    return false;
                 }
                 self.close(definition, window, partition, (open, counters));
             }
         }
+        self.due_ms = next_due_ms;
+        true
     }
 
     /// Closes the window from [`Series::next_to_close`].

@@ -87,6 +87,11 @@ impl Engine {
         for (id, old, current) in self.schemas.changes() {
             writer.change(&EntryKey::Schema(id), old, current);
         }
+        if self.unfinished != self.committed_unfinished {
+            let [old, current] =
+                [&self.committed_unfinished, &self.unfinished].map(|it| it.as_ref().map(|it| it.encode()));
+            writer.change(&EntryKey::UnfinishedRecord, old.as_deref(), current.as_deref());
+        }
         (writer.digest, writer.entries, staged)
     }
 
@@ -143,10 +148,12 @@ impl Engine {
             let since_ms = self.identities.since_ms(id, &identity);
             self.identities.finalize(id, identity, since_ms);
         }
+        self.state.entries = self.state.entries.saturating_add_signed(self.open.growth);
         self.state.end_batch(Some(&staged), |id| self.identities.has_any(id));
         self.open.clear();
         self.timers.shrink(self.state.slots());
         self.open.spare = staged;
+        self.committed_unfinished.clone_from(&self.unfinished);
         (self.digest, self.entries) = (digest, entries);
     }
 
@@ -173,5 +180,6 @@ impl Engine {
         self.state.unload_all();
         self.open.clear();
         self.totals = self.committed.clone();
+        self.unfinished.clone_from(&self.committed_unfinished);
     }
 }

@@ -16,7 +16,7 @@ use super::schema_table::SchemaTable;
 use super::series_table::SeriesTable;
 use super::timers::Timers;
 use crate::aggregates::StepEvent;
-use crate::changelog::Counters;
+use crate::changelog::{Counters, UnfinishedRecord};
 use crate::formats::{Identity, InputRecord, Outcome, Reading};
 use crate::settings::Semantics;
 
@@ -43,6 +43,13 @@ pub(super) struct Engine {
     pub(super) restore_buffer: RestoreBuffer,
     /// An upper bound on the event times of all counted readings.
     pub(super) newest_ms: i64,
+    /// The record that has been applied only in part, now and at the last commit.
+    pub(super) unfinished: Option<Box<UnfinishedRecord>>,
+    pub(super) committed_unfinished: Option<Box<UnfinishedRecord>>,
+    /// The count of final windows at which the current record pauses.
+    pub(super) pause_at: u64,
+    /// The outcomes of the current record so far.
+    pub(super) outcomes: Vec<Outcome>,
 }
 
 /// The partition-wide counters and log time, which are committed and rolled back together.
@@ -73,6 +80,10 @@ impl Engine {
             explained_steps: None,
             restore_buffer: RestoreBuffer::default(),
             newest_ms: i64::MIN,
+            unfinished: None,
+            committed_unfinished: None,
+            pause_at: u64::MAX,
+            outcomes: Vec::new(),
         }
     }
 
@@ -96,18 +107,22 @@ impl Engine {
     }
 
     pub(super) fn pending(&self) -> BatchSize {
-        BatchSize { entries: self.open.entries, bytes: self.open.bytes, records: self.open.records }
+        // A late reading changes no entry, but its series stays loaded until the commit.
+        BatchSize {
+            entries: self.open.entries.max(self.state.touched().len()),
+            bytes: self.open.bytes,
+            records: self.open.records,
+        }
     }
 
     pub(super) fn has_changes(&self) -> bool {
         self.open.records > 0 || self.totals.log_time_ms != self.committed.log_time_ms
     }
 
-    /// Counts a record and advances log time, before the record is decoded.
+    /// Advances log time, before a record is decoded.
     pub(super) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
         self.open.prepared = None;
         self.open.records += 1;
-        self.totals.counters.records += 1;
         self.raise_log_time(semantics, record.timestamp_ms, usize::MAX);
     }
 
@@ -124,13 +139,14 @@ impl Engine {
         self.committed.counters.lost += records;
     }
 
-    /// Adds the record's dead letter, if any, to the open batch.
+    /// Counts the record, and adds its dead letter, if any, to the open batch.
     pub(super) fn end_record(
         &mut self,
         semantics: &Semantics,
         record: &InputRecord<'_>,
         dead_letter: Option<DeadLetterBuilder>,
     ) {
+        self.totals.counters.records += 1;
         let Some(dead_letter) = dead_letter else { return };
         let letter = dead_letter.into_letter(semantics.topic(), self.partition, record);
         self.totals.counters.dead_letters += 1;

@@ -67,6 +67,7 @@ impl Engine {
     pub(super) fn discard(&mut self, id: SeriesId) {
         let Some(series) = self.state.get_mut(id) else { return };
         series.clear(&mut self.open);
+        self.open.discarded.insert(id);
         (series.has_entry, series.metadata) = (false, SeriesMetadata::NEVER);
         for (identity, _) in self.identities.of(id).collect::<Vec<_>>() {
             self.change_identity(id, identity, None);

@@ -48,6 +48,9 @@ impl AppliedCandidate<'_> {
     fn why(&self, reading: &Reading<'_>) -> String {
         match self.outcome {
             Outcome::Duplicate => self.why_duplicate(reading),
+            Outcome::Rejected(reason) => {
+                format!("the partition has reached a limit: {}", hotspare_types::rejection::repair(reason.name()))
+            }
             Outcome::Late => self.why_late(reading),
             Outcome::Missing => "its windows started before these settings took effect".to_owned(),
             _ => self.where_counted(reading),

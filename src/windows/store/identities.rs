@@ -13,10 +13,17 @@ const MAP_OVERHEAD: usize = 48;
 /// Maps each series and deduplication key to the log time at which its reading was aggregated.
 #[derive(Debug, Default)]
 pub(super) struct Identities {
-    by_series: HashMap<SeriesId, HashMap<Identity, IdentityState>>,
+    by_series: HashMap<SeriesId, SeriesKeys>,
     /// The total capacity of the inner maps.
     capacity: usize,
     /// The number of keys, including the open batch.
+    len: u64,
+}
+
+#[derive(Debug, Default)]
+struct SeriesKeys {
+    all: HashMap<Identity, IdentityState>,
+    /// The number of keys that the open batch has not removed.
     len: u64,
 }
 
@@ -31,13 +38,21 @@ struct IdentityState {
 impl Identities {
     /// The approximate memory use, assuming a load factor of 7/8.
     pub(super) fn bytes(&self) -> usize {
-        let outer = self.by_series.capacity() * size_of::<(SeriesId, HashMap<Identity, IdentityState>)>();
+        let outer = self.by_series.capacity() * size_of::<(SeriesId, SeriesKeys)>();
         (outer + self.capacity * (size_of::<(Identity, IdentityState)>() + 1)) * 8 / 7
             + self.by_series.len() * MAP_OVERHEAD
     }
 
     pub(super) fn since_ms(&self, id: SeriesId, identity: &Identity) -> Option<i64> {
-        self.by_series.get(&id)?.get(identity)?.since_ms
+        self.by_series.get(&id)?.all.get(identity)?.since_ms
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len
+    }
+
+    pub(super) fn len_of(&self, id: SeriesId) -> u64 {
+        self.by_series.get(&id).map_or(0, |keys| keys.len)
     }
 
     pub(super) fn has_any(&self, id: SeriesId) -> bool {
@@ -46,7 +61,7 @@ impl Identities {
 
     /// Returns the deduplication keys of a series, each with the log time at which it was added.
     pub(super) fn of(&self, id: SeriesId) -> impl Iterator<Item = (Identity, i64)> {
-        let all = self.by_series.get(&id).into_iter().flatten();
+        let all = self.by_series.get(&id).into_iter().flat_map(|keys| &keys.all);
         all.filter_map(|(identity, state)| Some((*identity, state.since_ms?)))
     }
 
@@ -66,7 +81,7 @@ impl Identities {
 
     fn replace(&mut self, id: SeriesId, identity: Identity, state: Option<IdentityState>) -> Option<IdentityState> {
         work::step(0);
-        let all = self.by_series.entry(id).or_default();
+        let SeriesKeys { all, len } = self.by_series.entry(id).or_default();
         self.capacity -= all.capacity();
         let old = match state {
             Some(state) => all.insert(identity, state),
@@ -74,6 +89,7 @@ impl Identities {
         };
         let count = |state: Option<IdentityState>| u64::from(state.is_some_and(|state| state.since_ms.is_some()));
         self.len = self.len + count(state) - count(old);
+        *len = *len + count(state) - count(old);
         if all.is_empty() {
             self.by_series.remove(&id);
             shrink(&mut self.by_series);

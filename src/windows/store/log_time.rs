@@ -124,6 +124,7 @@ impl Engine {
     #[inline]
     pub(super) fn schedule(&mut self, semantics: &Semantics, id: SeriesId) {
         if self.state.has_series_entries()
+            && semantics.has_expiry()
             && let Some((due_ms, _)) = self.next_deadline(semantics, id)
         {
             self.timers.schedule(due_ms, id);

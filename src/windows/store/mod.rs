@@ -18,6 +18,7 @@ mod identities;
 mod ids;
 mod lateness;
 mod legacy;
+mod limits;
 mod log_time;
 mod names;
 mod open_batch;
@@ -26,6 +27,7 @@ mod panes;
 mod points;
 mod query;
 mod readings;
+mod records;
 mod restore;
 mod restore_buffer;
 mod revisions;
@@ -33,6 +35,7 @@ mod schema_table;
 mod schemas;
 mod series;
 mod series_table;
+mod sizing;
 mod small_map;
 mod state_machine;
 mod storage;
@@ -46,20 +49,21 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 pub use allocator::Backing;
-use dead_letter::DeadLetterBuilder;
 use engine::Engine;
-use explain::AppliedCandidate;
 pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
 pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
 pub use series_table::SeriesEvent;
+pub use sizing::SeriesCost;
 use value::{CheckedEntry, check_entry, entry_key};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::changelog::{ChangelogError, Counters, EntryKey, Progress, decode_log_time, decode_series, log_time_value};
-use crate::formats::{Candidate, Fault, InputRecord, Outcome, Reader};
+use crate::changelog::{
+    ChangelogError, Counters, EntryKey, Progress, UnfinishedRecord, decode_log_time, decode_series, log_time_value,
+};
+use crate::formats::Reader;
 use crate::settings::{Change, ReconfigureError, Semantics};
 
 pub type RestoreOutcome = hotspare_types::changelog::RestoreOutcome<Counters>;
@@ -142,40 +146,6 @@ impl Store {
     #[inline]
     pub fn prefetch(&mut self, key: &[u8]) {
         self.engine.state.prefetch_device(key);
-    }
-
-    /// Applies an input record. Records must arrive in offset order. Active only.
-    pub fn apply(&mut self, record: &InputRecord<'_>) {
-        self.apply_watched(record, |_| {});
-    }
-
-    /// Like [`Store::apply`], but calls `each` for every reading, valid or not, with its position in the record (such as the
-    /// array index; `None` for the whole record) and an explanation of its outcome.
-    pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
-        self.engine.explained_steps = Some(Vec::new());
-        self.apply_watched(record, |applied| each(applied.candidate.body, applied.explain()));
-        self.engine.explained_steps = None;
-    }
-
-    fn apply_watched(&mut self, record: &InputRecord<'_>, mut watch: impl FnMut(AppliedCandidate<'_>)) {
-        let Self { semantics, reader, engine, .. } = self;
-        engine.begin_record(semantics, record);
-        let mut dead_letter = None;
-        reader.read(semantics.input(), record, |candidate| {
-            let outcome = apply_candidate(semantics, engine, &mut dead_letter, &candidate);
-            watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
-        });
-        engine.end_record(semantics, record, dead_letter);
-    }
-
-    /// Rejects a record that caused a panic as `internal_error` and creates its dead letter. First call [`Store::undo`]
-    /// and reapply the preceding records of the batch. Active only.
-    pub fn reject_internal(&mut self, record: &InputRecord<'_>) {
-        let Self { semantics, engine, .. } = self;
-        engine.begin_record(semantics, record);
-        let mut dead_letter = None;
-        apply_candidate(semantics, engine, &mut dead_letter, &Candidate::whole_record(Fault::Internal));
-        engine.end_record(semantics, record, dead_letter);
     }
 
     /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of
@@ -278,6 +248,11 @@ impl Store {
                 self.engine.restore_progress(&self.semantics, Some(&progress));
                 (self.progress, self.previous_commit) = (Some(progress.clone()), None);
                 Ok(RestoreOutcome::Progress(Box::new(progress)))
+            }
+            EntryKey::UnfinishedRecord => {
+                self.engine.unfinished =
+                    value.map(|value| UnfinishedRecord::decode(key, value).map(Box::new)).transpose()?;
+                Ok(applied(value))
             }
             EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
@@ -420,6 +395,7 @@ impl Store {
                 emit(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
             }
         });
+        self.engine.unfinished.iter().for_each(|record| emit(&EntryKey::UnfinishedRecord, &record.encode()));
         self.engine.schemas.iter().for_each(|(id, value)| emit(&EntryKey::Schema(id), value));
         for (before, log_time_ms) in self.log_time_facts() {
             emit(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
@@ -429,27 +405,6 @@ impl Store {
 
 fn applied(value: Option<&[u8]>) -> RestoreOutcome {
     if value.is_some() { RestoreOutcome::Entry } else { RestoreOutcome::Tombstone }
-}
-
-/// Aggregates a reading if it is valid, counts its outcome, and adds it to the dead letter if required.
-fn apply_candidate(
-    semantics: &Semantics,
-    engine: &mut Engine,
-    dead_letter: &mut Option<DeadLetterBuilder>,
-    candidate: &Candidate<'_>,
-) -> Outcome {
-    let outcome = match &candidate.reading {
-        Ok(reading) => engine.apply_reading(semantics, reading),
-        Err(outcome) => {
-            candidate.missing_value().iter().for_each(|missing| engine.apply_missing(semantics, missing));
-            *outcome
-        }
-    };
-    engine.count(outcome);
-    if semantics.is_dead_letter(outcome) {
-        dead_letter.get_or_insert_with(DeadLetterBuilder::default).add(candidate.body, candidate.metric, outcome);
-    }
-    outcome
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Tracks the changes since the last commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,6 +26,8 @@ pub(super) struct OpenBatch {
     pub(super) entries: usize,
     /// The entries that series have gained minus those that they have lost, without metadata and deduplication keys.
     pub(super) growth: i64,
+    /// The series that have expired. They stay in the index until the commit.
+    pub(super) discarded: BTreeSet<SeriesId>,
     /// The changed deduplication keys in order of first change, each with its committed log time (`None` if it is new).
     pub(super) identities: Vec<(SeriesId, Identity, Option<i64>)>,
     /// The changed log-time facts, each with its committed value.
@@ -75,6 +77,7 @@ impl OpenBatch {
         self.identities.clear();
         self.identities.shrink_to(KEPT_BYTES_MAX / size_of::<(SeriesId, Identity, Option<i64>)>());
         self.growth = 0;
+        self.discarded.clear();
         self.facts.clear();
         self.revised.clear();
         self.outputs.clear();

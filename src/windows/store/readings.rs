@@ -7,7 +7,7 @@ use super::engine::Engine;
 use super::fold::Fold;
 use super::ids::SeriesId;
 use super::lateness::Arrival;
-use crate::changelog::PendingPoint;
+use crate::changelog::{PendingPoint, UnfinishedRecord};
 use crate::formats::{Outcome, Reading};
 use crate::settings::{Emit, Semantics};
 
@@ -22,6 +22,9 @@ impl Engine {
         }
         if let Some(outcome) = self.find_targets(found, semantics, reading) {
             return outcome;
+        }
+        if let Err(reason) = self.admit(semantics, found, reading.time_ms) {
+            return Outcome::Rejected(reason);
         }
         // The insert fails only if there are already 2^32 series.
         let Some(id) = found.or_else(|| self.state.find_or_insert(reading.device, reading.metric)) else {
@@ -87,18 +90,32 @@ impl Engine {
         if series.has_entry && has_value {
             series.metadata.active_ms = self.totals.log_time_ms;
         }
-        if series.metadata.watermark_ms >= series.due_ms {
-            series.close_due(semantics, self.partition, (&mut self.open, &mut self.totals.counters));
-        }
         let watermark_ms = series.metadata.watermark_ms;
         invariants::uphold(invariants::watermark_never_falls(before_ms, watermark_ms), Some(self.partition));
-        // Folding once per chunk keeps the fold's entry out of most commits.
-        if has_new_chunk {
-            for fold in Definition::all(semantics).filter_map(|definition| Fold::of(definition, reading.metric)) {
-                // A definition that accepts nothing would search all points of the others.
-                if !has_value || series.has_open_windows(fold.definition) {
-                    fold.settle(series, (&mut self.open, &mut self.totals.counters));
-                }
+        if series.has_entry || watermark_ms >= series.due_ms {
+            // Folding once per chunk keeps the fold's entry out of most commits. A definition that accepts nothing would search all
+            // points of the others.
+            let folding =
+                Definition::all(semantics).filter(|it| has_new_chunk && (!has_value || series.has_open_windows(*it)));
+            let folds = folding.map(Definition::bit).sum();
+            self.follow_watermark(id, semantics, (reading.metric, folds));
+        }
+    }
+
+    /// Closes, folds and announces what a reading has made due. Sets `unfinished` if it pauses.
+    pub(super) fn follow_watermark(&mut self, id: SeriesId, semantics: &Semantics, (metric, folds): (&str, u16)) {
+        let Some(series) = self.state.get_mut(id) else { return };
+        let watermark_ms = series.metadata.watermark_ms;
+        if watermark_ms >= series.due_ms
+            && !series.close_due(semantics, self.partition, (&mut self.open, &mut self.totals.counters), self.pause_at)
+        {
+            let (device, metric) = (series.device().to_owned(), metric.to_owned());
+            self.unfinished = Some(Box::new(UnfinishedRecord { device, metric, folds, ..UnfinishedRecord::default() }));
+            return;
+        }
+        for definition in Definition::all(semantics).filter(|definition| folds & definition.bit() != 0) {
+            if let Some(fold) = Fold::of(definition, metric) {
+                fold.settle(series, (&mut self.open, &mut self.totals.counters));
             }
         }
         if semantics.emit() == Emit::OnTime {

@@ -54,6 +54,8 @@ pub(super) struct Series {
     /// The sorted runs of committed entries that the open batch has removed. Each ends at the next entry that remains, so a
     /// lookup skips a run in one step.
     removed: Vec<Range<EntryId>>,
+    /// The entries that the open batch has added minus those that it has removed.
+    growth: isize,
 }
 
 #[derive(Clone, Debug)]
@@ -119,7 +121,7 @@ impl Series {
     /// Discards the changes and the decoded entries, and returns the pages.
     pub(super) fn unload(&mut self) -> Option<Box<Pages>> {
         self.decoded.clear();
-        self.removed = Vec::new();
+        (self.removed, self.growth) = (Vec::new(), 0);
         self.heap_bytes = self.buffer_bytes();
         self.stored.pages.take()
     }
@@ -154,9 +156,9 @@ impl Series {
         }
     }
 
-    /// The number of entries at the last commit, without the metadata.
+    /// The number of entries, without the metadata.
     pub(super) fn len(&self) -> usize {
-        self.stored.len()
+        self.stored.len().saturating_add_signed(self.growth)
     }
 
     /// Returns the committed value of an entry, unless the open batch has removed it.
@@ -222,14 +224,14 @@ impl Series {
             return;
         }
         open.count_entry(self.names_bytes());
-        open.growth += 1;
+        (open.growth, self.growth) = (open.growth + 1, self.growth + 1);
         self.decoded.insert(id, DecodedEntry { value, stored_bytes: 0, is_changed: true, is_marked });
     }
 
     pub(super) fn remove(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<Value> {
         work::step(0);
         let entry = self.decoded.remove(id).or_else(|| load_entry(&self.stored, &self.removed, id))?;
-        open.growth -= 1;
+        (open.growth, self.growth) = (open.growth - 1, self.growth - 1);
         if entry.stored_bytes == 0 {
             open.discount_entry(self.names_bytes());
             return Some(entry.value);
@@ -368,7 +370,7 @@ impl Series {
             }
             std::mem::take(&mut entry.is_changed)
         });
-        (self.is_used, self.is_entry_dirty, self.removed) = (false, false, Vec::new());
+        (self.is_used, self.is_entry_dirty, self.removed, self.growth) = (false, false, Vec::new(), 0);
         self.heap_bytes = self.buffer_bytes() + optional_bytes * DECODED_GROWTH;
     }
 }

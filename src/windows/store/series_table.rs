@@ -65,6 +65,8 @@ pub(super) struct SeriesTable {
     index: Table<IndexEntry>,
     /// A random seed that protects against hash flooding through device ids.
     seed: u64,
+    /// The number of committed entries in all series, without their metadata.
+    pub(super) entries: u64,
     pipeline: PrefetchPipeline,
     /// Series to remove at the end of the batch if they are still empty.
     emptied: Vec<SeriesId>,
@@ -89,6 +91,7 @@ impl SeriesTable {
         Self {
             storage,
             index: Table::default(),
+            entries: 0,
             seed,
             pipeline: PrefetchPipeline::default(),
             emptied: Vec::new(),
@@ -211,11 +214,16 @@ impl SeriesTable {
         value: &[u8],
         replaced: impl FnOnce(&[u8]),
     ) -> Option<SeriesId> {
+        self.entries += u64::from(entry.is_some() && !value.is_empty());
         let id = match (self.find_hashed(hashed), entry) {
             (Some(id), _) => id,
             (None, _) if value.is_empty() => return None,
             (None, Some(entry)) if value.len() < PAGE_BYTES / 2 => return self.insert(hashed, Some((entry, value))),
             (None, _) => self.insert(hashed, None)?,
+        };
+        let replaced = |old: &[u8]| {
+            self.entries -= u64::from(entry.is_some());
+            replaced(old);
         };
         if self.storage.put(id, entry, value, replaced) {
             self.emptied.push(id);

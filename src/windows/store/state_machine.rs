@@ -14,6 +14,9 @@ use crate::formats::InputRecord;
 use crate::settings::Semantics;
 use crate::window::OutputKey;
 
+/// How many windows a record may close before the commit limits are checked. Each part decodes the record again.
+const WINDOWS_PER_PART: u64 = 4096;
+
 impl StateMachine for Store {
     type Settings = Semantics;
     type Counters = Counters;
@@ -42,6 +45,7 @@ impl StateMachine for Store {
             consumed: self.consumed(),
             keys: self.series(),
             bytes: self.bytes(),
+            limit: self.nearest_limit(),
             settings_hash: self.semantics().settings_hash(),
         }
     }
@@ -52,7 +56,12 @@ impl StateMachine for Store {
 
     #[inline]
     fn apply(&mut self, record: &InputRecord<'_>) {
-        self.apply(record);
+        self.apply_part(record, WINDOWS_PER_PART);
+    }
+
+    #[inline]
+    fn is_mid_record(&self) -> bool {
+        self.is_mid_record()
     }
 
     fn reject(&mut self, record: &InputRecord<'_>) {
@@ -131,10 +140,8 @@ impl StateMachine for Store {
         self.raise_log_time(log_time_ms, timers_max)
     }
 
-    fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) {
-        if self.is_expiry_due(log_time_ms) {
-            self.record_log_time(next_input, log_time_ms, timers_max);
-        }
+    fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
+        !self.is_expiry_due(log_time_ms) || self.record_log_time(next_input, log_time_ms, timers_max)
     }
 
     fn flush(&mut self) {
@@ -158,6 +165,7 @@ impl StateMachine for Store {
             EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
             EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
             EntryKey::LogTime(before) => return Some(format!("log-time fact before input offset {before}")),
+            EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
             EntryKey::Schema(_) => return Some("schema".to_owned()),
             EntryKey::Progress | EntryKey::Unknown => return None,
         };

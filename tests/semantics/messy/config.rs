@@ -86,6 +86,7 @@ impl Messy {
         self.option(text, 30, "min_time", if has_calendar { &times[..1] } else { &times });
         self.option(text, if names_are_short { 100 } else { 15 }, "max_device_id", &["1", "2", "2", "4"]);
         self.option(text, 20, "max_readings_per_record", &["1", "2", "3", "5"]);
+        self.option(text, 15, "max_series", &["1", "3", "6"]);
     }
 
     fn documents(&mut self, text: &mut String) {

@@ -2,6 +2,7 @@
 
 use hotspare_types::Role;
 use hotspare_types::metrics::{Metric, catalogue as all};
+use hotspare_types::state_machine::LimitUsage;
 use hotspare_windows::changelog::Progress;
 
 use super::family::Page;
@@ -102,7 +103,10 @@ fn state(page: &mut Page, facts: &ScrapeInput<'_>) {
     each(page, facts, &all::LAST_COMMIT, |status| at(status.commit_at.filter(|_| status.role == Role::Active)));
     each(page, facts, &all::STATE_ENTRIES, |status| status.progress.as_ref().map(|progress| number(progress.entries)));
     each(page, facts, &all::STATE_SERIES, |status| Some(count(status.series)));
-    each(page, facts, &all::STATE_BYTES, |status| Some(number(status.state_bytes)));
+    each(page, facts, &all::STATE_BYTES, |status| Some(number(status.state_bytes + status.snapshot_bytes)));
+    let ratio = |limit: Option<LimitUsage>| Some(limit.map_or(0.0, |limit| number(limit.used) / number(limit.max)));
+    each(page, facts, &all::STATE_LIMIT_RATIO, |status| ratio(status.limit));
+    page.one(&all::MEMORY_LIMIT_RATIO, ratio(crate::capacity::memory_usage(facts.replicas)));
     each(page, facts, &all::CHECKPOINT_LAST, |status| at(status.checkpoint_at));
     each(page, facts, &all::CHECKPOINT_BYTES, |status| status.checkpoint_bytes.map(number));
 }

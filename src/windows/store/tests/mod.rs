@@ -1,9 +1,13 @@
 mod crashes;
 mod expiry;
 mod layouts;
+mod limits;
 mod order;
 mod pages;
+mod pair;
 mod query;
+mod records;
+mod scaling;
 
 use std::sync::Arc;
 

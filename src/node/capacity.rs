@@ -1,0 +1,165 @@
+//! Warns before a partition reaches a limit of its state or the process runs out of memory, and returns freed memory.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use hotspare_types::state_machine::LimitUsage;
+use hotspare_types::{PartitionId, Problem, ProblemReport};
+use rustix::process::{Resource, getrlimit};
+
+use crate::memory;
+use crate::replication::ReplicaStatus;
+
+/// The alerts use the same threshold.
+const WARNING_PERCENT: u64 = 80;
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The heap is trimmed when the memory outside the states has grown by this much.
+const TRIM_STEP_BYTES: i64 = 16 << 20;
+
+/// What the watching thread and the rest of the process tell each other.
+struct Sample {
+    /// The tightest memory limit of the process.
+    memory: Option<LimitUsage>,
+    state_bytes: u64,
+}
+
+static SAMPLE: Mutex<Sample> = Mutex::new(Sample { memory: None, state_bytes: 0 });
+
+fn sample() -> std::sync::MutexGuard<'static, Sample> {
+    SAMPLE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Starts a thread that watches the memory for the life of the process.
+pub(crate) fn watch_memory() -> io::Result<()> {
+    let watch = || {
+        let mut trimmed_excess = 0;
+        loop {
+            let root = Path::new("/");
+            let resident = || proc_bytes(root, "self/status", "RssAnon:").unwrap_or(0).cast_signed();
+            let state_bytes = sample().state_bytes.cast_signed();
+            let excess = resident() - state_bytes;
+            if excess > trimmed_excess + TRIM_STEP_BYTES {
+                memory::trim_heap();
+                trimmed_excess = resident() - state_bytes;
+            }
+            trimmed_excess = trimmed_excess.min(excess);
+            let memory = tightest_limit(root, getrlimit(Resource::Data).current);
+            sample().memory = memory;
+            thread::sleep(SAMPLE_INTERVAL);
+        }
+    };
+    thread::Builder::new().name("memory".to_owned()).spawn(watch).map(drop)
+}
+
+/// Reads a field in kB from a file under `/proc`.
+fn proc_bytes(root: &Path, file: &str, field: &str) -> Option<u64> {
+    let text = fs::read_to_string(root.join("proc").join(file)).ok()?;
+    let kib: u64 = text.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()?;
+    Some(kib * 1024)
+}
+
+/// The smallest memory limit of this process's cgroup and its ancestors, in version 2 or 1.
+fn cgroup_limit(root: &Path) -> Option<u64> {
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
+    let of_line = |line: &str| {
+        let (controller, group) = line.split_once(':')?.1.split_once(":/")?;
+        let file = match controller {
+            "" => "memory.max",
+            "memory" => "memory.limit_in_bytes",
+            _ => return None,
+        };
+        let files = Path::new(group)
+            .ancestors()
+            .map(|group| root.join("sys/fs/cgroup").join(controller).join(group).join(file));
+        files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()).min()
+    };
+    groups.lines().filter_map(of_line).min()
+}
+
+fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
+    let resident = proc_bytes(root, "self/status", "RssAnon:");
+    let limits = [
+        ("the machine", resident, proc_bytes(root, "meminfo", "MemTotal:")),
+        ("the cgroup", resident, cgroup_limit(root)),
+        ("ulimit -d", proc_bytes(root, "self/status", "VmData:"), data_limit),
+    ];
+    let known = limits.into_iter().filter_map(|(key, used, max)| Some(LimitUsage { key, used: used?, max: max? }));
+    known.min_by_key(|limit| limit.max.saturating_sub(limit.used))
+}
+
+/// The memory that the process needs for its next checkpoint, which copies the state of a partition.
+pub(crate) fn memory_usage(replicas: &BTreeMap<PartitionId, ReplicaStatus>) -> Option<LimitUsage> {
+    let copied: u64 = replicas.values().map(|status| status.snapshot_bytes).sum();
+    let largest = replicas.values().map(|status| status.state_bytes.max(status.checkpoint_bytes.unwrap_or(0))).max();
+    let mut sample = sample();
+    sample.state_bytes = replicas.values().map(|status| status.state_bytes).sum();
+    sample.memory.map(|memory| LimitUsage { used: memory.used + largest.unwrap_or(0).saturating_sub(copied), ..memory })
+}
+
+/// The warnings for the heartbeat: at most one about the partitions that are active here, and one about memory.
+pub(crate) fn warnings(
+    slot: &str,
+    limits: impl Iterator<Item = (PartitionId, LimitUsage)>,
+    memory: Option<LimitUsage>,
+) -> Vec<ProblemReport> {
+    let near = limits.filter(|(_, limit)| limit.percent() >= WARNING_PERCENT);
+    let limit = near.max_by_key(|(_, limit)| limit.percent()).map(|(partition, LimitUsage { key, used, max })| {
+        let effect = if used >= max { "new series are rejected" } else { "new series will be rejected at the limit" };
+        Problem::StateLimit.report(format!(
+            "partition {partition} is at {used} of {key} = {max}: {effect}. Repair: check that device names repeat, then set \
+             window.retention or raise the limit with hotspare config apply"
+        ))
+    });
+    let memory = memory.filter(|memory| memory.percent() >= WARNING_PERCENT).map(|LimitUsage { key, used, max }| {
+        Problem::MemoryLow.report(format!(
+            "{slot} needs {} MiB of memory during a checkpoint, and {key} allows {} MiB. Repair: add memory, or set \
+             input.limits.max_series and max_entries with hotspare config apply",
+            used >> 20,
+            max >> 20
+        ))
+    });
+    limit.into_iter().chain(memory).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_with_the_least_room_counts() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |file: &str, text: &str| {
+            fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
+            fs::write(root.path().join(file), text).unwrap();
+        };
+        let found = |data_limit| tightest_limit(root.path(), data_limit).map(|limit| (limit.key, limit.percent()));
+        assert_eq!(found(None), None);
+        write("proc/self/status", "VmData:\t 300 kB\nRssAnon:\t 100 kB\n");
+        write("proc/meminfo", "MemTotal: 1000 kB\n");
+        write("proc/self/cgroup", "4:memory:/pod\n0::/pod/node\n");
+        write("sys/fs/cgroup/pod/node/memory.max", "max\n");
+        assert_eq!(found(None), Some(("the machine", 10)));
+        write("sys/fs/cgroup/pod/memory.max", "512000\n");
+        assert_eq!(found(None), Some(("the cgroup", 20)));
+        write("sys/fs/cgroup/memory/memory.limit_in_bytes", "409600\n");
+        assert_eq!(found(None), Some(("the cgroup", 25)));
+        assert_eq!(found(Some(409_600)), Some(("ulimit -d", 75)));
+    }
+
+    #[test]
+    fn warnings_come_before_the_limit() {
+        let at = |used| {
+            let limit = LimitUsage { key: "input.limits.max_series", used, max: 100 };
+            warnings("a", [(PartitionId(3), limit)].into_iter(), Some(limit))
+        };
+        assert_eq!(at(79), []);
+        assert_eq!(at(80).iter().map(|it| it.code).collect::<Vec<_>>(), [Problem::StateLimit, Problem::MemoryLow]);
+        assert!(
+            at(80)[0].text.starts_with("partition 3 is at 80 of input.limits.max_series = 100: new series will be")
+        );
+        assert!(at(100)[0].text.contains("new series are rejected"));
+    }
+}

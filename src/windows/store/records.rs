@@ -1,0 +1,122 @@
+//! Applies input records. A record that closes very many windows can be applied in parts, with commits between them.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Store;
+use super::dead_letter::DeadLetterBuilder;
+use super::engine::Engine;
+use super::explain::AppliedCandidate;
+use crate::formats::{Candidate, Fault, InputRecord, Outcome};
+use crate::settings::Semantics;
+
+impl Store {
+    /// Applies an input record, or the rest of an unfinished one. Records must arrive in offset order. Active only.
+    pub fn apply(&mut self, record: &InputRecord<'_>) {
+        self.apply_part(record, u64::MAX);
+    }
+
+    /// Like [`Store::apply`], but may stop after `windows_max` windows have closed. While [`Store::is_mid_record`], pass the same
+    /// record again, and commit only with its offset as the next one. The limit does not affect the results.
+    pub fn apply_part(&mut self, record: &InputRecord<'_>, windows_max: u64) {
+        self.apply_watched(record, windows_max, |_| {});
+    }
+
+    /// Whether a record has been applied only in part.
+    #[inline]
+    #[must_use]
+    pub fn is_mid_record(&self) -> bool {
+        self.engine.unfinished.is_some()
+    }
+
+    /// Like [`Store::apply`], but calls `each` for every reading, valid or not, with its position in the record (such as the
+    /// array index; `None` for the whole record) and an explanation of its outcome.
+    pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
+        self.engine.explained_steps = Some(Vec::new());
+        self.apply_watched(record, u64::MAX, |applied| each(applied.candidate.body, applied.explain()));
+        self.engine.explained_steps = None;
+    }
+
+    fn apply_watched(
+        &mut self,
+        record: &InputRecord<'_>,
+        windows_max: u64,
+        mut watch: impl FnMut(AppliedCandidate<'_>),
+    ) {
+        let Self { semantics, reader, engine, .. } = self;
+        engine.begin_record(semantics, record);
+        engine.pause_at = engine.totals.counters.windows_final.saturating_add(windows_max);
+        engine.outcomes.clear();
+        if engine.unfinished.is_some() {
+            engine.resume(semantics, record);
+        }
+        let (mut dead_letter, mut index) = (None, 0);
+        reader.read(semantics.input(), record, |candidate| {
+            if engine.unfinished.is_some() {
+                return;
+            }
+            let outcome =
+                engine.outcomes.get(index).copied().unwrap_or_else(|| engine.apply_candidate(semantics, &candidate));
+            index += 1;
+            if semantics.is_dead_letter(outcome) {
+                dead_letter.get_or_insert_with(DeadLetterBuilder::default).add(
+                    candidate.body,
+                    candidate.metric,
+                    outcome,
+                );
+            }
+            watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
+        });
+        match &mut engine.unfinished {
+            Some(unfinished) => {
+                (unfinished.record_hash, unfinished.outcomes) = (hash_of(record), engine.outcomes.clone())
+            }
+            None => engine.end_record(semantics, record, dead_letter),
+        }
+    }
+
+    /// Rejects a record that caused a panic as `internal_error` and creates its dead letter. First call [`Store::undo`]
+    /// and reapply the preceding records of the batch. Active only.
+    pub fn reject_internal(&mut self, record: &InputRecord<'_>) {
+        let Self { semantics, engine, .. } = self;
+        engine.begin_record(semantics, record);
+        engine.unfinished = None;
+        let mut dead_letter = DeadLetterBuilder::default();
+        dead_letter.add(None, None, engine.apply_candidate(semantics, &Candidate::whole_record(Fault::Internal)));
+        engine.end_record(semantics, record, Some(dead_letter));
+    }
+}
+
+fn hash_of(record: &InputRecord<'_>) -> u64 {
+    [record.key, record.value].into_iter().fold(0, |seed, bytes| xxh3_64_with_seed(bytes.unwrap_or_default(), seed))
+}
+
+impl Engine {
+    /// Aggregates a reading if it is valid, and counts its outcome.
+    #[inline]
+    fn apply_candidate(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
+        let outcome = match &candidate.reading {
+            Ok(reading) => self.apply_reading(semantics, reading),
+            Err(outcome) => {
+                candidate.missing_value().iter().for_each(|missing| self.apply_missing(semantics, missing));
+                *outcome
+            }
+        };
+        self.count(outcome);
+        self.outcomes.push(outcome);
+        outcome
+    }
+
+    /// Continues to close the windows of the last applied reading.
+    #[cold]
+    fn resume(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
+        let Some(unfinished) = self.unfinished.take() else { return };
+        // It is another record if Kafka has lost the unfinished one.
+        if unfinished.record_hash == hash_of(record) {
+            self.outcomes = unfinished.outcomes;
+        }
+        if let Some(id) = self.state.find(&unfinished.device, &unfinished.metric) {
+            self.touch_series(id, semantics);
+            self.follow_watermark(id, semantics, (&unfinished.metric, unfinished.folds));
+        }
+    }
+}
