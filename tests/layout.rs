@@ -9,7 +9,7 @@ use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 11] = [
+const IMPORTS: [(&str, &str); 12] = [
     ("types", ""),
     ("system", ""),
     ("windows", "types"),
@@ -17,10 +17,11 @@ const IMPORTS: [(&str, &str); 11] = [
     ("replica", "types system kafka"),
     ("cluster", "types system"),
     ("config", "types windows kafka"),
+    ("registry", "types system windows replica config"),
     ("api", "types cluster"),
-    ("node", "types system windows kafka replica cluster config api"),
-    ("validation", "types system windows kafka replica cluster config api"),
-    ("cli", "types system windows kafka replica cluster config api node validation"),
+    ("node", "types system windows kafka replica cluster config registry api"),
+    ("validation", "types system windows kafka replica cluster config registry api"),
+    ("cli", "types system windows kafka replica cluster config registry api node validation"),
 ];
 
 fn cargo(arguments: &str) -> String {

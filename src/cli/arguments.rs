@@ -40,26 +40,8 @@ impl ConfigArguments {
 pub(crate) enum Command {
     /// Run a node.
     Node(ConfigArguments),
-    /// Compute the windows of a sample file, without Kafka.
-    Try {
-        /// The configuration file. Only [input], [window] and [output] are used.
-        #[arg(long)]
-        config: PathBuf,
-        /// Show the outcome of each reading and the reason for it.
-        ///
-        /// One line for each reading, in the order of the file:
-        ///
-        /// `p0 o17 body 2: device "a1" from /device_id; metric "temp" from /value; time 1577898000300 from
-        /// "2020-01-01T17:00:00.3Z" at /ts; rejected not_numeric: "n/a" is not a numeric string`
-        ///
-        /// p is the partition, o the offset, and body the position in the record. Next come the decoded values and their
-        /// sources. The last part is the outcome with its reason: `counted: in [START, END)`, `late`, `missing`, `duplicate`,
-        /// `null_record` or `rejected REASON`. Times are milliseconds since 1970. Long texts are cut after 120 characters.
-        #[arg(long, verbatim_doc_comment)]
-        explain: bool,
-        /// Sample records: one payload per line, one JSON array, or the output of `kcat -J`.
-        records: PathBuf,
-    },
+    /// Compute the windows of a sample file or of the newest records, without a cluster.
+    Try(crate::try_sample::TryArgs),
     /// Suggest or check a configuration.
     Config {
         #[command(subcommand)]

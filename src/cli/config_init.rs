@@ -1,30 +1,103 @@
 //! `hotspare config init`.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use hotspare_api::Exit;
-use hotspare_types::text_file::read_bytes;
-use hotspare_windows::infer::{Sample, propose};
+use hotspare_config::Sections;
+use hotspare_types::text_file;
+use hotspare_validation::sample::Source;
+use hotspare_windows::formats::{Format, SchemaSection};
+use hotspare_windows::infer::propose;
+use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};
+use crate::kafka::KafkaArgs;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct InitArgs {
-    /// Sample records: one payload per line, one JSON document, or the output of `kcat -J`. A thousand records are
-    /// enough.
+    /// A sample file: one payload per line, one JSON document, CSV, or the output of `kcat -J`. Default: the input topic.
     #[arg(long, value_name = "FILE")]
-    pub from: PathBuf,
-    /// The input topic.
-    #[arg(long, default_value = "readings")]
-    pub topic: String,
+    from: Option<PathBuf>,
+    /// The input topic [default: the one in --config, otherwise readings].
+    #[arg(long)]
+    topic: Option<String>,
+    /// How many of the topic's newest records to read.
+    #[arg(long, value_name = "N", default_value_t = 1000, conflicts_with = "from")]
+    max_records: u32,
+    #[command(flatten)]
+    kafka: KafkaArgs,
+    /// The URL of the schema registry, for Avro and Protobuf. For a login, use [schema_registry] in --config instead.
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
+    /// An .avsc or .proto file instead of a registry, for all records or for one schema id. Further files without an id are
+    /// imports. May be repeated.
+    #[arg(long, value_name = "[ID=]FILE")]
+    schema: Vec<String>,
+    /// The Protobuf message of the records, if the schema has several.
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
+    /// Take [kafka], [schema_registry] and the topic from this file. It needs no other settings.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &InitArgs, out: &mut dyn Write) -> CommandResult {
-    let path = args.from.display();
-    let bytes = read_bytes(&args.from).map_err(|error| Failure::other(format!("cannot read {path}: {error}")))?;
-    let text =
-        propose(&Sample::read(&bytes), &args.topic).map_err(|error| Failure::other(format!("{path}: {error}")))?;
+pub(crate) fn run(args: &InitArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let settings = settings(args).map_err(|error| Failure::new(Exit::Usage, error))?;
+    let source = args.from.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
+    let (mut sample, notes) = source.collect(&settings).map_err(Failure::other)?;
+    sample.schema_files = schema_files(args).map_err(|error| Failure::new(Exit::Usage, error))?;
+    notes.iter().try_for_each(|note| writeln!(err, "{note}"))?;
+    let topic = &settings.input.topic;
+    let name = args.from.as_ref().map_or_else(|| format!("topic \"{topic}\""), |path| path.display().to_string());
+    let text = propose(&sample, topic).map_err(|error| Failure::other(format!("{name}: {error}")))?;
     out.write_all(text.as_bytes())?;
+    // Repeat the flags, so that `try` can read the topic with this output alone.
+    if args.kafka.is_given() || (args.from.is_none() && args.config.is_none()) {
+        writeln!(out, "\n[kafka.properties]\n\"bootstrap.servers\" = {}", Value::from(settings.kafka.servers()))?;
+        if let Some(path) = &args.kafka.kafka_properties {
+            writeln!(out, "# Add the TLS and SASL properties of {}.", path.display())?;
+        }
+    }
+    if let Some(url) = &args.schema_registry {
+        writeln!(out, "\n[schema_registry]\nurl = {}", Value::from(url.as_str()))?;
+    }
     Ok(Exit::Done)
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    text_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+fn schema_files(args: &InitArgs) -> Result<Option<(Format, SchemaSection)>, String> {
+    let Some(first) = args.schema.first() else { return Ok(None) };
+    let mut section = SchemaSection { message: args.message.clone(), ..SchemaSection::default() };
+    for argument in &args.schema {
+        let (id, file) = argument.split_once('=').unwrap_or(("", argument));
+        section.contents.insert(file.to_owned(), read(Path::new(file))?);
+        if id.is_empty() {
+            section.imports.push(file.to_owned());
+        } else {
+            section.ids.insert(id.to_owned(), file.to_owned());
+        }
+    }
+    section.file = section.ids.is_empty().then(|| section.imports.remove(0));
+    Ok(Some((if first.ends_with(".proto") { Format::Protobuf } else { Format::Avro }, section)))
+}
+
+fn settings(args: &InitArgs) -> Result<Sections, String> {
+    let sets = Vec::from_iter(args.schema_registry.iter().map(|url| format!("schema_registry.url={url}")));
+    // HOTSPARE_CONFIG may name the file that is yet to be written.
+    let path = args.config.as_deref().filter(|path| path.exists() || !(args.from.is_some() || args.kafka.is_given()));
+    let text = path.map(read).transpose()?.unwrap_or_default();
+    let mut settings =
+        hotspare_config::parse_tables(path, &text, std::env::vars(), &sets, &["kafka", "schema_registry"])
+            .map_err(|errors| errors.to_string())?;
+    if args.kafka.is_given() || settings.kafka.servers().is_empty() {
+        settings.kafka = args.kafka.section()?;
+    }
+    if args.topic.is_some() || settings.input.topic.is_empty() {
+        settings.input.topic = args.topic.clone().unwrap_or_else(|| "readings".to_owned());
+    }
+    Ok(settings)
 }

@@ -14,7 +14,7 @@ use hotspare_validation::generate::Source;
 use hotspare_validation::generate::feed::{FeedError, FeedOptions, FeedReport, feed};
 use hotspare_validation::generate::fleet::{Fleet, FleetOptions};
 use hotspare_validation::generate::replay::{Mapping, Pace, Readings, Replay};
-use hotspare_validation::generate::shape::Shape;
+use hotspare_validation::shape::Shape;
 
 use crate::kafka::KafkaArgs;
 
@@ -26,8 +26,8 @@ pub(crate) struct GenerateArgs {
     /// The input topic. It is created if it does not exist.
     #[arg(long, value_name = "T", required_unless_present = "config")]
     pub topic: Option<String>,
-    /// Take the Kafka settings, topic and record format from this node configuration.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["kafka", "kafka_properties"])]
+    /// Take the Kafka settings, topic and record format from this node configuration, unless --kafka is given.
+    #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Number of devices.
     #[arg(long, value_name = "N", default_value_t = 100)]
@@ -62,7 +62,7 @@ pub(crate) struct GenerateArgs {
     /// Write every acknowledged record to this file. `hotspare try` computes the expected windows from it.
     #[arg(long, value_name = "FILE")]
     pub ledger: Option<PathBuf>,
-    /// Replay this file: a JSON array, JSON Lines, or CSV (time,value). May be repeated.
+    /// Replay a sample file: one payload per line, one JSON array, CSV, or the output of `kcat -J`. May be repeated.
     #[arg(long, value_name = "FILE")]
     pub replay: Vec<PathBuf>,
     /// Replay speed as a multiple of the original speed. Default: 1.
@@ -92,17 +92,19 @@ const DEFAULT_RATE: f64 = 1000.0;
 struct Job {
     source: Box<dyn Source>,
     options: FeedOptions,
+    notes: Vec<String>,
 }
 
 /// Prints the summary to `out`, and progress and errors to `err`.
 pub(crate) async fn run(args: &GenerateArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
-    let Job { mut source, options } = match job(args) {
+    let Job { mut source, options, notes } = match job(args) {
         Ok(job) => job,
         Err(error) => {
             writeln!(err, "{error}")?;
             return Ok(Exit::Usage);
         }
     };
+    notes.iter().try_for_each(|note| writeln!(err, "{note}"))?;
     let (stop, counts) = (Arc::clone(&options.stop), Arc::clone(&options.counts));
     let mut work = tokio::task::spawn_blocking(move || feed(source.as_mut(), &options));
     let mut tick = tokio::time::interval(Duration::from_secs(10));
@@ -141,20 +143,19 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
     if args.late + args.duplicates + args.bad + args.out_of_order > 1.0 {
         return Err("--late, --duplicates, --bad and --out-of-order must add up to at most 1".to_owned());
     }
-    let config = match &args.config {
+    let config = match args.config.as_ref().filter(|_| !args.kafka.is_given()) {
         None => None,
         Some(path) => {
             Some(hotspare_validation::librdkafka::load_config(path, &[]).map_err(|errors| errors.to_string())?)
         }
     };
-    let shape = match &config {
-        None => Shape::default(),
-        Some(config) => Shape::of(&config.input).map_err(|error| error.to_string())?,
-    };
     let mut options = options(args, config.as_ref())?;
     options.duration = args.duration.map(Timespan::get);
     options.ledger.clone_from(&args.ledger);
+    let mut notes = Vec::new();
     let source: Box<dyn Source> = if args.replay.is_empty() {
+        let shape = config.as_ref().map(|config| Shape::of(&config.input)).transpose();
+        let shape = shape.map_err(|error| error.to_string())?.unwrap_or_default();
         Box::new(Fleet::new(FleetOptions {
             devices: args.devices,
             rate: args.rate.unwrap_or(DEFAULT_RATE),
@@ -169,19 +170,26 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
             shape,
         }))
     } else {
-        let mapping = config.as_ref().map_or_else(Mapping::default, |config| Mapping::of(&config.input, shape));
+        let mapping = config.as_ref().map_or_else(Mapping::default, Mapping::of);
         let readings = Readings::load(&args.replay, &mapping).map_err(|error| error.to_string())?;
+        if args.is_endless && !readings.can_shift(&mapping) {
+            return Err("--loop needs JSON records with one time each, or input.time.from = \"record\"".to_owned());
+        }
+        if args.copies > 1 && !readings.can_rename(&mapping) {
+            return Err("--copies needs JSON records with one device each, or input.device.from = \"key\"".to_owned());
+        }
+        notes.clone_from(&readings.notes);
         let pace = args.rate.map_or(Pace::Speed(args.speed.unwrap_or(1.0)), Pace::Rate);
         Box::new(Replay::new(readings, pace, args.copies, args.is_endless))
     };
-    Ok(Job { source, options })
+    Ok(Job { source, options, notes })
 }
 
 fn options(args: &GenerateArgs, config: Option<&Config>) -> Result<FeedOptions, String> {
     let Some(config) = config else {
         return Ok(FeedOptions {
             kafka: args.kafka.section()?,
-            topic: args.topic.clone().unwrap_or_default(),
+            topic: args.topic.clone().ok_or("--kafka needs --topic")?,
             ..FeedOptions::default()
         });
     };
@@ -230,7 +238,7 @@ mod tests {
         assert!(parse("--kafka a:1 --topic t --devices 3 --rate 5e4 --late 0.1").is_ok());
         assert!(parse("--kafka-properties x --topic t").is_ok());
         assert!(parse("--config x.toml --replay a.json --speed 60 --loop").is_ok());
-        for wrong in ["", "--kafka a:1", "--topic t", "--kafka a:1 --topic t --config x", "--config x --speed 2"] {
+        for wrong in ["", "--kafka a:1", "--topic t", "--config x --speed 2"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }

@@ -19,6 +19,10 @@ pub(crate) struct KafkaArgs {
 }
 
 impl KafkaArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.kafka.is_some() || self.kafka_properties.is_some()
+    }
+
     pub(super) fn section(&self) -> Result<KafkaSection, String> {
         let mut kafka = KafkaSection::default();
         if let Some(path) = &self.kafka_properties {

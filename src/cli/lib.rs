@@ -22,17 +22,16 @@ mod state;
 mod status;
 mod table;
 mod topics;
+mod try_sample;
 mod upgrade;
 mod verify;
 mod windows;
 
 use std::io::{self, Write};
-use std::path::Path;
 use std::process::ExitCode;
 
 use hotspare_api::Exit;
 use hotspare_types::FORMAT_LEVEL;
-use hotspare_validation::sample;
 use tokio::runtime::Runtime;
 
 use crate::arguments::{Command, ConfigCommand};
@@ -56,9 +55,9 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
     match command {
         // Return only an exit code, because the node has already logged any error.
         Command::Node(config) => Ok(hotspare_node::run_process(config.load()?).map_or(Exit::Error, |()| Exit::Done)),
-        Command::Try { config, explain, records } => try_sample(&config, &records, explain, err),
+        Command::Try(args) => try_sample::run(&args, err),
         Command::Config { command } => match command {
-            ConfigCommand::Init(args) => config_init::run(&args, &mut io::stdout()),
+            ConfigCommand::Init(args) => config_init::run(&args, &mut io::stdout(), err),
             ConfigCommand::Check { config, command } => config_check::run(&command, &config.load()?, out),
             ConfigCommand::Diff(config) => config_diff::run(&config.load()?, out),
             ConfigCommand::Apply { config, common } => config_diff::apply(&config.load()?, &common, out, err),
@@ -89,17 +88,6 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
         }
         Command::Man { folder } => Ok(clap_mangen::generate_to(parser, folder).map(|()| Exit::Done)?),
     }
-}
-
-fn try_sample(config: &Path, records: &Path, explain: bool, err: &mut dyn Write) -> CommandResult {
-    let mut out = io::BufWriter::new(io::stdout().lock());
-    let run = if explain { sample::explain } else { sample::run };
-    let note = run(config, records, &mut out).map_err(Failure::other)?;
-    out.flush()?;
-    if let Some(note) = note {
-        writeln!(err, "{note}")?;
-    }
-    Ok(Exit::Done)
 }
 
 fn block_on(command: impl Future<Output = Result<Exit, impl Into<Failure>>>) -> CommandResult {

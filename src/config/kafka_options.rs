@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_kafka::{Admin, ClientKind, KafkaOptions, PropertySource, TopicNames};
 
-use crate::{Config, KafkaSection};
+use crate::{KafkaSection, Sections};
 
 impl KafkaSection {
     /// The client properties. `client_id` applies unless the user has set `client.id`.
@@ -24,7 +24,7 @@ impl KafkaSection {
     }
 }
 
-impl Config {
+impl Sections {
     #[must_use]
     pub fn kafka_options(&self) -> KafkaOptions {
         KafkaOptions {
@@ -50,7 +50,7 @@ impl Config {
     #[must_use]
     pub fn topic_names(&self) -> TopicNames {
         TopicNames {
-            input: self.semantics().topic().to_owned(),
+            input: self.input.topic.clone(),
             changelog: self.topics.changelog().to_owned(),
             output: self.topics.output().to_owned(),
             dead_letters: self.topics.dead_letters().to_owned(),

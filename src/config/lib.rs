@@ -7,6 +7,7 @@ mod risks;
 mod rules;
 pub mod sections;
 mod source;
+mod tables;
 
 #[cfg(test)]
 mod chart_schema;
@@ -27,6 +28,7 @@ pub use rules::PropertyValidator;
 pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
 use serde::Serialize;
 use source::{Sources, path_of};
+pub use tables::parse_tables;
 
 /// The configuration file if `--config` is not given.
 pub const DEFAULT_PATH: &str = "/etc/hotspare/hotspare.toml";
@@ -230,6 +232,10 @@ fn load_text(
         let keys = std::iter::once(&rule.key).chain(&rule.other_key);
         let origin = keys.map(|key| sources.origin_of(key)).find(|origin| *origin != Origin::Default);
         found.push(ConfigError { origin: origin.unwrap_or(Origin::Default), key: rule.key, message: rule.message });
+    }
+    if semantics.as_ref().is_ok_and(|it| it.input().uses_registry()) && sections.schema_registry.url.is_empty() {
+        let message = "is required for this input, unless [input.schema] names schema files".to_owned();
+        found.push(ConfigError { origin: Origin::Default, key: "schema_registry.url".to_owned(), message });
     }
     for rejected in semantics.as_ref().err().into_iter().flatten() {
         let origin = sources.origin_of(&rejected.key);

@@ -29,6 +29,7 @@ use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, Sta
 use hotspare_config::Config;
 use hotspare_config::sections::DrillSection;
 use hotspare_kafka::{KafkaLog, Log, LogError};
+use hotspare_registry::Registry;
 use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
@@ -223,6 +224,7 @@ async fn start_control_plane(
     let cluster = Cluster::start(options::cluster(config, version_override, tls), Arc::new(reporter)).await?;
     Ok(SupervisorOptions {
         cluster,
+        registry: Arc::new(Registry::new(&config.schema_registry)),
         restore: options::restore(config, &log, &statuses, &devices),
         devices,
         rules: options::active(config),

@@ -13,6 +13,7 @@ use hotspare_cluster::{
     PromotionResult, Task, View,
 };
 use hotspare_kafka::{Log, LogError};
+use hotspare_registry::{Registry, SchemaGate};
 use hotspare_replica::active::{ActiveOptions, StartPosition, Tenure, TenureEnd};
 use hotspare_replica::control::{HandoverResult, PromotionStats, TaskKind, TenureControl, TenureEvent};
 use hotspare_replica::standby::StandbyEvent;
@@ -77,6 +78,7 @@ enum State {
 pub(super) struct SupervisorOptions {
     pub(super) cluster: Cluster,
     pub(super) log: Arc<dyn Log>,
+    pub(super) registry: Arc<Registry>,
     pub(super) restore: Restorer,
     pub(super) rules: ActiveOptions,
     pub(super) statuses: Statuses,
@@ -268,6 +270,8 @@ impl Supervisor {
         task.into_iter().for_each(|task| submit_task(&control, task));
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed, "promoting");
         let input_start = if assignment.adopted { StartPosition::Earliest } else { self.options.rules.input_start };
+        let log = Arc::clone(&self.options.log);
+        let gate = SchemaGate::new(Arc::clone(&self.options.registry), move || Some(log.input_ends(partition).ok()?.1));
         let tenure = Tenure {
             partition,
             epoch,
@@ -284,6 +288,7 @@ impl Supervisor {
             statuses: self.options.statuses.clone(),
             control,
             predecessor,
+            gate: Some(Box::new(gate)),
         };
         let events = self.events.clone();
         let spawned = thread::Builder::new().name(format!("active-{partition}")).spawn(move || {

@@ -1,6 +1,7 @@
 //! One tenure of an active: fence, catch up, then process input and commit. Each tenure runs on its own thread.
 
 mod committing;
+mod gate;
 mod handover;
 mod idle_clock;
 mod promotion;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use committing::InFlightCommit;
 use fail::fail_point;
+pub use gate::{GateState, InputGate};
 use handover::Handover;
 pub use handover::Predecessor;
 use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
@@ -126,6 +128,7 @@ pub struct Tenure<M: StateMachine> {
     pub control: Arc<TenureControl>,
     /// In a switchover, the old active, which keeps working until this node is ready.
     pub predecessor: Option<Predecessor>,
+    pub gate: Option<Box<dyn InputGate<M>>>,
 }
 
 struct ActiveLoop<M: StateMachine> {
@@ -145,6 +148,8 @@ struct ActiveLoop<M: StateMachine> {
     reported_at: Instant,
     idle_clock: IdleClock,
     watch: EndWatch,
+    /// Whether the gate holds the next record.
+    is_held: bool,
     /// Timestamp of the oldest record since the last commit.
     oldest_ms: Option<i64>,
     /// The oldest record timestamp in the first commit that consumed input.
@@ -155,6 +160,8 @@ enum ReadOutcome {
     More,
     /// The batch was full before a delivered record could be applied, so that record must be read again.
     Full,
+    /// The gate holds the next record.
+    Held,
     Again(ApplyPanic),
     /// The input has lost its records from this offset on.
     Truncated(Offset),
@@ -270,11 +277,16 @@ impl<M: StateMachine> ActiveLoop<M> {
         let queries = self.tenure.statuses.queries();
         queries.serve(&self.owned.0);
         let wait = queries.poll_timeout(wait, POLL_WHILE_QUERIED);
+        if self.is_held {
+            self.wait_at_gate(wait);
+            return Ok(0);
+        }
         let interval = self.tenure.rules.commit_interval;
         let pending = !self.replica().pending().is_empty();
         let wait = if pending { wait.min(interval.saturating_sub(self.committed_at.elapsed())) } else { wait };
         match self.read(wait) {
             ReadOutcome::More => {}
+            ReadOutcome::Held => return self.hold(at_once),
             ReadOutcome::Full => {
                 let records = self.replica().pending().records;
                 self.commit(at_once)?;
@@ -312,6 +324,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
         let (batch_begin, rules, is_full) = (self.batch_begin, self.tenure.rules, Cell::new(false));
         let (idle_clock, oldest_ms, in_flight) = (&mut self.idle_clock, &mut self.oldest_ms, self.in_flight.is_some());
+        let mut gate = self.tenure.gate.as_mut().filter(|gate| gate.is_needed(replica.state()));
         let mut outcome = ReadOutcome::More;
         self.input.poll_until(wait, &is_full, &mut |event| {
             if !matches!(outcome, ReadOutcome::More) {
@@ -319,20 +332,11 @@ impl<M: StateMachine> ActiveLoop<M> {
             }
             match event {
                 Event::Record(_, record) if record.offset < *next_input => {}
-                Event::Record(_, record)
-                    if is_full.get()
-                        || !rules.fire_timers(replica.state_mut(), |state, max| {
-                            state.advance_time(record.timestamp_ms, max)
-                        }) =>
-                {
-                    outcome = ReadOutcome::Full;
-                }
+                Event::Record(..) if is_full.get() => outcome = ReadOutcome::Full,
                 Event::Record(_, record) => {
-                    idle_clock.mark_unread();
                     if let Some(key) = record.later_key {
                         replica.state_mut().prefetch(key);
                     }
-                    *oldest_ms = Some(oldest_ms.map_or(record.timestamp_ms, |oldest| oldest.min(record.timestamp_ms)));
                     let next = Offset(record.offset.0 + 1);
                     let record = InputRecord {
                         offset: record.offset,
@@ -341,6 +345,17 @@ impl<M: StateMachine> ActiveLoop<M> {
                         value: record.value,
                         headers: record.headers(),
                     };
+                    let state = replica.state_mut();
+                    if gate.as_mut().is_some_and(|gate| !state.is_mid_record() && !gate.admit(state, &record)) {
+                        outcome = ReadOutcome::Held;
+                        return;
+                    }
+                    if !rules.fire_timers(state, |state, max| state.advance_time(record.timestamp_ms, max)) {
+                        outcome = ReadOutcome::Full;
+                        return;
+                    }
+                    idle_clock.mark_unread();
+                    *oldest_ms = Some(oldest_ms.map_or(record.timestamp_ms, |oldest| oldest.min(record.timestamp_ms)));
                     let applied = loop {
                         let applied = replica.apply(&record, batch_begin);
                         is_full.set(rules.is_full(replica.pending()));
@@ -435,6 +450,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     fn hand_back(mut self, end: &TenureEnd) {
+        self.set_gate_state(GateState::Open);
         self.replica().stand_by();
         let role = if matches!(end, TenureEnd::Fenced { .. }) { Role::Fenced } else { Role::Restoring };
         self.tenure.statuses.update(self.tenure.partition, |status| status.role = role);

@@ -72,6 +72,8 @@ pub struct ReplicaStatus<C> {
     pub in_kafka_call: bool,
     /// Since when input has been waiting for the active to commit, or `None` if no input waits.
     pub waiting_since: Option<Instant>,
+    /// Whether the input gate holds the next record. That counts as waiting only once the gate reports a problem.
+    pub is_held: bool,
     /// The longest time that input has recently waited for a commit.
     pub waited: RecentMax<Instant>,
     /// When the last checkpoint was written.
@@ -149,6 +151,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             looped_at: Instant::now(),
             in_kafka_call: false,
             waiting_since: None,
+            is_held: false,
             waited: RecentMax::new(RECENT_PERIOD, Instant::now()),
             checkpoint_at: None,
             checkpoint_bytes: None,
@@ -210,7 +213,8 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     /// For how long input has waited without a commit.
     #[must_use]
     pub fn waiting(&self) -> Duration {
-        let since = self.waiting_since.filter(|_| self.role == Role::Active);
+        let since =
+            self.waiting_since.filter(|_| self.role == Role::Active && (!self.is_held || self.problem.is_some()));
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 

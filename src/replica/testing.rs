@@ -133,6 +133,7 @@ impl<M: StateMachine> Node<M> {
             had_state: epoch > 1,
             writer: Origin { cluster_id: cluster_id.to_owned(), node: "a at a:1".to_owned(), ..Origin::default() },
             predecessor: None,
+            gate: None,
             log: Arc::clone(&log),
             standbys: standbys.clone(),
             rules: ActiveOptions {

@@ -49,6 +49,7 @@ problems! {
     Promoting: Outage, "hotsparenoactive";
     PartitionStalled: Outage, "hotsparenoactive";
     Reseeding: Outage, "the-changelog-lost-records-or-was-deleted";
+    SchemaRegistryUnavailable: Outage, "the-schema-registry-is-unavailable";
     PartitionsNotAdopted: Outage, "hotsparetopicsettingwrong";
     ActiveUnknown: Degraded, "hotsparenoactive";
     OpenTransaction: Degraded, "a-producer-leaves-a-transaction-open";

@@ -9,5 +9,7 @@ pub mod local;
 pub mod observer;
 pub mod outage;
 pub mod sample;
+pub mod sample_file;
+pub mod shape;
 pub mod verify;
 mod worker;

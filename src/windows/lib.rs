@@ -7,8 +7,6 @@ mod checks;
 mod fingerprint;
 pub mod formats;
 pub mod infer;
-pub mod payload_file;
-pub mod record_file;
 mod scan;
 pub mod settings;
 pub mod store;

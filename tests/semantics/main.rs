@@ -13,6 +13,7 @@ mod meters;
 mod propose;
 mod reference;
 
+use hotspare_validation::sample::Source;
 use std::path::{Path, PathBuf};
 
 /// A path under `tests/`.
@@ -33,13 +34,13 @@ fn explained(config: &str, records: &str) -> String {
 fn with_files(
     config: &str,
     records: &str,
-    run: impl Fn(&Path, &Path, &mut Vec<u8>) -> Result<Option<String>, hotspare_validation::sample::TryError>,
+    run: impl Fn(&Path, Source<'_>, &mut Vec<u8>) -> Result<Option<String>, hotspare_validation::sample::TryError>,
 ) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));
     std::fs::write(&config_path, config).expect("written");
     std::fs::write(&records_path, records).expect("written");
     let mut out = Vec::new();
-    run(&config_path, &records_path, &mut out).unwrap_or_else(|error| panic!("{error}\n{config}"));
+    run(&config_path, Source::File(&records_path), &mut out).unwrap_or_else(|error| panic!("{error}\n{config}"));
     String::from_utf8(out).expect("UTF-8")
 }

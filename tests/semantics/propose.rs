@@ -6,7 +6,10 @@ use hotspare_windows::settings::Semantics;
 use crate::{beside, cases};
 
 fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
-    infer::propose(&infer::Sample::read(file), topic)
+    let saved = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&saved, file).expect("written");
+    let (sample, _) = crate::Source::File(saved.path()).collect(&Default::default()).expect("a sample");
+    infer::propose(&sample, topic)
 }
 
 fn proposed(sample: &str) -> String {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use hotspare_types::{NodeId, PartitionId, Role};
+use hotspare_types::{NodeId, PartitionId, Problem, Role};
 
 use super::{Facts, Trigger};
 use crate::detector::{Moment, ms_between};
@@ -65,7 +65,9 @@ pub(super) fn find_trigger(
         return Some(trigger(facts, Reason::Stuck, loop_age, [Some(own), None]));
     }
     let waiting = Duration::from_millis(replica.waiting_ms);
-    if waiting < facts.stalled_after * REACHABLE_FACTOR {
+    // A successor would wait for the same schema.
+    let waits_for_registry = replica.problem_code == Some(Problem::SchemaRegistryUnavailable);
+    if waits_for_registry || waiting < facts.stalled_after * REACHABLE_FACTOR {
         return None;
     }
     let own = by(active, format!("input_waits {} ms", replica.waiting_ms));

@@ -155,7 +155,8 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             let text =
                 format!("stands still: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
-            (Problem::PartitionStalled, text)
+            let code = partition_problem(view, partition).map(|problem| problem.code);
+            (code.filter(|code| *code == Problem::SchemaRegistryUnavailable).unwrap_or(Problem::PartitionStalled), text)
         }
         // An open transaction on the input topic is not a hotspare outage: the producer controls how long its transactions last.
         InputStall::OpenTransaction { offset, for_ms } => {

@@ -27,7 +27,7 @@ pub(super) struct Violation {
 pub type PropertyValidator = fn(name: &str, value: &str) -> Result<(), String>;
 
 pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Violation> {
-    let mut violations = Violations(Vec::new());
+    let mut violations = Violations(check_registry(sections));
     cluster(sections, &mut violations);
     network::addresses(sections, &mut violations);
     kafka(sections, validator, &mut violations);
@@ -36,6 +36,12 @@ pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Vi
     counts(sections, &mut violations);
     http_limits(sections, &mut violations);
     network::access(sections, &mut violations);
+    violations.0
+}
+
+pub(super) fn check_registry(sections: &Sections) -> Vec<Violation> {
+    let mut violations = Violations(Vec::new());
+    network::registry(&sections.schema_registry, &mut violations);
     violations.0
 }
 

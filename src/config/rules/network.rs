@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::Violations;
-use crate::sections::{Access, Sections};
+use crate::sections::{Access, SchemaRegistrySection, Sections};
 
 pub(super) fn addresses(sections: &Sections, violations: &mut Violations) {
     for (key, text) in [
@@ -49,6 +49,29 @@ pub(super) fn addresses(sections: &Sections, violations: &mut Violations) {
         );
     }
     all_or_none(&peers_tls, "peers use mutual TLS", violations);
+}
+
+pub(super) fn registry(registry: &SchemaRegistrySection, violations: &mut Violations) {
+    if registry.url.contains('@') {
+        violations.add(
+            "schema_registry.url",
+            "must not hold a login, because messages show it; set username and password_file",
+        );
+    } else if let Some(url) = registry.urls().find(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
+        violations.add("schema_registry.url", format!("\"{url}\" must begin with http:// or https://"));
+    }
+    if registry.username.is_empty() == is_set(&registry.password_file) {
+        violations.add("schema_registry.password_file", "and schema_registry.username must be set together");
+    }
+    if is_set(&registry.token_file) && is_set(&registry.password_file) {
+        violations.add("schema_registry.token_file", "excludes schema_registry.password_file; remove one of them");
+    }
+    let identity = [
+        ("schema_registry.certificate_file", &registry.certificate_file),
+        ("schema_registry.key_file", &registry.key_file),
+    ];
+    all_or_none(&identity, "the node presents a client certificate", violations);
+    violations.positive("schema_registry.timeout", registry.timeout);
 }
 
 /// Requires that either all of the files are set or none.

@@ -5,6 +5,7 @@
 mod cluster;
 mod data;
 mod kafka;
+mod registry;
 mod service;
 
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
@@ -12,6 +13,7 @@ pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSectio
 use hotspare_windows::settings::{InputSection, OutputSection, WindowsSection};
 pub(crate) use kafka::RESERVED_PROPERTIES;
 pub use kafka::{KafkaSection, Properties, Property, SecretError};
+pub use registry::SchemaRegistrySection;
 use serde::{Deserialize, Serialize};
 pub use service::{
     Access, AuthSection, Certificate, DrillSection, HttpSection, LogFormat, LogSection, MetricsSection, TlsSection,
@@ -54,6 +56,8 @@ pub struct Sections {
     pub peers: PeersSection,
     /// The Kafka client.
     pub kafka: KafkaSection,
+    /// The schema registry for Avro and Protobuf input.
+    pub schema_registry: SchemaRegistrySection,
     /// The topics that hotspare writes.
     pub topics: TopicsSection,
     /// The input topic and how its records become readings.

@@ -89,6 +89,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         looped_at: now,
         in_kafka_call: false,
         waiting_since: None,
+        is_held: false,
         waited: RecentMax::new(RECENT_PERIOD, now),
         checkpoint_at: Some(ago(30_000)),
         checkpoint_bytes: Some(4096),

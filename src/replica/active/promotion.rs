@@ -134,6 +134,7 @@ impl<M: StateMachine> Tenure<M> {
             reported_at: Instant::now(),
             idle_clock: IdleClock::new(log_time_ms, Instant::now()),
             watch: EndWatch::default(),
+            is_held: false,
             oldest_ms: None,
             first_record_ms: None,
             tenure: self,

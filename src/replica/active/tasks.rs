@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_types::state_machine::{SettingsChange, SettingsRequest, StateMachine};
 
-use super::{ActiveLoop, TenureEnd};
+use super::{ActiveLoop, GateState, TenureEnd};
 use crate::control::{TaskKind, TenureEvent};
 
 impl<M: StateMachine> ActiveLoop<M> {
@@ -57,6 +57,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     fn commit_settings(&mut self, next: Arc<M::Settings>) -> Result<(), TenureEnd> {
+        // The new settings may not need the data for which the gate waits.
+        self.set_gate_state(GateState::Open);
         self.replica().change_settings(next);
         fail::fail_point!("before_settings_commit");
         self.commit(true)?;

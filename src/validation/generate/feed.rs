@@ -13,13 +13,16 @@ use hotspare_config::{Config, KafkaSection};
 use hotspare_kafka::{Admin, LogError, NewTopic};
 use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
+use hotspare_windows::infer::SampleRecord;
 use rdkafka::Message;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::Header;
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext};
 use serde::Serialize;
 
-use super::{Kind, Record, Source};
+use super::{Envelope, Kind, Record, Source};
 use crate::librdkafka::{Context, client_config};
+use crate::sample_file::content_to_json;
 use crate::worker::Worker;
 
 /// The sleep between send rounds. It lets batches form and keeps CPU use low.
@@ -186,15 +189,19 @@ fn create_topic(options: &FeedOptions) -> Result<bool, FeedError> {
 }
 
 fn send(producer: &Producer, options: &FeedOptions, record: &Record, now_ms: i64) -> Result<(), FeedError> {
-    let line = options.ledger.is_some().then(|| Line {
-        timestamp: now_ms,
-        key: record.device.clone(),
-        value: String::from_utf8_lossy(&record.value).into_owned(),
+    let Envelope { key, timestamp_ms, headers, is_null } = &record.envelope;
+    let (key, value) = (key.as_deref().unwrap_or(record.device.as_bytes()), (!is_null).then_some(&record.value[..]));
+    let timestamp = timestamp_ms.unwrap_or(now_ms);
+    let line = options.ledger.is_some().then(|| {
+        let (key, value) = (Some(key.to_vec()), value.map(<[u8]>::to_vec));
+        SampleRecord { timestamp_ms: timestamp, key, value, headers: headers.clone() }
     });
-    let mut message = BaseRecord::with_opaque_to(&options.topic, Box::new(PendingDelivery { kind: record.kind, line }))
-        .key(record.device.as_bytes())
-        .payload(&record.value[..])
-        .timestamp(now_ms);
+    let mut message: BaseRecord<'_, [u8], [u8], _> =
+        BaseRecord::with_opaque_to(&options.topic, Box::new(PendingDelivery { kind: record.kind, line }));
+    (message.key, message.payload, message.timestamp) = (Some(key), value, Some(timestamp));
+    for (key, value) in headers {
+        message.headers = Some(message.headers.unwrap_or_default().insert(Header { key, value: value.as_ref() }));
+    }
     loop {
         match producer.send(message) {
             Ok(()) => return Ok(()),
@@ -213,22 +220,16 @@ fn send(producer: &Producer, options: &FeedOptions, record: &Record, now_ms: i64
 /// Data that the delivery callback needs about a record.
 struct PendingDelivery {
     kind: Kind,
-    line: Option<Line>,
-}
-
-struct Line {
-    timestamp: i64,
-    key: String,
-    value: String,
+    line: Option<SampleRecord>,
 }
 
 #[derive(Serialize)]
-struct LedgerLine<'a> {
+struct LedgerLine {
     partition: i32,
     offset: i64,
     timestamp: i64,
-    key: &'a str,
-    value: &'a str,
+    #[serde(flatten)]
+    content: serde_json::Value,
     kind: &'static str,
 }
 
@@ -275,9 +276,8 @@ impl ProducerContext for Context<Deliveries> {
         let line = LedgerLine {
             partition: message.partition(),
             offset: message.offset(),
-            timestamp: line.timestamp,
-            key: &line.key,
-            value: &line.value,
+            timestamp: line.timestamp_ms,
+            content: content_to_json(line),
             kind: pending.kind.name(),
         };
         let written = serde_json::to_writer(&mut *ledger, &line).map_err(io::Error::from);

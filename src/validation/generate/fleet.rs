@@ -6,8 +6,8 @@ use std::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::shape::Shape;
 use super::{Kind, Record, Source};
+use crate::shape::Shape;
 
 /// The largest step of the random walk. Values are integer hundredths, which are exact and fast to format.
 const STEP_MAX: i32 = 50;

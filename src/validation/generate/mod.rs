@@ -1,13 +1,12 @@
 //! Generates input records from a synthetic fleet or by replaying a file.
 //!
-//! [`fleet`], [`replay`] and [`shape`] are deterministic. [`feed`] produces the records to Kafka on schedule.
+//! [`fleet`] and [`replay`] are deterministic. [`feed`] produces the records to Kafka on schedule.
 
 pub mod feed;
 pub mod fleet;
 mod locate;
 pub mod replay;
 mod replay_time;
-pub mod shape;
 
 use std::time::Duration;
 
@@ -48,6 +47,18 @@ pub struct Record {
     /// The device name, which is also the record key.
     pub device: String,
     pub value: Vec<u8>,
+    pub envelope: Envelope,
+}
+
+/// The parts of a record that only a replayed sample has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Envelope {
+    /// Replaces the device name as the key.
+    pub key: Option<Vec<u8>>,
+    /// Replaces the time of sending as the timestamp.
+    pub timestamp_ms: Option<i64>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub is_null: bool,
 }
 
 /// A sequence of records, ordered by due time.

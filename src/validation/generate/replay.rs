@@ -1,31 +1,26 @@
-//! Replays readings from a JSON array, JSON Lines, or CSV with the columns time and value.
+//! Replays the records of sample files.
 
-use std::io;
+use std::io::{self, BufRead, Seek};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_types::text_file;
-use hotspare_windows::settings::InputSection;
-use serde_json::value::RawValue;
+use hotspare_config::Config;
+use hotspare_windows::formats::{Probe, TimeFallback};
+use hotspare_windows::infer::SampleRecord;
+use hotspare_windows::settings::{Format, InputSection, Semantics};
 
 use super::locate::locate;
 use super::replay_time::FileTime;
-use super::shape::Shape;
-use super::{Kind, Record, Source};
+use super::{Envelope, Kind, Record, Source};
+use crate::sample_file::{self, Entry, FileError, SampleFile, Target};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    #[error("cannot read {}: {source}", path.display())]
-    Read { path: PathBuf, source: io::Error },
-    #[error("{} record {number}: {what}", path.display())]
-    InvalidRecord {
-        path: PathBuf,
-        /// The position of the record in the file, starting at 1.
-        number: usize,
-        what: &'static str,
-    },
-    #[error("{} holds no readings; it must be a JSON array, one JSON object a line, or CSV (time,value)", path.display())]
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("{} holds no reading with a time. Pass --config, and check the file with hotspare try --explain", path.display())]
     Empty { path: PathBuf },
 }
 
@@ -37,83 +32,143 @@ pub enum Pace {
     Rate(f64),
 }
 
-/// The JSON pointers to device and time in a replayed file, and the template for CSV rows.
-#[derive(Clone, Debug, Default)]
+/// The settings by which a replay finds the device and the time of a record.
+#[derive(Clone, Debug)]
 pub struct Mapping {
-    device: Option<String>,
-    time: Option<String>,
-    shape: Shape,
+    input: InputSection,
+    semantics: Arc<Semantics>,
+}
+
+impl Default for Mapping {
+    fn default() -> Self {
+        let semantics = Semantics::from_toml("input = { topic = 't', time.zone = 'UTC' }").expect("valid settings");
+        Self { input: InputSection::default(), semantics: Arc::new(semantics) }
+    }
 }
 
 impl Mapping {
     #[must_use]
-    pub fn of(input: &InputSection, shape: Shape) -> Self {
-        Self { device: input.device.pointer.clone(), time: input.time.pointer.clone(), shape }
+    pub fn of(config: &Config) -> Self {
+        Self { input: config.input.clone(), semantics: Arc::clone(config.semantics()) }
     }
 
-    fn device(&self) -> &str {
-        self.device.as_deref().unwrap_or("/device_id")
-    }
-
-    fn time(&self) -> &str {
-        self.time.as_deref().unwrap_or("/ts")
+    /// Whether event times may come from Kafka timestamps, which a replay must then keep.
+    fn uses_timestamps(&self) -> bool {
+        let time = &self.input.time;
+        time.from == "record"
+            || [time.on_absent, time.on_implausible].contains(&TimeFallback::RecordTime)
+            || matches!(self.input.format, Format::Senml | Format::Influx)
     }
 }
 
 #[derive(Clone, Debug)]
 struct Reading {
-    text: String,
-    device: Option<Range<usize>>,
+    value: Vec<u8>,
+    envelope: Envelope,
     name: String,
-    time: Range<usize>,
-    at: FileTime,
+    /// Where a JSON value has its device and its time.
+    device: Option<Range<usize>>,
+    time: Option<(Range<usize>, FileTime)>,
     at_ms: i64,
 }
 
+impl Reading {
+    fn of(record: SampleRecord, name: String, at_ms: i64, input: &InputSection) -> Self {
+        let SampleRecord { timestamp_ms, key, headers, value } = record;
+        let envelope = Envelope { key, timestamp_ms: Some(timestamp_ms), headers, is_null: value.is_none() };
+        let value = value.unwrap_or_default();
+        let text = str::from_utf8(&value).unwrap_or_default();
+        let device = locate(text, input.device.pointer.as_deref().unwrap_or("/device_id"));
+        let name = device.clone().and_then(|range| serde_json::from_str(&text[range]).ok()).unwrap_or(name);
+        let time = locate(text, input.time.pointer.as_deref().unwrap_or("/ts"));
+        let time = time.and_then(|range| Some((range.clone(), FileTime::of(&text[range])?)));
+        Self { value, envelope, name, device, time, at_ms }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
-pub struct Readings(Vec<Reading>);
+pub struct Readings {
+    all: Vec<Reading>,
+    /// Sentences about what was assumed, converted or skipped in the files.
+    pub notes: Vec<String>,
+}
 
 impl Readings {
     /// Loads files. A single file keeps its order; several files are merged by time.
     pub fn load(paths: &[PathBuf], mapping: &Mapping) -> Result<Self, ReplayError> {
-        let mut all = Vec::new();
+        let mut readings = Self::default();
         for path in paths {
-            let text = text_file::read(path).map_err(|source| ReplayError::Read { path: path.clone(), source })?;
-            let readings = parse(path, &text, mapping)?;
-            if readings.is_empty() {
-                return Err(ReplayError::Empty { path: path.clone() });
-            }
-            all.extend(readings);
+            readings = readings.with_file(sample_file::open(path)?, mapping)?;
         }
         if paths.len() > 1 {
-            all.sort_by_key(|reading: &Reading| reading.at_ms);
+            readings.all.sort_by_key(|reading| reading.at_ms);
         }
-        Ok(Self(all))
+        Ok(readings)
     }
 
     pub fn parse(text: &str, mapping: &Mapping) -> Result<Self, ReplayError> {
-        parse(Path::new("readings"), text, mapping).map(Self)
+        let file = SampleFile { path: Path::new("readings"), content: io::Cursor::new(text), timestamp_ms: -1 };
+        Self::default().with_file(file, mapping)
+    }
+
+    fn with_file(mut self, file: SampleFile<'_, impl BufRead + Seek>, mapping: &Mapping) -> Result<Self, ReplayError> {
+        let (Mapping { input, semantics }, path) = (mapping, file.path);
+        let (mut probe, mut records) = (Probe::default(), Vec::new());
+        let layout = file.read(Some(Target { input, semantics }), |entry| {
+            if let Entry::Record(_, _, record) = entry {
+                let (device, time_ms) = probe.read(semantics.input(), &record.at(0));
+                records.push((record, device, time_ms));
+            }
+            Ok::<_, FileError>(())
+        })?;
+        // Records that only a registry can decode follow their Kafka timestamps.
+        if layout.has_metadata && records.iter().all(|(.., time_ms)| time_ms.is_none()) {
+            records.iter_mut().for_each(|(record, _, time_ms)| *time_ms = Some(record.timestamp_ms));
+        }
+        let mut at_ms =
+            records.iter().find_map(|it| it.2).ok_or_else(|| ReplayError::Empty { path: path.to_owned() })?;
+        for (record, device, time_ms) in records {
+            at_ms = time_ms.unwrap_or(at_ms);
+            let name = device.unwrap_or_else(|| path.file_stem().unwrap_or_default().to_string_lossy().into_owned());
+            let mut reading = Reading::of(record, name, at_ms, input);
+            reading.envelope.timestamp_ms.take_if(|ms| *ms < 0 || !layout.has_metadata || !mapping.uses_timestamps());
+            self.all.push(reading);
+        }
+        self.notes.extend(layout.notes.iter().map(|note| format!("{}: {note}", path.display())));
+        Ok(self)
+    }
+
+    /// Whether a loop can advance the event times.
+    #[must_use]
+    pub fn can_shift(&self, mapping: &Mapping) -> bool {
+        mapping.input.time.from == "record" || self.all.iter().any(|reading| reading.time.is_some())
+    }
+
+    /// Whether copies can get other device names.
+    #[must_use]
+    pub fn can_rename(&self, mapping: &Mapping) -> bool {
+        mapping.input.device.from == "key" || self.all.iter().any(|it| it.device.is_some() || it.time.is_some())
     }
 
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.all.len()
     }
 
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     /// The number of distinct devices.
     pub(crate) fn devices(&self) -> usize {
-        self.0.iter().map(|reading| &reading.name).collect::<std::collections::BTreeSet<_>>().len()
+        self.all.iter().map(|reading| &reading.name).collect::<std::collections::BTreeSet<_>>().len()
     }
 
     /// The time between the earliest and the latest reading.
     #[must_use]
     pub fn span_ms(&self) -> i64 {
-        let times = || self.0.iter().map(|reading| reading.at_ms);
+        let times = || self.all.iter().map(|reading| reading.at_ms);
         times().max().unwrap_or(0) - times().min().unwrap_or(0)
     }
 }
@@ -136,7 +191,7 @@ impl Replay {
     /// loops over the readings and shifts their times forward in each pass.
     #[must_use]
     pub fn new(readings: Readings, pace: Pace, copies: u32, is_endless: bool) -> Self {
-        let begin_ms = readings.0.iter().map(|reading| reading.at_ms).min().unwrap_or(0);
+        let begin_ms = readings.all.first().map_or(0, |reading| reading.at_ms);
         let span_ms = readings.span_ms();
         // When the replay loops, leave the average interval between the last reading and the repeated first one.
         let gap_ms = (span_ms / i64::try_from(readings.len().max(1)).unwrap_or(1)).max(1);
@@ -160,7 +215,7 @@ impl Replay {
 impl Source for Replay {
     fn next(&mut self, record: &mut Record) -> bool {
         let (index, copy, pass) = self.position;
-        let Some(reading) = self.readings.0.get(index) else { return false };
+        let Some(reading) = self.readings.all.get(index) else { return false };
         let shift_ms = self.pass_ms.saturating_mul(pass);
         record.due = match self.pace {
             Pace::Rate(rate) => Duration::from_secs_f64(self.sent as f64 / rate.max(1e-6)),
@@ -171,7 +226,10 @@ impl Source for Replay {
         };
         record.kind = Kind::Good;
         record.device.clone_from(&reading.name);
+        record.envelope.clone_from(&reading.envelope);
+        record.envelope.timestamp_ms = reading.envelope.timestamp_ms.map(|time_ms| time_ms.saturating_add(shift_ms));
         if self.copies > 1 {
+            record.envelope.key.iter_mut().for_each(|key| key.extend(format!("-{copy:03}").bytes()));
             record.device.push_str(&format!("-{copy:03}"));
         }
         write(reading, (self.copies > 1).then_some(record.device.as_str()), shift_ms, &mut record.value);
@@ -187,10 +245,10 @@ fn write(reading: &Reading, device: Option<&str>, shift_ms: i64, out: &mut Vec<u
         (Some(device), Some(range)) => Some((range, serde_json::Value::from(device).to_string())),
         _ => None,
     };
-    let time = (shift_ms != 0).then(|| (&reading.time, reading.at.shifted(shift_ms)));
+    let time = reading.time.as_ref().filter(|_| shift_ms != 0).map(|(range, time)| (range, time.shifted(shift_ms)));
     let mut replacements: Vec<_> = device.into_iter().chain(time).collect();
     replacements.sort_unstable_by_key(|(range, _)| range.start);
-    let text = reading.text.as_bytes();
+    let text = &reading.value;
     let mut at = 0;
     for (range, new) in replacements {
         out.extend_from_slice(text.get(at..range.start).unwrap_or_default());
@@ -200,58 +258,6 @@ fn write(reading: &Reading, device: Option<&str>, shift_ms: i64, out: &mut Vec<u
     out.extend_from_slice(text.get(at..).unwrap_or_default());
 }
 
-fn parse(path: &Path, text: &str, mapping: &Mapping) -> Result<Vec<Reading>, ReplayError> {
-    let stem = path.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned());
-    let broken = |number, what| ReplayError::InvalidRecord { path: path.to_owned(), number, what };
-    let begin = text.trim_start_matches('\u{feff}').trim_start();
-    let of = |(number, record): (usize, &str)| {
-        reading(record, &stem, mapping).ok_or_else(|| broken(number, "the timestamp is missing or invalid"))
-    };
-    if begin.starts_with('[') {
-        let array: Vec<&RawValue> =
-            serde_json::from_str(begin).map_err(|_| broken(1, "the file is not a JSON array"))?;
-        return (1..).zip(array.into_iter().map(RawValue::get)).map(of).collect();
-    }
-    let lines = || (1..).zip(begin.lines()).filter(|(_, line)| !line.trim().is_empty());
-    if begin.starts_with('{') {
-        return lines().map(of).collect();
-    }
-    let csv = |(number, line)| {
-        let what = "expected time,value";
-        csv_line(line, &stem, mapping).ok_or_else(|| broken(number, what))
-    };
-    // The first line names the columns.
-    lines().skip(1).map(csv).collect()
-}
-
-fn reading(text: &str, stem: &str, mapping: &Mapping) -> Option<Reading> {
-    let text = text.trim();
-    let device = locate(text, mapping.device());
-    let name = match &device {
-        None => stem.to_owned(),
-        Some(range) => {
-            let json = text.get(range.clone())?;
-            serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
-        }
-    };
-    let time = locate(text, mapping.time())?;
-    let at = FileTime::of(text.get(time.clone())?)?;
-    let at_ms = at.ms();
-    Some(Reading { text: text.to_owned(), device, name, time, at, at_ms })
-}
-
-fn csv_line(line: &str, stem: &str, mapping: &Mapping) -> Option<Reading> {
-    let (time, value) = line.trim_end().split_once(',')?;
-    let at = FileTime::of(&serde_json::Value::from(time).to_string())?;
-    let value: f64 = value.parse().ok()?;
-    let device = serde_json::Value::from(mapping.shape.device(stem)).to_string();
-    let mut out = Vec::new();
-    mapping.shape.write(&mut out, &device, &mapping.shape.time(at.ms()), |_, out| {
-        out.extend_from_slice(value.to_string().as_bytes());
-    });
-    reading(std::str::from_utf8(&out).ok()?, stem, mapping)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,7 +265,8 @@ mod tests {
     const ARRAY: &str = r#"[{"device_id":"a","ts":1000.5,"v":1}, {"v":2,"ts":1004,"device_id":"b"}]"#;
 
     fn readings(name: &str, text: &str) -> Result<Readings, ReplayError> {
-        parse(Path::new(name), text, &Mapping::default()).map(Readings)
+        let file = SampleFile { path: Path::new(name), content: io::Cursor::new(text), timestamp_ms: -1 };
+        Readings::default().with_file(file, &Mapping::default())
     }
 
     fn texts(mut replay: Replay, count: usize) -> Vec<(String, String, u64)> {
@@ -293,7 +300,7 @@ mod tests {
     #[test]
     fn lines_of_json_and_csv_are_read() {
         let lines = readings("x.jsonl", "{\"device_id\":7,\"ts\":1}\n\n{\"ts\":\"2020-01-01T00:00:00Z\"}\n").unwrap();
-        assert_eq!((lines.0[0].name.as_str(), lines.0[1].name.as_str()), ("7", "x"));
+        assert_eq!((lines.all[0].name.as_str(), lines.all[1].name.as_str()), ("7", "x"));
         let csv =
             readings("speed_6005.csv", "timestamp,value\n2015-08-31 18:22:00,90\n2015-08-31 18:32:00,80.5\n").unwrap();
         let all = texts(Replay::new(csv, Pace::Speed(600.0), 1, false), 9);
@@ -302,9 +309,18 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_record_is_named() {
-        let error = readings("x.jsonl", "{\"ts\":1}\n{\"ts\":null}\n").unwrap_err();
-        assert_eq!(error.to_string(), "x.jsonl record 2: the timestamp is missing or invalid");
+    fn an_envelope_is_replayed_as_its_record() {
+        let file = r#"{"partition":0,"offset":0,"ts":5,"key":"k","headers":["h","1"],"payload":"{\"ts\":1}"}
+            {"partition":0,"offset":1,"ts":6,"value_base64":"AP8="}"#;
+        let mut replay = Replay::new(readings("x.jsonl", file).unwrap(), Pace::Speed(1.0), 1, false);
+        let (mut record, headers) = (Record::default(), vec![("h".to_owned(), Some(b"1".to_vec()))]);
+        assert!(replay.next(&mut record) && record.value == br#"{"ts":1}"#);
+        assert_eq!(record.envelope, Envelope { key: Some(b"k".to_vec()), headers, ..Envelope::default() });
+        assert!(replay.next(&mut record) && record.value == [0, 0xff]);
+    }
+
+    #[test]
+    fn a_file_without_times_is_refused() {
         assert!(readings("x.csv", "time,value\nnow,1\n").is_err());
         assert!(readings("x.json", "[{]").is_err());
     }

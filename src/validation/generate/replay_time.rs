@@ -1,7 +1,6 @@
 //! Parses and shifts the timestamps of replayed files, and preserves their notation.
 
 use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -12,7 +11,7 @@ pub(super) enum FileTime {
     Seconds(f64),
     /// A date and time with a UTC offset.
     Instant(Timestamp),
-    /// A date and time without an offset, interpreted as UTC.
+    /// A date and time without an offset.
     Local(DateTime),
 }
 
@@ -36,16 +35,6 @@ impl FileTime {
         instant.or_else(|| text.parse().ok().map(Self::Local))
     }
 
-    /// Milliseconds since 1970.
-    pub(super) fn ms(&self) -> i64 {
-        match self {
-            Self::Integer { number, unit_ns } => i64::try_from(number * unit_ns / 1_000_000).unwrap_or(0),
-            Self::Seconds(seconds) => (seconds * 1000.0) as i64,
-            Self::Instant(instant) => instant.as_millisecond(),
-            Self::Local(local) => TimeZone::UTC.to_timestamp(*local).map_or(0, |instant| instant.as_millisecond()),
-        }
-    }
-
     /// Returns the timestamp plus `by_ms` as JSON.
     pub(super) fn shifted(&self, by_ms: i64) -> String {
         let by = SignedDuration::from_millis(by_ms);
@@ -64,16 +53,16 @@ mod tests {
 
     #[test]
     fn times_are_moved_as_they_are_written() {
-        for (json, ms, moved) in [
-            ("1594598424.5023336", 1_594_598_424_502, "1594598425.5023336"),
-            ("1594598424", 1_594_598_424_000, "1594598425"),
-            ("1594598424502", 1_594_598_424_502, "1594598425502"),
-            ("1594598424502000000", 1_594_598_424_502, "1594598425502000000"),
-            ("\"2015-07-10 14:24:00\"", 1_436_538_240_000, "\"2015-07-10T14:24:01\""),
-            ("\"2015-07-10T14:24:00+02:00\"", 1_436_531_040_000, "\"2015-07-10T12:24:01Z\""),
+        for (json, moved) in [
+            ("1594598424.5023336", "1594598425.5023336"),
+            ("1594598424", "1594598425"),
+            ("1594598424502", "1594598425502"),
+            ("1594598424502000000", "1594598425502000000"),
+            ("\"2015-07-10 14:24:00\"", "\"2015-07-10T14:24:01\""),
+            ("\"2015-07-10T14:24:00+02:00\"", "\"2015-07-10T12:24:01Z\""),
         ] {
             let time = FileTime::of(json).expect(json);
-            assert_eq!((time.ms(), time.shifted(1000).as_str()), (ms, moved));
+            assert_eq!(time.shifted(1000), moved);
         }
         assert_eq!(FileTime::of("null"), None);
         assert_eq!(FileTime::of("\"soon\""), None);

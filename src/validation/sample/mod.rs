@@ -1,69 +1,43 @@
-//! Computes the windows of a sample file without Kafka, for `hotspare try`.
+//! Computes the windows of sample records without a cluster, for `hotspare try`.
 
+mod source;
 mod spool;
+mod topic;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Seek as _, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
-use hotspare_types::{Epoch, Offset, PartitionId, WallTime, text_file};
+use hotspare_registry::SchemaSource;
+use hotspare_types::{Epoch, Offset, PartitionId, text_file};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::formats::InputRecord;
-use hotspare_windows::payload_file;
-use hotspare_windows::payload_file::first_line;
-use hotspare_windows::record_file::{Line, has_records};
-use hotspare_windows::settings::{OutputFormat, Semantics, SemanticsError};
-use hotspare_windows::store::Store;
+use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
+use hotspare_windows::store::{Store, StoredSchemas};
 use hotspare_windows::text::{as_string, write_string};
 use hotspare_windows::window::is_final;
 
+use self::source::list;
+pub use self::source::{Source, TryError};
 use self::spool::Spool;
+use crate::sample_file::{Entry, FileError, Target};
 
 /// Committing after this many records keeps the undo log short.
 const BATCH_RECORDS_MAX: u64 = 1000;
 /// A batch holds its dead letters in memory, so its size is limited too.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-#[derive(Debug, thiserror::Error)]
-pub enum TryError {
-    #[error("cannot read {}: {source}", path.display())]
-    Read { path: PathBuf, source: io::Error },
-    #[error("{} is refused:{}", path.display(), list(errors))]
-    Config { path: PathBuf, errors: Vec<SemanticsError> },
-    /// A line cannot be parsed, or holds an incompatible settings change.
-    #[error("{} line {line}: {message}", path.display())]
-    Line {
-        path: PathBuf,
-        /// The line number, starting at 1.
-        line: u64,
-        message: String,
-    },
-    #[error("cannot write the result: {0}")]
-    Write(#[from] io::Error),
-}
-
-fn read_error(path: &Path) -> impl Fn(io::Error) -> TryError {
-    let path = path.to_path_buf();
-    move |source| TryError::Read { path: path.clone(), source }
-}
-
-fn list(errors: &[SemanticsError]) -> String {
-    errors.iter().map(|error| format!("\n  {error}")).collect()
-}
-
-/// Processes a file of records or plain payloads. Writes outputs, dead letters, counters and open windows as JSON
-/// lines, ordered by partition. Writes nothing unless the whole file can be read.
+/// Processes a sample. Writes outputs, dead letters, counters and open windows as JSON
+/// lines, ordered by partition. Writes nothing unless the whole sample can be read.
 ///
 /// With `emit = "changes"` only final outputs are written, because the others depend on commit timing.
 ///
-/// For a file of plain payloads, returns a note that says how the file was read.
-pub fn run(config: &Path, records: &Path, out: &mut impl Write) -> Result<Option<String>, TryError> {
+/// Returns a note that says how the sample was read, unless it is a file of records.
+pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Option<String>, TryError> {
     let mut run = Run::new(config)?;
     run.results = Some(Spool::default());
-    let note = run.read(records, |store, record| {
+    let note = run.read(config, records, |store, record| {
         store.apply(record);
         Ok(())
     })?;
@@ -73,9 +47,9 @@ pub fn run(config: &Path, records: &Path, out: &mut impl Write) -> Result<Option
 
 /// Like [`run`], but writes one line per reading with its outcome, in file order. `hotspare try --help` describes the
 /// format.
-pub fn explain(config: &Path, records: &Path, out: &mut impl Write) -> Result<Option<String>, TryError> {
+pub fn explain(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Option<String>, TryError> {
     let mut run = Run::new(config)?;
-    run.read(records, |store, record| {
+    run.read(config, records, |store, record| {
         let (id, offset) = (store.partition(), record.offset);
         let mut written = Ok(());
         store.apply_explained(record, |body, text| {
@@ -89,6 +63,8 @@ pub fn explain(config: &Path, records: &Path, out: &mut impl Write) -> Result<Op
 }
 
 struct Run {
+    /// The configuration file, which may be a pipe that cannot be read again.
+    config_text: String,
     semantics: Arc<Semantics>,
     partitions: BTreeMap<PartitionId, Partition>,
     /// Outputs and dead letters to print at the end. `None` with `--explain`.
@@ -108,69 +84,44 @@ enum Kind {
 
 impl Run {
     fn new(config: &Path) -> Result<Self, TryError> {
-        let text = text_file::read(config).map_err(read_error(config))?;
-        let semantics =
-            Semantics::from_toml(&text).map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
-        Ok(Self { semantics: Arc::new(semantics), partitions: BTreeMap::new(), results: None })
+        let text = text_file::read(config).map_err(|source| FileError::Read { path: config.to_owned(), source })?;
+        let semantics = Semantics::from_toml_file(&text, Some(config))
+            .map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
+        Ok(Self { config_text: text, semantics: Arc::new(semantics), partitions: BTreeMap::new(), results: None })
     }
 
-    /// Calls `apply` with each record of the file and the store of its partition.
+    /// Calls `apply` with each record of the sample and the store of its partition.
     fn read(
         &mut self,
-        path: &Path,
+        config: &Path,
+        source: Source<'_>,
         mut apply: impl FnMut(&mut Store, &InputRecord<'_>) -> io::Result<()>,
     ) -> Result<Option<String>, TryError> {
-        let mut file = text_file::open(path).map_err(read_error(path))?;
-        let begin = file.stream_position().map_err(read_error(path))?;
-        let first = first_line(&mut file).map_err(read_error(path))?;
-        file.seek(io::SeekFrom::Start(begin)).map_err(read_error(path))?;
-        // kcat prints raw header bytes, and Azure's headers are not valid UTF-8.
-        if !has_records(String::from_utf8_lossy(&first).as_bytes()) {
-            return self.read_payloads(path, &mut file, apply).map(Some);
-        }
-        for (line, text) in (1..).zip(file.split(b'\n')) {
-            let text = text.map_err(read_error(path))?;
-            let bad = |message| TryError::Line { path: path.to_path_buf(), line, message };
-            match Line::parse(String::from_utf8_lossy(&text).as_bytes()).map_err(bad)? {
-                Line::Blank => {}
-                Line::LogTime(id, log_time_ms) => {
-                    let partition = self.partition(id);
-                    partition.store.record_log_time(partition.next_offset, log_time_ms, usize::MAX);
+        let tables: &[_] =
+            if matches!(source, Source::File(_)) { &["schema_registry"] } else { &["schema_registry", "kafka"] };
+        let settings = hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
+        let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
+        let semantics = Arc::clone(&self.semantics);
+        let layout =
+            source.read(&settings, Some(Target { input: &settings.input, semantics: &semantics }), |entry| {
+                match entry {
+                    Entry::LogTime(id, log_time_ms) => {
+                        let partition = self.partition(id);
+                        partition.store.record_log_time(partition.next_offset, log_time_ms, usize::MAX);
+                        self.commit_if_due(id)?;
+                    }
+                    Entry::Settings { partition, toml, line } => {
+                        self.change(partition, &toml)?.map_err(|message| TryError::Change { line, message })?;
+                    }
+                    Entry::Record(id, offset, record) => {
+                        let record = record.at(offset.0);
+                        schemas.supply(&mut self.partition(id).store, &record)?;
+                        self.process(id, &record, &mut apply)?;
+                    }
                 }
-                Line::Settings(id, text) => self.change(id, &text)?.map_err(bad)?,
-                Line::Record(id, record) => self.process(id, &record.borrowed(), &mut apply)?,
-            }
-        }
-        Ok(None)
-    }
-
-    /// Reads a file of plain payloads. Each record gets the file's modification time as its timestamp.
-    fn read_payloads(
-        &mut self,
-        path: &Path,
-        file: &mut BufReader<File>,
-        mut apply: impl FnMut(&mut Store, &InputRecord<'_>) -> io::Result<()>,
-    ) -> Result<String, TryError> {
-        let modified = fs::metadata(path).and_then(|metadata| metadata.modified()).map_err(read_error(path))?;
-        let since = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let timestamp_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
-        let takes_arrays = self.semantics.takes_arrays();
-        let mut offset = Offset(0);
-        let how = payload_file::read(
-            file,
-            |_| takes_arrays,
-            |payload| {
-                let record = InputRecord { offset, timestamp_ms, key: None, value: Some(payload), headers: Vec::new() };
-                offset.0 += 1;
-                self.process(PartitionId(0), &record, &mut apply)
-            },
-        );
-        let how = how.map_err(read_error(path))??;
-        Ok(format!(
-            "{} was read as {how}. Each record has the time of the file, {}, and no key",
-            path.display(),
-            WallTime(timestamp_ms)
-        ))
+                Ok(())
+            })?;
+        Ok(Some(layout.notes.join("\n")).filter(|note| !note.is_empty()))
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -201,8 +152,14 @@ impl Run {
         let partition = self.partition(id);
         apply(&mut partition.store, record)?;
         partition.next_offset = Offset(record.offset.0.saturating_add(1));
-        let pending = partition.store.pending();
-        if pending.records >= BATCH_RECORDS_MAX || pending.bytes >= BATCH_BYTES_MAX {
+        self.commit_if_due(id)
+    }
+
+    /// On-time outputs need a commit after every step, because a commit publishes only the last version of a window.
+    fn commit_if_due(&mut self, id: PartitionId) -> io::Result<()> {
+        let store = &self.partition(id).store;
+        let (pending, is_on_time) = (store.pending(), store.semantics().emit() == Emit::OnTime);
+        if is_on_time || pending.records >= BATCH_RECORDS_MAX || pending.bytes >= BATCH_BYTES_MAX {
             self.commit(id)?;
         }
         Ok(())
@@ -212,10 +169,11 @@ impl Run {
         let Partition { store, next_offset } = self.partition(id);
         let batch = store.batch(Epoch(0), *next_offset);
         store.committed();
+        let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
         let format = self.semantics.output().format;
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());
-        for output in batch.outputs().filter(|output| is_final(format, output.value) == Some(true)) {
+        for output in batch.outputs().filter(|output| is_on_time || is_final(format, output.value) == Some(true)) {
             write_window(&mut outputs, "output", &self.semantics, output.value)?;
         }
         for letter in &batch.dead_letters {
@@ -280,7 +238,7 @@ fn counters_text(partitions: &[&Counters]) -> String {
 mod tests {
     use std::io::Write;
 
-    use super::run;
+    use super::{Source, run};
 
     const CONFIG: &str = "[cluster]\nname = \"plant\"\n[input]\ntopic = \"t\"\n";
 
@@ -296,7 +254,7 @@ mod tests {
         };
         let (config, records) = (file(config), file(records));
         let mut out = Vec::new();
-        let note = run(config.path(), records.path(), &mut out).map_err(|error| error.to_string())?;
+        let note = run(config.path(), Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
         Ok((String::from_utf8(out).expect("UTF-8"), note))
     }
 
@@ -371,7 +329,7 @@ mod tests {
         std::fs::write(&config, CONFIG).expect("written");
         std::fs::write(&records, file).expect("written");
         let mut out = Vec::new();
-        assert!(run(&config, &records, &mut out).expect("a result").is_none());
+        assert!(run(&config, Source::File(&records), &mut out).expect("a result").is_none());
         assert!(String::from_utf8_lossy(&out).contains("\"counted\":1,"), "{out:?}");
     }
 

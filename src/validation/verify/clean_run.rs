@@ -7,11 +7,13 @@ use std::sync::Arc;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::{Change, Semantics};
-use hotspare_windows::store::{Batch, Store};
+use hotspare_windows::store::{Batch, Store, StoredSchemas};
 
 /// Runs a store with a commit after every record, so it passes through every state that a cluster could have published.
 pub(super) struct CleanRun {
     pub(super) store: Store,
+    /// The schemas in the changelog, which replace the registry.
+    pub(super) schemas: StoredSchemas,
     /// Pending log-time facts, each with the input offset that it precedes.
     facts: VecDeque<(Offset, i64)>,
     /// Settings changes that are not applied yet, oldest first.
@@ -22,7 +24,7 @@ impl CleanRun {
     pub(super) fn starting_from(store: Store, facts: impl Iterator<Item = (Offset, i64)>) -> Self {
         // Skip the log-time facts that the store already includes. Their offsets may refer to an earlier input topic.
         let facts = facts.filter(|(_, log_time_ms)| *log_time_ms > store.log_time_ms()).collect();
-        Self { store, facts, changes: VecDeque::new() }
+        Self { store, schemas: StoredSchemas::default(), facts, changes: VecDeque::new() }
     }
 
     /// Schedules every settings change between the store's settings and `settings`.
@@ -49,9 +51,11 @@ impl CleanRun {
     pub(super) fn step(&mut self, record: &InputRecord<'_>) -> Batch {
         self.facts_until(record.offset, i64::MAX);
         let store = &mut self.store;
+        self.schemas.supply(store, record);
         // Like the active, reject a record that causes a panic.
         if catch_unwind(AssertUnwindSafe(|| store.apply(record))).is_err() {
             store.undo();
+            self.schemas.supply(store, record);
             store.reject_internal(record);
         }
         self.commit(Offset(record.offset.0.saturating_add(1)))

@@ -371,6 +371,7 @@ impl<'a> Check<'a> {
         let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let shows_changes = against.output && settings.emit() == Emit::Changes;
         let mut clean = CleanRun::starting_from(store, changelog.log_time_facts()).with_changes_up_to(settings);
+        clean.schemas = changelog.stored_schemas();
         let mut expect = |batch: &Batch, is_checked: bool| {
             if against.output {
                 for output in batch.outputs() {

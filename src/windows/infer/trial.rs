@@ -39,6 +39,7 @@ impl Outcomes {
         let contents = contents.map_or_else(String::new, |contents| format!("[input.schema.contents]\n{contents}"));
         let semantics = Semantics::from_toml(&format!("{toml}{contents}")).map_err(refused)?;
         let mut store = Store::new(Arc::new(semantics), PartitionId(0));
+        sample.schemas.iter().for_each(|(id, bundle)| store.add_schema(*id, Offset(0), bundle));
         for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
             let mut record = record.at(offset);
             if is_record_time && !sample.has_metadata {

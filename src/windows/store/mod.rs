@@ -55,6 +55,7 @@ pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
 pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
+pub use schemas::StoredSchemas;
 pub use series_table::SeriesEvent;
 pub use sizing::SeriesCost;
 use value::{CheckedEntry, check_entry, entry_key};

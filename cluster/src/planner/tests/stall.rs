@@ -56,6 +56,14 @@ fn waiting_input_is_a_stall_only_if_other_actives_commit() {
 }
 
 #[test]
+fn an_active_that_waits_for_the_schema_registry_is_not_replaced() {
+    let (mut world, active) = healthy(2);
+    world.replica(active, 0).waiting_ms = 60_000;
+    world.replica(active, 0).problem_code = Some(hotspare_types::Problem::SchemaRegistryUnavailable);
+    assert_eq!(failover_of(&world, 0), None);
+}
+
+#[test]
 fn an_active_that_waits_as_long_as_the_others_did_of_late_is_not_replaced() {
     let (mut world, active) = healthy(3);
     let others = [(world.active(1), 1), (world.active(2), 2)];

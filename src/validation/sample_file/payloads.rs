@@ -12,7 +12,7 @@ const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Calls `each` for every payload until it fails, and returns a description of the file layout. If the file is one JSON
 /// array, `is_one_record` decides from its length whether it is a single payload.
-pub fn read<E>(
+pub(super) fn read<E>(
     file: &mut (impl BufRead + Seek),
     is_one_record: impl Fn(usize) -> bool,
     mut each: impl FnMut(&[u8]) -> Result<(), E>,
@@ -28,7 +28,7 @@ pub fn read<E>(
     if elements.is_some_and(|count| !is_one_record(count)) {
         let mut failed = None;
         let read = self::elements(file, |element| {
-            failed = each(element.to_string().as_bytes()).err();
+            failed = each(element.get().as_bytes()).err();
             if failed.is_some() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
         });
         return match failed {
@@ -39,7 +39,7 @@ pub fn read<E>(
     if is_document {
         let mut payload = Vec::new();
         file.read_to_end(&mut payload)?;
-        return Ok(each(&payload).map(|()| "one payload"));
+        return Ok(each(payload.trim_ascii()).map(|()| "one payload"));
     }
     // An incomplete first line suggests pretty-printed documents.
     if serde_json::from_slice::<IgnoredAny>(&first).is_err_and(|error| error.is_eof()) {
@@ -68,7 +68,7 @@ pub fn read<E>(
 }
 
 /// The first line that is not blank, or the beginning of a very long one.
-pub fn first_line(file: &mut impl BufRead) -> io::Result<Vec<u8>> {
+pub(super) fn first_line(file: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     while line.trim_ascii().is_empty() {
         line.clear();
@@ -80,9 +80,9 @@ pub fn first_line(file: &mut impl BufRead) -> io::Result<Vec<u8>> {
 }
 
 /// Visits each element of a file that is one JSON array, and returns their number.
-fn elements(file: &mut impl Read, each: impl FnMut(Value) -> io::Result<()>) -> serde_json::Result<usize> {
+fn elements(file: &mut impl Read, each: impl FnMut(Box<RawValue>) -> io::Result<()>) -> serde_json::Result<usize> {
     struct Each<F>(F);
-    impl<'de, F: FnMut(Value) -> io::Result<()>> Visitor<'de> for Each<F> {
+    impl<'de, F: FnMut(Box<RawValue>) -> io::Result<()>> Visitor<'de> for Each<F> {
         type Value = usize;
 
         fn expecting(&self, text: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -1,0 +1,45 @@
+//! `hotspare try`.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use hotspare_api::Exit;
+use hotspare_validation::sample::{self, Source};
+
+use crate::failure::{CommandResult, Failure};
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct TryArgs {
+    /// The configuration file. Only [input], [window], [output], [kafka] and [schema_registry] are used.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Show the outcome of each reading and the reason for it.
+    ///
+    /// One line for each reading, in the order of the file:
+    ///
+    /// `p0 o17 body 2: device "a1" from /device_id; metric "temp" from /value; time 1577898000300 from
+    /// "2020-01-01T17:00:00.3Z" at /ts; rejected not_numeric: "n/a" is not a numeric string`
+    ///
+    /// p is the partition, o the offset, and body the position in the record. Next come the decoded values and their
+    /// sources. The last part is the outcome with its reason: `counted: in [START, END)`, `late`, `missing`, `duplicate`,
+    /// `null_record` or `rejected REASON`. Times are milliseconds since 1970. Long texts are cut after 120 characters.
+    #[arg(long, verbatim_doc_comment)]
+    explain: bool,
+    /// A sample file: one payload per line, one JSON array, CSV, or the output of `kcat -J`. Default: the input topic.
+    records: Option<PathBuf>,
+    /// How many of the topic's newest records to read.
+    #[arg(long, value_name = "N", default_value_t = 1000, conflicts_with = "records")]
+    max_records: u32,
+}
+
+pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let source = args.records.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
+    let run = if args.explain { sample::explain } else { sample::run };
+    let note = run(&args.config, source, &mut out).map_err(Failure::other)?;
+    out.flush()?;
+    if let Some(note) = note {
+        writeln!(err, "{note}")?;
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,65 @@
+//! Shares the lookups of a process, and limits their rate.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_system::sync::Mutex;
+use hotspare_system::thread;
+use hotspare_windows::formats::{SchemaBundle, SchemaId};
+
+use crate::api;
+use crate::http::RegistryError;
+
+/// The pause after a request that found no schema.
+const PAUSE_AFTER_MISS: Duration = Duration::from_millis(50);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+const CACHED_MAX: usize = 64;
+
+pub(crate) type LookupResult = Result<Option<Arc<SchemaBundle>>, RegistryError>;
+
+/// A registry to which this process sends one request at a time.
+pub struct Registry {
+    settings: SchemaRegistrySection,
+    recent: Mutex<RecentLookups>,
+}
+
+#[derive(Default)]
+struct RecentLookups {
+    /// The id, the start and the result of each request, newest first.
+    results: VecDeque<(SchemaId, Instant, LookupResult)>,
+    warned_at: Option<Instant>,
+}
+
+impl Registry {
+    #[must_use]
+    pub fn new(settings: &SchemaRegistrySection) -> Self {
+        Self { settings: settings.clone(), recent: Mutex::default() }
+    }
+
+    /// Returns the schema, or `None` if the registry lacked it at some moment after this call began.
+    pub(crate) fn lookup(&self, id: SchemaId) -> LookupResult {
+        let called_at = Instant::now();
+        let mut recent = self.recent.lock();
+        if let Some((_, at, result)) = recent.results.iter().find(|(other, ..)| *other == id)
+            && (*at > called_at || matches!(result, Ok(Some(_))))
+        {
+            return result.clone();
+        }
+        if let Some((_, at, Ok(None) | Err(_))) = recent.results.front() {
+            thread::sleep(PAUSE_AFTER_MISS.saturating_sub(at.elapsed()));
+        }
+        let (at, result) = (Instant::now(), api::fetch(&self.settings, id));
+        if let Ok(Err(reason)) = &result
+            && recent.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+        {
+            tracing::warn!(%id, reason, "no usable schema; its records become dead letters");
+            recent.warned_at = Some(at);
+        }
+        let result = result.map(|lookup| lookup.ok().map(Arc::new));
+        recent.results.push_front((id, at, result.clone()));
+        recent.results.truncate(CACHED_MAX);
+        result
+    }
+}

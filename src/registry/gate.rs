@@ -1,0 +1,125 @@
+//! Holds an active's input at a record with a new schema id until the registry has answered.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::{Duration, Instant};
+
+use hotspare_replica::active::{GateState, InputGate};
+use hotspare_system::mpsc::{Receiver, channel};
+use hotspare_system::thread;
+use hotspare_types::record::InputRecord;
+use hotspare_types::{Offset, Problem};
+use hotspare_windows::formats::{SchemaBundle, SchemaId};
+use hotspare_windows::store::Store;
+
+use crate::cache::{LookupResult, Registry};
+use crate::unknown::UnknownIds;
+
+/// The min time between consecutive requests for the same id.
+const REPEAT_AFTER: Duration = Duration::from_millis(250);
+/// A request without a result is reported as a problem after this time.
+const OVERDUE_AFTER: Duration = Duration::from_secs(5);
+
+/// The schema lookups of one tenure.
+pub struct SchemaGate {
+    registry: Arc<Registry>,
+    input_end: Arc<dyn Fn() -> Option<Offset> + Send + Sync>,
+    /// The schemas of the held record that have arrived.
+    fetched: BTreeMap<SchemaId, Arc<SchemaBundle>>,
+    unknown: UnknownIds,
+    /// The running request, or else the last one.
+    request: Option<Request>,
+    /// Why the previous request for the held record failed.
+    error: Option<String>,
+    is_full: bool,
+}
+
+struct Request {
+    id: SchemaId,
+    /// The offset of the held record.
+    offset: Offset,
+    starts_at: Instant,
+    /// Receives the end offset of the input before the lookup, and the result.
+    response: Receiver<(Option<Offset>, LookupResult)>,
+}
+
+impl SchemaGate {
+    /// `input_end` requests the end offset of the input partition from Kafka.
+    pub fn new(registry: Arc<Registry>, input_end: impl Fn() -> Option<Offset> + Send + Sync + 'static) -> Self {
+        let (fetched, unknown) = Default::default();
+        Self { registry, input_end: Arc::new(input_end), fetched, unknown, request: None, error: None, is_full: false }
+    }
+
+    fn start_request(&mut self, id: SchemaId, offset: Offset) {
+        let previous = self.request.as_ref().filter(|previous| previous.id == id);
+        let delay = previous.map_or(Duration::ZERO, |it| REPEAT_AFTER.saturating_sub(it.starts_at.elapsed()));
+        let (registry, input_end) = (Arc::clone(&self.registry), Arc::clone(&self.input_end));
+        let (sender, response) = channel();
+        thread::spawn(move || {
+            thread::sleep(delay);
+            let end = input_end();
+            drop(sender.send((end, registry.lookup(id))));
+        });
+        self.request = Some(Request { id, offset, starts_at: Instant::now() + delay, response });
+    }
+}
+
+impl InputGate<Store> for SchemaGate {
+    fn is_needed(&self, store: &Store) -> bool {
+        store.uses_registry()
+    }
+
+    fn admit(&mut self, store: &mut Store, record: &InputRecord<'_>) -> bool {
+        let missing = store.missing_schemas(record);
+        if missing.is_empty() {
+            return true;
+        }
+        if !store.accepts_schemas() {
+            if !std::mem::replace(&mut self.is_full, true) {
+                tracing::error!(partition = %store.partition(), "no space for more schemas; new ids become dead letters");
+            }
+            return true;
+        }
+        let is_answered =
+            |id| self.fetched.contains_key(&id) || self.unknown.covers(id, record.offset, store.schema_ids());
+        if let Some(id) = missing.iter().copied().find(|id| !is_answered(*id)) {
+            self.error = None;
+            self.start_request(id, record.offset);
+            return false;
+        }
+        for (id, bundle) in std::mem::take(&mut self.fetched).into_iter().filter(|(id, _)| missing.contains(id)) {
+            tracing::info!(partition = %store.partition(), %id, offset = %record.offset, "new schema");
+            store.add_schema(id, record.offset, &bundle);
+        }
+        true
+    }
+
+    fn wait(&mut self, timeout: Duration) -> GateState {
+        let Some(request) = &self.request else { return GateState::Open };
+        let Request { id, offset, starts_at, .. } = *request;
+        let failure = match request.response.recv_timeout(timeout) {
+            Ok((_, Ok(Some(bundle)))) => {
+                self.fetched.insert(id, bundle);
+                return GateState::Open;
+            }
+            Ok((end, Ok(None))) => {
+                self.unknown.insert(id, end.unwrap_or(offset).max(Offset(offset.0 + 1)));
+                return GateState::Open;
+            }
+            Ok((_, Err(error))) => Some(error.to_string()),
+            Err(RecvTimeoutError::Disconnected) => Some("the request ended without a result".to_owned()),
+            Err(RecvTimeoutError::Timeout) => None,
+        };
+        if let Some(error) = failure {
+            if self.error.as_ref() != Some(&error) {
+                tracing::error!(%id, %offset, error, "input waits for the schema registry");
+            }
+            self.error = Some(error);
+            self.start_request(id, offset);
+        }
+        let overdue = (starts_at.elapsed() >= OVERDUE_AFTER).then_some("the schema registry has not responded");
+        let report = |cause| Problem::SchemaRegistryUnavailable.report(format!("waits for schema {id}: {cause}"));
+        GateState::Closed(self.error.as_deref().or(overdue).map(report))
+    }
+}

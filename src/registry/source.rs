@@ -1,0 +1,54 @@
+//! Supplies schemas to commands that read existing records.
+
+use std::sync::Arc;
+
+use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_types::Offset;
+use hotspare_types::record::InputRecord;
+use hotspare_windows::formats::{SchemaBundle, SchemaId};
+use hotspare_windows::store::{Store, StoredSchemas};
+
+use crate::cache::Registry;
+use crate::http::RegistryError;
+use crate::unknown::UnknownIds;
+
+/// Takes schemas from a partition's state, or else from the registry.
+pub struct SchemaSource {
+    stored: StoredSchemas,
+    registry: Registry,
+    unknown: UnknownIds,
+    highest_known: Option<SchemaId>,
+}
+
+impl SchemaSource {
+    #[must_use]
+    pub fn new(settings: &SchemaRegistrySection, stored: StoredSchemas) -> Self {
+        Self { stored, registry: Registry::new(settings), unknown: UnknownIds::default(), highest_known: None }
+    }
+
+    /// Returns `None` for an unknown id.
+    pub fn get(&mut self, id: SchemaId) -> Result<Option<SchemaBundle>, RegistryError> {
+        let found = match self.stored.get(id) {
+            Some(bundle) => Some(bundle.clone()),
+            None if self.unknown.covers(id, Offset(0), self.highest_known.into_iter()) => return Ok(None),
+            None => self.registry.lookup(id)?.map(Arc::unwrap_or_clone),
+        };
+        match found {
+            Some(_) => self.highest_known = self.highest_known.max(Some(id)),
+            None => self.unknown.insert(id, Offset(i64::MAX)),
+        }
+        Ok(found)
+    }
+
+    /// Adds the schemas that the record needs. Call it before the record is applied.
+    pub fn supply(&mut self, store: &mut Store, record: &InputRecord<'_>) -> Result<(), RegistryError> {
+        for id in store.missing_schemas(record) {
+            if store.accepts_schemas()
+                && let Some(bundle) = self.get(id)?
+            {
+                store.add_schema(id, record.offset, &bundle);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! Takes sample records from a file or from the input topic.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use hotspare_config::{ConfigErrors, Sections};
+use hotspare_kafka::LogError;
+use hotspare_registry::{RegistryError, SchemaSource};
+use hotspare_types::WallTime;
+use hotspare_windows::formats::possible_schema_ids;
+use hotspare_windows::infer::Sample;
+use hotspare_windows::settings::SemanticsError;
+use hotspare_windows::store::StoredSchemas;
+
+use super::topic;
+use crate::sample_file::{self, Entry, FileError, Layout, Target};
+
+#[derive(Debug, thiserror::Error)]
+pub enum TryError {
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("{} is refused:{}", path.display(), list(errors))]
+    Config { path: PathBuf, errors: Vec<SemanticsError> },
+    #[error(transparent)]
+    Connection(#[from] ConfigErrors),
+    /// A line of the sample holds an invalid or incompatible settings change.
+    #[error("line {line}: {message}")]
+    Change { line: u64, message: String },
+    #[error(
+        "there is no sample. Name a sample file, or set \"bootstrap.servers\" in [kafka.properties] to read the topic"
+    )]
+    NoKafka,
+    #[error("cannot sample the topic \"{topic}\": {source}")]
+    Kafka { topic: String, source: LogError },
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    #[error("cannot write the result: {0}")]
+    Write(#[from] io::Error),
+}
+
+pub(super) fn list(errors: &[SemanticsError]) -> String {
+    errors.iter().map(|error| format!("\n  {error}")).collect()
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Source<'a> {
+    File(&'a Path),
+    /// The newest records of the input topic.
+    Topic {
+        records_max: u32,
+    },
+}
+
+impl Source<'_> {
+    pub(super) fn read(
+        self,
+        settings: &Sections,
+        target: Option<Target<'_>>,
+        mut each: impl FnMut(Entry) -> Result<(), TryError>,
+    ) -> Result<Layout, TryError> {
+        match self {
+            Self::File(path) => {
+                let file = sample_file::open(path)?;
+                let time = WallTime(file.timestamp_ms);
+                let mut layout = file.read(target, each)?;
+                if !layout.has_metadata && target.is_some() {
+                    let (path, name) = (path.display(), layout.name);
+                    layout
+                        .notes
+                        .insert(0, format!("{path} was read as {name}. Each record has the time of the file, {time}"));
+                }
+                Ok(layout)
+            }
+            Self::Topic { .. } if settings.kafka.servers().is_empty() => Err(TryError::NoKafka),
+            Self::Topic { records_max } => {
+                let topic = &settings.input.topic;
+                let records = topic::newest(settings, records_max)
+                    .map_err(|source| TryError::Kafka { topic: topic.clone(), source })?;
+                let notes =
+                    vec![format!("The sample is the newest {} records of the topic \"{topic}\"", records.len())];
+                records.into_iter().try_for_each(|((id, offset), record)| each(Entry::Record(id, offset, record)))?;
+                Ok(Layout { name: "the newest of the topic", has_metadata: true, notes })
+            }
+        }
+    }
+
+    /// Returns the sample for `config init`, with its schemas if a registry is configured, and notes for the user.
+    pub fn collect(self, settings: &Sections) -> Result<(Sample, Vec<String>), TryError> {
+        let mut sample = Sample::default();
+        let layout = self.read(settings, None, |entry| {
+            if let Entry::Record(_, _, record) = entry {
+                sample.records.push(record);
+            }
+            Ok(())
+        })?;
+        (sample.how, sample.has_metadata) = (layout.name, layout.has_metadata);
+        if !layout.has_metadata {
+            sample.records.iter_mut().for_each(|record| record.timestamp_ms = -1);
+        }
+        if !settings.schema_registry.url.is_empty() {
+            let mut registry = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
+            let ids = sample.records.iter().flat_map(|record| possible_schema_ids(&record.at(0))).flatten();
+            for id in BTreeSet::from_iter(ids) {
+                sample.schemas.extend(registry.get(id)?.map(|bundle| (id, bundle)));
+            }
+        }
+        Ok((sample, layout.notes))
+    }
+}

@@ -1,0 +1,100 @@
+//! Dates and numbers as spreadsheets write them.
+
+use jiff::civil::{Date, Time};
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Whether the cell may be a Unix time in seconds or in a smaller unit.
+pub(super) fn is_epoch(cell: &str) -> bool {
+    let (whole, fraction) = cell.split_once(['.', ',']).unwrap_or((cell, "0"));
+    (9..=19).contains(&whole.len()) && is_digits(whole) && is_digits(fraction)
+}
+
+pub(super) fn is_time(cell: &str) -> bool {
+    is_epoch(cell) || DateCell::of(cell).is_some()
+}
+
+/// Parses a time of day with 24 or 12 hours.
+fn clock(text: &str) -> Option<Time> {
+    let text = text.replace(',', ".").replace(char::is_whitespace, "");
+    ["%H:%M:%S%.f", "%H:%M", "%I:%M:%S%.f%p", "%I:%M%p"].iter().find_map(|format| Time::strptime(format, &text).ok())
+}
+
+/// A date of three numbers, with an optional time of day.
+pub(super) struct DateCell<'a> {
+    numbers: [&'a str; 3],
+    has_dots: bool,
+    pub(super) time: &'a str,
+}
+
+impl<'a> DateCell<'a> {
+    pub(super) fn of(cell: &'a str) -> Option<Self> {
+        let (date, time) = cell.split_once([' ', 'T', 't']).unwrap_or((cell, ""));
+        let numbers: [&str; 3] = Vec::from_iter(date.trim_end_matches(',').split(['-', '/', '.'])).try_into().ok()?;
+        let fits = matches!(numbers.map(str::len), [4, 1 | 2, 1 | 2] | [1 | 2, 1 | 2, 2 | 4]);
+        let is_date = fits && numbers.into_iter().all(is_digits) && !time.contains([';', '\t', '|']);
+        is_date.then_some(Self { numbers, has_dots: date.contains('.'), time: time.trim() })
+    }
+
+    /// Whether the day precedes the month, if the year is last and this cell shows the order.
+    pub(super) fn is_day_first(&self) -> Option<bool> {
+        match self.numbers.map(|number| number.parse().unwrap_or(0u16)) {
+            [100..=9999, ..] => None,
+            [13..=99, ..] => Some(true),
+            [_, 13..=99, _] => Some(false),
+            _ => self.has_dots.then_some(true),
+        }
+    }
+
+    /// Converts the cell to ISO 8601. `is_day_first` is what the other cells of the column show.
+    pub(super) fn to_iso(&self, is_day_first: Option<bool>) -> Result<String, &'static str> {
+        let [first, second, third] = self.numbers.map(|number| number.parse().unwrap_or(0i16));
+        let year = if third < 100 { 2000 + third } else { third };
+        let (year, month, day) = match is_day_first {
+            _ if self.numbers[0].len() == 4 => (first, second, third),
+            Some(true) => (year, second, first),
+            None if first != second => return Err("is ambiguous: either the day or the month is first"),
+            _ => (year, first, second),
+        };
+        let date = Date::new(year, month as i8, day as i8).map_err(|_| "is not a valid date")?;
+        let (time, offset) = self.time.split_at(self.time.find(['Z', 'z', 'U', '+', '-']).unwrap_or(self.time.len()));
+        let time = if time.is_empty() { Time::midnight() } else { clock(time).ok_or("has no valid time of day")? };
+        Ok(format!("{date}T{time}{}", if offset == "UTC" { "Z" } else { offset }))
+    }
+}
+
+/// The digits before the decimal mark, if they are plain or in groups of three.
+fn ungrouped(whole: &str) -> Option<String> {
+    let groups: Vec<_> = whole.split(['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}']).collect();
+    let (first, rest) = groups.split_first()?;
+    let is_grouped = first.len() <= 3 && !first.starts_with('0') && rest.iter().all(|group| group.len() == 3);
+    (groups.iter().copied().all(is_digits) && (rest.is_empty() || is_grouped)).then(|| groups.concat())
+}
+
+/// Converts a number with this decimal mark to JSON's notation.
+pub(super) fn number(cell: &str, mark: char) -> Option<String> {
+    let sign = if cell.starts_with(['-', '−']) { "-" } else { "" };
+    let unsigned = cell.strip_prefix(['-', '−', '+']).unwrap_or(cell);
+    let (digits, exponent) = unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
+    let text = match digits.split_once(mark) {
+        Some(("", fraction)) => format!("{sign}0.{fraction}{exponent}"),
+        Some((whole, fraction)) => format!("{sign}{}.{fraction}{exponent}", ungrouped(whole)?),
+        None => format!("{sign}{}{exponent}", ungrouped(digits)?),
+    };
+    text.parse::<serde_json::Number>().is_ok().then_some(text)
+}
+
+pub(super) fn is_number(cell: &str) -> bool {
+    number(cell, '.').or_else(|| number(cell, ',')).is_some()
+}
+
+/// The decimal mark of the first cell that can have only one.
+pub(super) fn decimal_mark<'a>(mut cells: impl Iterator<Item = &'a str>) -> Option<char> {
+    cells.find_map(|cell| match (number(cell, '.'), number(cell, ',')) {
+        (Some(_), None) if cell.contains('.') => Some('.'),
+        (None, Some(_)) if cell.contains(',') => Some(','),
+        _ => None,
+    })
+}

@@ -1,0 +1,231 @@
+//! Converts the rows of a table to the records that the settings expect: CSV lines or JSON documents.
+
+use std::collections::BTreeMap;
+
+use hotspare_windows::settings::{Format, InputSection};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use serde_json::Value;
+
+use super::cells::{DateCell, is_epoch, is_number};
+use super::table::{LineError, NO_TIMES, Table};
+use crate::shape::Shape;
+
+const TIME_NAMES: [&str; 5] = ["ts", "timestamp", "datetime", "date", "time"];
+const DEVICE_NAMES: [&str; 4] = ["device_id", "device", "sensor_id", "sensor"];
+
+#[derive(Default)]
+pub(super) struct Records {
+    /// The key and the value of each record.
+    pub(super) records: Vec<(Option<String>, Vec<u8>)>,
+    pub(super) notes: Vec<String>,
+}
+
+/// The roles of a table's columns.
+struct Columns {
+    time: usize,
+    /// The candidates for the device.
+    devices: Vec<usize>,
+    numbers: Vec<usize>,
+}
+
+/// Without settings, returns CSV lines with their header. A table without a device column is the device `file_name`.
+pub(super) fn convert(mut table: Table, input: Option<&InputSection>, file_name: &str) -> Result<Records, LineError> {
+    let csv = input.filter(|input| input.format == Format::Csv).map(|input| input.csv.clone().unwrap_or_default());
+    let delimiter = csv.as_ref().map_or(table.delimiter, |csv| csv.delimiter.bytes().next().unwrap_or(b','));
+    let names = csv.as_ref().map(|csv| csv.columns.clone()).unwrap_or_default();
+    if !names.is_empty() && names.iter().all(|name| table.named(name).is_none()) {
+        table.width = table.width.max(names.len());
+        table.rows.iter_mut().for_each(|row| row.cells.resize(table.width, String::new()));
+        table.header = Some(names.clone());
+    }
+    let json = input.filter(|_| csv.is_none());
+    let columns = Columns::find(&mut table, input, json.is_some())?;
+    let default_mark = match csv.as_ref().filter(|_| delimiter == table.delimiter) {
+        Some(csv) => Some(if csv.decimal_comma { ',' } else { '.' }),
+        // Spreadsheets write semicolons where the decimal mark is a comma.
+        None => (table.delimiter != b';').then_some('.'),
+    };
+    let mark = table.normalize_numbers(&columns.numbers, default_mark)?;
+    let mut out = Records::default();
+    if let Some(first) = table.skipped.first() {
+        out.notes.push(format!("Rows without a time were skipped: {}, first at line {first}", table.skipped.len()));
+    }
+    if let Some((from, to)) = &table.converted {
+        out.notes.push(format!(
+            "Cells such as {from:?} were converted to {to}; nodes do not convert the records of a topic"
+        ));
+    }
+    if let Some(input) = json {
+        return write_json(&table, &columns, input, file_name, out);
+    }
+    let order: Vec<_> = match names.is_empty() {
+        true => (0..table.width).collect(),
+        false => names.iter().map(|name| column_for(&table, name, "input.csv.columns")).collect::<Result<_, _>>()?,
+    };
+    // Without settings, the lines keep their decimal commas, so that the proposal also fits a topic with such lines.
+    let has_commas = csv.as_ref().map_or(mark == Some(','), |csv| csv.decimal_comma);
+    for row in table.rows.iter_mut().filter(|_| has_commas) {
+        let numbers =
+            row.cells.iter_mut().enumerate().filter(|(at, cell)| columns.numbers.contains(at) && is_number(cell));
+        numbers.for_each(|(_, cell)| *cell = cell.replace('.', ","));
+    }
+    let repeated_header = table.header.as_ref().filter(|_| csv.is_some_and(|csv| csv.header));
+    for cells in table.header.iter().filter(|_| input.is_none()).chain(table.rows.iter().map(|row| &row.cells)) {
+        let mut writer = csv::WriterBuilder::new().delimiter(delimiter).buffer_capacity(256).from_writer(Vec::new());
+        for cells in repeated_header.into_iter().chain([cells]) {
+            writer.write_record(order.iter().map(|index| &cells[*index])).map_err(|error| (1, error.to_string()))?;
+        }
+        let mut line = writer.into_inner().unwrap_or_default();
+        line.pop();
+        out.records.push((columns.devices.is_empty().then(|| file_name.to_owned()), line));
+    }
+    Ok(out)
+}
+
+fn column_for(table: &Table, name: &str, setting: &str) -> Result<usize, LineError> {
+    table
+        .named(name)
+        .ok_or_else(|| (1, format!("no column is named {name:?}. Add it to the header, or change {setting}")))
+}
+
+/// The name of the column that belongs to a JSON pointer.
+fn name_of(pointer: &str) -> String {
+    pointer.rsplit('/').next().unwrap_or_default().replace("~1", "/").replace("~0", "~")
+}
+
+fn ambiguous(table: &Table, columns: &[usize], role: &str, name: &str) -> LineError {
+    let describe = |index: &usize| match table.header.as_ref().and_then(|names| names.get(*index)) {
+        Some(name) => format!("{name:?}"),
+        None => (index + 1).to_string(),
+    };
+    let columns = Vec::from_iter(columns.iter().map(describe)).join(" or ");
+    let repair = format!("Name that column {name:?} in a header, or set the pointer of input.{role}");
+    (
+        table.rows.first().map_or(1, |row| row.line),
+        format!("the {role} is ambiguous: it may be column {columns}. {repair}"),
+    )
+}
+
+impl Columns {
+    /// Also normalizes the times.
+    fn find(table: &mut Table, input: Option<&InputSection>, must_be_unique: bool) -> Result<Self, LineError> {
+        let configured = input.and_then(|input| input.time.pointer.as_deref()).map(name_of);
+        let (dates, epochs) = (table.columns_of(|cell| DateCell::of(cell).is_some()), table.columns_of(is_epoch));
+        let mut named = configured.as_deref().into_iter().chain(TIME_NAMES).filter_map(|name| table.named(name));
+        let named = named.find(|index| dates.contains(index) || epochs.contains(index));
+        let time = match (named, &(if dates.is_empty() { epochs } else { dates })[..]) {
+            (None, []) => return Err((1, NO_TIMES.to_owned())),
+            (None, several @ [_, _, ..]) if must_be_unique => return Err(ambiguous(table, several, "time", "ts")),
+            (Some(index), _) | (None, &[index, ..]) => index,
+        };
+        table.normalize_times(time)?;
+        let configured = input.and_then(|input| input.device.pointer.as_deref()).map(name_of);
+        let device = configured.as_deref().into_iter().chain(DEVICE_NAMES).find_map(|name| table.named(name));
+        let is_value = |cell: &str| is_number(cell) || ["true", "false"].contains(&cell.to_lowercase().as_str());
+        let mut numbers = table.columns_of(is_value);
+        numbers.retain(|index| *index != time && Some(*index) != device);
+        let texts = || table.columns_of(|cell| !is_value(cell) && DateCell::of(cell).is_none());
+        Ok(Self { time, devices: device.map_or_else(texts, |index| vec![index]), numbers })
+    }
+
+    /// The column of each configured value, by its pointer.
+    fn values<'a>(&self, table: &Table, input: &'a InputSection) -> Result<Vec<(&'a str, Option<usize>)>, LineError> {
+        let single = input.value.iter().filter(|value| !value.members);
+        let wanted = single.map(|value| (value.pointer.as_deref().unwrap_or("/value"), value.name.as_str()));
+        let wanted = wanted.chain(input.value.is_empty().then_some(("/value", "value")));
+        let column = |(pointer, name)| (pointer, table.named(name).or_else(|| table.named(&name_of(pointer))));
+        let mut values: Vec<_> = wanted.map(column).collect();
+        if let Some((pointer, _)) = values.first().filter(|_| values.iter().all(|(_, column)| column.is_none())) {
+            let index = match self.numbers[..] {
+                [] => column_for(table, &name_of(pointer), "input.value")?,
+                [index] => index,
+                _ => return Err(ambiguous(table, &self.numbers, "value", &name_of(pointer))),
+            };
+            values.iter_mut().for_each(|(_, column)| *column = Some(index));
+        }
+        Ok(values)
+    }
+}
+
+fn json_of(cell: &str) -> Value {
+    match cell.to_lowercase().as_str() {
+        "" => Value::Null,
+        flag @ ("true" | "false") => Value::Bool(flag == "true"),
+        // serde_json's own parser may round the last digit wrongly.
+        _ if cell.parse::<serde_json::Number>().is_ok() => {
+            cell.parse::<i64>().map_or_else(|_| cell.parse::<f64>().ok().into(), Value::from)
+        }
+        _ => cell.into(),
+    }
+}
+
+/// Converts an ISO 8601 time. In an hour that occurs twice, takes the first occurrence that follows the previous reading.
+fn time_ms(cell: &str, zone: &TimeZone, previous_ms: i64) -> Result<i64, jiff::Error> {
+    if let Ok(instant) = cell.parse::<Timestamp>() {
+        return Ok(instant.as_millisecond());
+    }
+    let local = zone.to_ambiguous_timestamp(cell.parse()?);
+    let first_ms = local.compatible()?.as_millisecond();
+    Ok(if first_ms > previous_ms { first_ms } else { local.later()?.as_millisecond() })
+}
+
+fn write_json(
+    table: &Table,
+    columns: &Columns,
+    input: &InputSection,
+    file_name: &str,
+    mut out: Records,
+) -> Result<Records, LineError> {
+    let shape = Shape::of(input).map_err(|error| (1, error.to_string()))?;
+    let values = columns.values(table, input)?;
+    let mut devices = columns.devices.clone();
+    let is_remark =
+        |index| ["unit", "status", "quality", "note", "comment"].iter().any(|it| table.named(it) == Some(index));
+    devices.retain(|index| !is_remark(*index) && values.iter().all(|(_, column)| *column != Some(*index)));
+    out.notes.push(match devices[..] {
+        [] => format!("The device is {file_name:?}, the name of the file"),
+        [index] => format!("The device is column {}", index + 1),
+        _ => return Err(ambiguous(table, &devices, "device", "device_id")),
+    });
+    let zone = TimeZone::get(input.time.zone.as_deref().unwrap_or("UTC")).map_err(|error| (1, error.to_string()))?;
+    if input.time.zone.is_none()
+        && table.column(columns.time).any(|it| !is_epoch(it) && it.parse::<Timestamp>().is_err())
+    {
+        out.notes.push("Times without an offset are UTC, because input.time.zone is not set".to_owned());
+    }
+    let body = input.records.as_ref().map_or_else(String::new, |records| format!("{records}/0"));
+    let members =
+        input.value.iter().find(|value| value.members).map(|value| value.pointer.as_deref().unwrap_or("/value"));
+    // The other columns keep their names, for labels, filters and `members = true`.
+    let mut others: Vec<_> = table.header.iter().flatten().map(String::as_str).enumerate().collect();
+    others.extend(columns.numbers.first().filter(|_| table.header.is_none()).map(|index| (*index, "value")));
+    let is_used = |index| index == columns.time || devices == [index] || values.iter().any(|it| it.1 == Some(index));
+    others.retain(|(index, name)| !name.is_empty() && !is_used(*index) && table.column(*index).next().is_some());
+    let mut previous = BTreeMap::new();
+    for row in &table.rows {
+        let name = devices.first().map_or(file_name, |index| &row.cells[*index]);
+        let device = if name.contains('/') { name.to_owned() } else { shape.device(name) };
+        let mut time = row.cells[columns.time].clone();
+        if !is_epoch(&time) {
+            let previous_ms = previous.entry(name).or_insert(i64::MIN);
+            *previous_ms =
+                time_ms(&time, &zone, *previous_ms).map_err(|error| (row.line, format!("{time:?}: {error}")))?;
+            time = shape.time(*previous_ms);
+        }
+        let mut text = Vec::new();
+        shape.write(&mut text, &Value::from(device.as_str()).to_string(), &time, |_, text| text.extend(b"null"));
+        let mut document: Value = serde_json::from_slice(&text).map_err(|error| (row.line, error.to_string()))?;
+        if let Some(Value::Object(object)) = document.pointer_mut(&format!("{body}{}", members.unwrap_or_default())) {
+            object.retain(|name, _| members.is_none() || name != "value");
+            object.extend(others.iter().map(|(index, name)| ((*name).to_owned(), json_of(&row.cells[*index]))));
+        }
+        for (pointer, column) in &values {
+            if let Some((value, index)) = document.pointer_mut(&format!("{body}{pointer}")).zip(*column) {
+                *value = json_of(&row.cells[index]);
+            }
+        }
+        out.records.push((Some(device), document.to_string().into_bytes()));
+    }
+    Ok(out)
+}
