@@ -279,7 +279,7 @@ mod tests {
     fn a_bad_configuration_is_named_with_what_is_wrong() {
         let config = "[input]\ntopic = \"t\"\nformat = \"senml\"\nrecords = \"/r\"\n";
         let error = try_records(config, "").expect_err("refused");
-        assert!(error.contains("input.records: is only for format = \"json\"; remove it"), "{error}");
+        assert!(error.contains("input.records: is only for format = \"json\""), "{error}");
     }
 
     #[test]

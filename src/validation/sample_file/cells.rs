@@ -75,8 +75,9 @@ fn ungrouped(whole: &str) -> Option<String> {
 
 /// Converts a number with this decimal mark to JSON's notation.
 pub(super) fn number(cell: &str, mark: char) -> Option<String> {
-    let sign = if cell.starts_with(['-', '−']) { "-" } else { "" };
-    let unsigned = cell.strip_prefix(['-', '−', '+']).unwrap_or(cell);
+    let bracketed = cell.strip_prefix('(').and_then(|cell| cell.strip_suffix(')'));
+    let negative = bracketed.or(cell.strip_prefix(['-', '−'])).or(cell.strip_suffix('-'));
+    let (sign, unsigned) = negative.map_or(("", cell.trim_start_matches('+')), |unsigned| ("-", unsigned));
     let (digits, exponent) = unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
     let text = match digits.split_once(mark) {
         Some(("", fraction)) => format!("{sign}0.{fraction}{exponent}"),

@@ -29,6 +29,13 @@ fn a_table_gives_the_same_record_however_it_is_saved() {
 }
 
 #[test]
+fn negative_numbers_keep_their_sign() {
+    for cell in ["-2,5", "−2,5", "(2,5)", "2,5-"] {
+        assert_eq!(cells::number(cell, ',').as_deref(), Some("-2.5"), "{cell}");
+    }
+}
+
+#[test]
 fn what_is_ambiguous_is_named() {
     for (text, wanted) in [
         ("time,value\r\n\r\n01/02/2024 10:00,1\r\n", "line 3: \"01/02/2024 10:00\" in column 1 is ambiguous"),
