@@ -18,14 +18,17 @@ pub enum KafkaOutage {
 impl KafkaOutage {
     /// Returns `None` if the reports come from a minority, which may itself be cut off.
     pub(crate) fn from_reports<'a>(live: impl Iterator<Item = &'a NodeReport>, voters: usize) -> Option<Self> {
-        let (mut nodes, mut for_ms) = (0, u64::MAX);
-        for report in live {
-            if report.kafka_age_ms.max(report.kafka_gap_ms) < SILENCE_MS {
-                return None;
-            }
-            (nodes, for_ms) = (nodes + 1, for_ms.min(report.kafka_age_ms));
+        let has_lost_kafka = |report: &&NodeReport| report.kafka_age_ms.max(report.kafka_gap_ms) >= SILENCE_MS;
+        let reports: Vec<_> = live.map(|report| Some(report).filter(has_lost_kafka)).collect::<Option<_>>()?;
+        if reports.len() <= voters / 2 {
+            return None;
         }
-        (nodes > voters / 2).then_some(if for_ms >= SILENCE_MS { Self::Ongoing { for_ms } } else { Self::Recovering })
+        if reports.iter().any(|report| report.kafka_age_ms < SILENCE_MS) {
+            return Some(Self::Recovering);
+        }
+        // A node that started during the outage does not know when it began.
+        let last_contact = reports.iter().min_by_key(|report| (report.kafka_heard_ms == 0, report.kafka_age_ms))?;
+        Some(Self::Ongoing { for_ms: last_contact.kafka_age_ms })
     }
 
     #[must_use]

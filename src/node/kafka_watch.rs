@@ -87,7 +87,8 @@ impl KafkaWatch {
         if gap > GAP {
             contact.first = now;
         }
-        if std::mem::replace(&mut contact.has_responded, true) {
+        // The first gap starts `OK_WITHIN` before the process did. It counts if the node started during an outage.
+        if std::mem::replace(&mut contact.has_responded, true) || gap >= 2 * OK_WITHIN {
             contact.gap.record(now, gap);
         }
         contact.last = now;

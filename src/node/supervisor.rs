@@ -390,7 +390,8 @@ impl Supervisor {
                     let failure = format!("kafka refused the active's writer: {reason}");
                     self.options.statuses.update(partition, |status| status.failure = Some(failure));
                 }
-                cluster.report_fenced(partition, epoch, had_lasted);
+                // A transaction that expired during a Kafka outage needs no failover: this node retries in the same epoch.
+                cluster.report_fenced(partition, epoch, had_lasted && KafkaOutage::of(&cluster.view()).is_none());
             }
             TenureEnd::Barred(bar) => {
                 tracing::error!(event_id = %EventId(partition, epoch), %partition, %epoch, why = bar.why, "must not be active");

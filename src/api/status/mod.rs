@@ -193,7 +193,7 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
         since: partition.since,
         commit: report.map(|(_, replica)| replica.commit),
         commit_age_ms: report.and_then(|(node, replica)| commit_age_ms(replica, node)),
-        input_lag_records: report.and_then(|(_, replica)| replica.input_lag_records),
+        input_lag_records: report.and_then(|(_, replica)| replica.input_lag_records).filter(|_| !is_kafka_down(view)),
         promotable: standbys.iter().filter(|standby| standby.promotable).count().try_into().unwrap_or(u32::MAX),
         pause: partition.pause.clone(),
         failovers_recent: partition.failovers_recent,

@@ -45,8 +45,8 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     // The old active keeps working during the first phase of a switchover.
     let switchover = history.switchover_pause_ms.or(measured).unwrap_or_else(|| built_in(&PROMOTION_MS[1..]));
     let silence = silence_ms(settings.suspect_after_ms, settings.heartbeat_interval_ms);
-    // A very different detection time was measured with another `failover.suspect_after`.
-    let silent = history.silent.filter(|typical| (silence / 3.0..silence * 3.0).contains(&typical.detect_ms));
+    // A much longer detection time was measured with a higher `failover.suspect_after`.
+    let silent = history.silent.filter(|typical| typical.detect_ms < silence * 3.0);
     let silent = silent.map_or(silence + promotion, |typical| typical.total_ms);
     let elect = |partition: &PartitionDoc| {
         let leads = partition.active.as_ref().is_some_and(|active| view.leader == Some(active.node_id));

@@ -362,6 +362,8 @@ fn lose_kafka(snapshot: &mut Snapshot, nodes: std::ops::Range<usize>) {
 fn a_kafka_outage_is_one_problem() {
     let all = status_after(|s| {
         lose_kafka(s, 0..3);
+        let restarted = s.view.nodes[1].report.as_mut().unwrap();
+        (restarted.kafka_age_ms, restarted.kafka_heard_ms) = (5_000, 0);
         reported(s, 0, 0).waiting_ms = 134_000;
         reported(s, 2, 1).problem = Some("the writer is broken".to_owned());
         role(s, 1, 0, Role::Restoring);

@@ -131,7 +131,6 @@ catalogue! {
     DRILLS = "drills_total", Counter, History, ["scenario": ANY, "verdict": ["pass", "fail", "unknown"]], "Completed drills.";
     DRILL_LAST = "drill_last_timestamp_seconds", Gauge, History, ["scenario": ANY], "When the last drill of this scenario ended with the verdict pass or fail.";
     DRILL_FAILOVERS = "drill_failovers_total", Counter, History, ["kind": ANY, "reason": ANY, "result": ANY], "The part of hotspare_failovers_total that counts the failovers of drills.";
-    DRILL_FAILOVER_DURATION = "drill_failover_duration_seconds", Histogram(TOTAL_BOUNDS_S), History, ["kind": ANY, "reason": ANY], "The part of hotspare_failover_duration_seconds that times the failovers of drills.";
     DRILL_FALSE_FAILOVERS = "drill_false_failovers_total", Counter, History, ["reason": ANY], "The part of hotspare_false_failovers_total that drills caused.";
     NODE_DRAINING = "node_draining", Gauge, Node, [], "1 while this node is being drained.";
     NODE_NOFAILOVER = "node_nofailover", Gauge, Node, [], "1 if this node is configured never to take over.";

@@ -221,7 +221,9 @@ export function tiles(state) {
       "Next failover",
       killed === null ? "not possible" : took(killed),
       killed === null
-        ? "no standby could take over"
+        ? predicted
+          ? "no standby could take over"
+          : "until the problem above is solved"
         : slow
           ? `${source}; wanted: ${objectives}`
           : `${source}; ${took(silent)} if a node falls silent`,
