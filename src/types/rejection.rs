@@ -3,7 +3,7 @@
 /// The repair for a reason that this version does not know, such as one that a newer node reports.
 pub const GENERIC_REPAIR: &str = "read the details with hotspare dead-letters";
 
-/// The repair for a dead letter's reason: `late`, or the name of a rejection reason.
+/// The repair for a dead letter's reason: an outcome such as `late`, or the name of a rejection reason.
 #[must_use]
 pub fn repair(reason: &str) -> &'static str {
     match reason {
@@ -45,6 +45,9 @@ pub fn repair(reason: &str) -> &'static str {
         "state_full" => {
             "shorten window.grace or input.dedup.keep, set window.retention, or raise input.limits.max_entries"
         }
+        "missing" => "if these readings should count, check input.missing, input.keep and input.drop",
+        "duplicate" => "if these readings are not duplicates, correct input.dedup.by",
+        "null_record" => "if records without a value are expected, remove null_record from output.dead_letter",
         "internal_error" => "this is a bug in hotspare; report it with the record from the dead-letter topic",
         _ => GENERIC_REPAIR,
     }
