@@ -65,6 +65,13 @@ pub(crate) enum Command {
         #[command(flatten)]
         command: crate::outputs::OutputsArgs,
     },
+    /// Show the late and rejected readings, with reasons and repairs.
+    DeadLetters {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::dead_letters::DeadLettersArgs,
+    },
     /// Show the open windows of a device.
     Windows(crate::windows::WindowsArgs),
     /// Show the state of the cluster.

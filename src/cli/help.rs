@@ -30,6 +30,8 @@ hotspare status -w
 hotspare status --check --server http://node-1:7401,http://node-2:7401
 hotspare outputs --config hotspare.toml --follow
 hotspare windows meter-17 --metric energy
+hotspare dead-letters --config hotspare.toml --since 1h
+hotspare dead-letters --device meter-17 --reason late -n 100 -o json
 hotspare history -v
 hotspare members -o json
 hotspare demo --kafka localhost:9092 --kills 20

@@ -4,6 +4,7 @@ mod arguments;
 mod config_check;
 mod config_diff;
 mod config_init;
+mod dead_letters;
 mod demo;
 mod drill;
 mod failure;
@@ -72,6 +73,7 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
         Command::CanStop { slots, client } => operate::can_stop(&slots, &client, out),
         Command::AdoptPartitions { config, common } => topics::adopt(&config.load()?, &common, out, err),
         Command::Topics { config, command } => topics::run(&command, &config.load()?, out, &confirm),
+        Command::DeadLetters { config, command } => dead_letters::run(command, &config.load()?, out),
         Command::Outputs { config, command } => outputs::run(command, &config.load()?, out, err),
         Command::State { config, command } => match command {
             StateCommand::Inspect { path } => state::inspect(&path, out),

@@ -38,9 +38,10 @@ pub const VARIABLE_PREFIX: &str = "HOTSPARE_";
 pub const PEERS_PORT: u16 = 7400;
 
 /// Obsolete settings. They are still accepted so that old configurations stay valid.
-const WITHOUT_EFFECT: [&str; 6] = [
+const WITHOUT_EFFECT: [&str; 7] = [
     "auth.certificates",
     "auth.write",
+    "drill.probe",
     "failover.fence_handles",
     "failover.fence_hedge_after",
     "failover.fencing",

@@ -1,5 +1,6 @@
 //! Tests a cluster from the outside: load generation, verification, drills and the demo.
 
+pub mod dead_letters;
 pub mod demo;
 pub mod drill;
 pub mod generate;

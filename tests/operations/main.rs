@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "a test")]
 
+mod dead_letters;
 mod input;
 mod rules;
 mod settings;

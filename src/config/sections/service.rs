@@ -157,8 +157,7 @@ section! {
         pub enabled: bool = false,
         /// `true` blocks drills on this node even if `drill.enabled` is set. Use this during a change freeze.
         pub protected: bool = false,
-        /// `true` lets a drill produce its own readings to an input topic that is too quiet to measure. Their device
-        /// names start with `hotspare-drill-`.
+        /// Accepted without effect.
         pub probe: bool = false,
     }
 }

@@ -1,13 +1,21 @@
 //! Explains why each reading was or was not aggregated, for `hotspare try --explain`.
 
+use super::Store;
 use super::definition::Definition;
 use super::engine::Engine;
 use super::lateness::{Arrival, LateReason};
-use crate::formats::{Candidate, Outcome, Reading};
+use crate::formats::{Candidate, InputRecord, InspectedValue, Outcome, Reading};
 use crate::settings::Semantics;
 
 /// The maximum number of windows listed for one reading.
 const WINDOWS_SHOWN_MAX: usize = 10;
+
+impl Store {
+    /// Decodes a record without applying it.
+    pub fn inspect(&mut self, record: &InputRecord<'_>) -> Vec<InspectedValue> {
+        self.reader.inspect(self.semantics.input(), record)
+    }
+}
 
 /// A reading, valid or not, that has just been processed, with the context needed to explain its outcome.
 pub(super) struct AppliedCandidate<'a> {
