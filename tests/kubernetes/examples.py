@@ -13,7 +13,7 @@ import yaml
 
 CHART = Path("deploy/helm/hotspare")
 # The other sections of TOML examples hold addresses and paths, which the chart sets.
-SECTIONS = ("input", "window", "output", "kafka", "topics", "limits", "schema_registry")
+SECTIONS = ("input", "window", "output", "kafka", "topics", "schema_registry")
 
 
 def examples():
@@ -23,17 +23,18 @@ def examples():
         yield file, yaml.safe_load(file.read_text())
     for page in [Path("README.md"), *sorted(Path("docs").rglob("*.md"))]:
         text = page.read_text()
-        schemas = dict(re.findall(r"`([\w.-]+)`:\s+```\w*\n(.*?)```", text, re.DOTALL))
         for block in re.finditer(r"```(toml|yaml)\n(.*?)```", text, re.DOTALL):
             location, source = f"{page}:{len(text[: block.end(1)].splitlines())}", textwrap.dedent(block[2])
             if block[1] == "yaml":
                 if (values := yaml.safe_load(source)).keys() & known:
                     yield location, values
             elif config := {name: table for name, table in tomllib.loads(source).items() if name in SECTIONS}:
-                files = {name: schema for name, schema in schemas.items() if name in source}
-                yield location, {"config": config, "schemaFiles": files, "secrets": {"kafka": "a", "registry": "b"}}
+                yield location, {"config": config, "secrets": {"kafka": "a", "registry": "b"}}
     for window in ({"kind": "session", "gap": "5m"}, {"kind": "calendar", "unit": "month"}):
         yield window["kind"], {"config": {"window": window}}
+    schema = json.dumps({"type": "record", "name": "Reading", "fields": [{"name": "value", "type": "double"}]})
+    config = {"input": {"format": "avro", "schema": {"file": "reading.avsc"}}}
+    yield "schemaFiles", {"config": config, "schemaFiles": {"reading.avsc": schema}}
 
 
 def contains(whole, part):

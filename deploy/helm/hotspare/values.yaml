@@ -49,6 +49,8 @@ config:
       bootstrap.servers: kafka:9092
   input:
     topic: readings
+    # Recommended, but no default, so that an upgrade adds no limit (docs/operate/sizing.md):
+    # limits: {max_series: 100000, max_entries: 1000000}
   # A list defines several windows, and replaces both defaults. Sessions and calendar windows ignore the default size.
   window:
     size: 1h

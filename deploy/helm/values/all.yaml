@@ -30,6 +30,7 @@ config:
       socket.keepalive.enable: true
   input:
     topic: readings
+    limits: {max_series: 100000, max_entries: 1000000}
     missing: [-999, -99.5, 1.0e+20]
     value:
       - name: temperature

@@ -281,11 +281,11 @@ fn check_timestamps(config: &Config, wanted: &TopicSpec, topic: &TopicDescriptio
         topic: wanted.name.clone(),
         setting,
         value: topic.settings.get(setting).map_or("?", String::as_str).to_owned(),
-        wanted: "LogAppendTime for window.idle_close and window.retention".to_owned(),
+        wanted: "LogAppendTime for window.idle_close, window.retention, window.fill and on-time outputs".to_owned(),
         rule: Comparison::Equal,
         severity: Severity::Fatal,
         repair: format!(
-            "set window.idle_close and window.retention to \"off\", or bound the timestamps (before Kafka 3.6 with \
+            "remove those settings, or bound the timestamps (before Kafka 3.6 with \
              message.timestamp.type=LogAppendTime): kafka-configs.sh --bootstrap-server {} --alter --topic {} \
              --add-config message.timestamp.after.max.ms={TIMESTAMP_AHEAD_MAX_MS}",
             config.kafka.servers(),
