@@ -18,9 +18,10 @@ def between(one: Point, other: Point) -> float:
 
 
 def is_implausible(point: Point, took_ms: float, following: Point | None, expected: float) -> bool:
+    factor = 100 if expected > 0 and following and following.value > point.value else 1000
     if following:
         expected = max(expected, (following.value - point.value) * max(took_ms / between(point, following), 1))
-    return expected > 0 and point.value > 1000 * expected
+    return expected > 0 and point.value > factor * expected
 
 
 @dataclass(frozen=True)
@@ -43,7 +44,7 @@ class Level:
         distance, size, expected = abs(point.value - self.at.value), abs(self.at.value), self.expected(point)
         if expected == 0:
             return distance > 100 * size > 0
-        return (distance > 50 * expected and distance >= size) or (distance > 1000 * expected and distance > 0.01 * size)
+        return distance >= size > 50 * expected or (distance > 1000 * expected and distance > 0.01 * size)
 
     def is_reachable(self, point: Point, low: float) -> bool:
         steps = min(max(between(self.at, point) / self.interval_ms - 1, 1), 10)
@@ -111,7 +112,7 @@ class Counter:
                 self.last = self.level.at.value
                 return
             was_first = jump.verdict == "step" and not jump.moves and old.is_unused()
-            if was_first and not self.has_limit and is_implausible(level.at, level.interval_ms, point, 0):
+            if was_first and is_implausible(level.at, level.interval_ms, point, 0):
                 self.level, self.total, self.jump = replace(level, pace=0.0), jump.total, None
                 return
         is_far_below = level.is_high(self.last) and level.at.value - point.value > 20 * level.pace
@@ -125,7 +126,7 @@ class Counter:
         return self.has_limit and amount > max(by_step, by_rate)
 
     def _is_implausible(self, point: Point, following: Point | None) -> bool:
-        return not self.has_limit and is_implausible(point, between(self.level.at, point), following, self.level.expected(point))
+        return is_implausible(point, between(self.level.at, point), following, self.level.expected(point))
 
     def _is_confirmed(self, point: Point, following: Point | None) -> bool:
         if self.level.skipped >= 3:
@@ -154,7 +155,8 @@ class Counter:
             return "skip"
         if is_due and (point.value > 0 or level.skipped == 0):
             return "wrap"
-        if point.value <= 0 and not (following and following.value > point.value):
+        is_spike_next = following and following.value > level.at.value and level.is_spike(following)
+        if point.value <= 0 and (not following or following.value <= point.value or is_spike_next):
             return "skip"
         is_plausible = self.has_limit or expected == 0 or size - fall <= 1000 * expected
         if can_wrap and is_plausible and (fall >= size / 2 or point.value > 2 * expected):

@@ -1,5 +1,6 @@
 """Aggregates for which the order of the readings in time matters."""
 
+from bisect import bisect
 from copy import deepcopy
 from fractions import Fraction
 from itertools import zip_longest
@@ -57,6 +58,7 @@ class Points:
         """The sum of value * time, and the sum of the times."""
         weighted, covered_ms = Fraction(0), 0
         times = sorted(self.judged)
+        times = times[max(bisect(times, start_ms) - 1, 0):]
         for time_ms, next_ms in zip(times, times[1:] + [end_ms]):
             value, held_ms = self.judged[time_ms], min(next_ms, time_ms + hold_ms, end_ms) - max(time_ms, start_ms)
             if value is not None and held_ms > 0:

@@ -49,7 +49,7 @@ class Definition:
         oldest = max(self.rule.given_up, NEVER if retention_ms is None else log_time - retention_ms)
         if self.points:
             newest_start = time_ms if self.rule.kind == "session" else windows_of(self.rule, time_ms)[-1][0]
-            if time_ms < max([watermark - grace(self.rule, newest_start), *self.points.judged]):
+            if time_ms < max(watermark - grace(self.rule, newest_start), next(reversed(self.points.judged), NEVER)):
                 return []
         if self.rule.kind == "session":
             return self._session_taking(time_ms, watermark, oldest)

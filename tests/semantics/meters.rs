@@ -7,7 +7,7 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
 use crate::reference::{compare_records, first_seed};
-use crate::tried;
+use crate::{explained, tried};
 
 const START_MS: i64 = 1_704_067_200_000;
 /// All records arrive at this time, so that only the last windows close for silence.
@@ -112,4 +112,11 @@ fn the_increases_add_up_to_the_consumption_of_a_simulated_meter() {
             assert_eq!(sums, wanted, "{window} {settings}");
         }
     }
+}
+
+#[test]
+fn restarts_and_dropped_steps_are_explained() {
+    let readings = (0..).zip([800.0, 801.0, 1.0, 2.0, 5000.0]).map(|(minute, value)| ("a".to_owned(), minute, value));
+    let text = explained(&config("", "max_step = 50"), &records(&readings.collect::<Vec<_>>()));
+    assert!(text.contains("from 801 to 1 is a restart") && text.contains("from 2 to 5000 is dropped"), "{text}");
 }

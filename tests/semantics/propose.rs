@@ -163,8 +163,8 @@ fn what_is_of_the_whole_document_and_in_headers_is_found() {
 #[test]
 fn what_is_no_sample_is_refused_with_the_numbers() {
     assert_eq!(propose(b"\n\n", "t"), Err(ProposeError::Empty));
-    let csv = propose(b"timestamp,value\n2015-08-31 18:22:00,90\n", "t").expect_err("no format");
-    assert_eq!(csv, ProposeError::UnknownFormat { records: 2, json: 0, influx: 0 });
+    let prose = propose(b"the pump is on\nthe pump is off\n", "t").expect_err("no format");
+    assert_eq!(prose, ProposeError::UnknownFormat { records: 2, json: 0, influx: 0 });
 }
 
 /// A record as `kcat -J` prints it.

@@ -57,7 +57,7 @@ fn referred(config: &str, records: &str) -> String {
     let output = Command::new("python3")
         .arg(beside("reference/windows.py"))
         .args([&config_path, &records_path])
-        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("PYTHONPYCACHEPREFIX", concat!(env!("CARGO_TARGET_TMPDIR"), "/pycache"))
         .env("PYTHONIOENCODING", "utf-8")
         .output()
         .unwrap_or_else(|error| panic!("this test needs python3, 3.11 or later, to run the reference: {error}"));

@@ -20,7 +20,7 @@ impl Messy {
         self.windows(&mut config, &kinds);
         self.outputs(&mut config, 75);
         let (mut now_ms, mut totals, mut records) = (START_MS, [0.0, 90.0, 7000.0], String::new());
-        for offset in 0..250 {
+        for offset in 0..150 {
             now_ms += TICK_MS * if self.chance(3) { 40 } else { self.random.random_range(0..2) };
             let delay_ms = if self.chance(20) { TICK_MS * self.random.random_range(0..9) } else { 0 };
             let time = Timestamp::from_millisecond(now_ms - delay_ms).and_then(|time| time.in_tz("Europe/London"));

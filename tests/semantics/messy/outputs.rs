@@ -80,7 +80,8 @@ impl Messy {
     /// Each optional aggregate is there with a chance of `percent`.
     pub(super) fn outputs(&mut self, text: &mut String, percent: u32) {
         *text += "[output]\n";
-        self.option(text, 60, "format", &["\"json\"", "\"connect\"", "\"influx\""]);
+        let format = ["\"json\"", "\"connect\"", "\"influx\""][usize::try_from(self.seed % 3).expect("small")];
+        self.option(text, 60, "format", &[format]);
         if !text.contains("session") {
             self.option(text, 35, "emit", &["\"on_time\""]);
         }

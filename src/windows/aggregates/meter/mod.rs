@@ -114,7 +114,7 @@ impl MeterState {
                 return Some(StepEvent { verdict: Verdict::Return, from: value, to: point.value });
             }
             let is_first_step = jump.moves == 0 && jump.base == 0.0 && jump.before.is_initial_zero();
-            if is_first_step && !settings.has_limit() && dwarfs(level.point, level.interval_ms, Some(point), 0.0) {
+            if is_first_step && dwarfs(level.point, level.interval_ms, Some(point), 0.0) {
                 totals.book(value, 0.0);
                 (self.level.pace, self.jump) = (0.0, None);
                 return Some(StepEvent { verdict: Verdict::Dropped, from: 0.0, to: value });
@@ -223,13 +223,15 @@ impl Step {
             let is_plausible = settings.has_limit() || expected == 0.0 || size - fall <= IMPLAUSIBLE * expected;
             is_plausible && (fall >= size / 2.0 || point.value > 2.0 * expected)
         };
+        let counts_on =
+            |next: Point| next.value > point.value && !(next.value > level.point.value && level.is_spike(next));
         if !is_due_to_wrap && level.is_dip(point.value) {
             Verdict::Dip
         } else if next.is_some_and(|next| level.is_return(point, next, !is_due_to_wrap)) {
             Verdict::Glitch
         } else if is_due_to_wrap && (point.value > 0.0 || level.skipped == 0) {
             Verdict::Wrap
-        } else if point.value <= 0.0 && next.is_none_or(|next| next.value <= point.value) {
+        } else if point.value <= 0.0 && !next.is_some_and(counts_on) {
             Verdict::Unconfirmed
         } else if size.is_some_and(wraps) {
             Verdict::Wrap
@@ -283,7 +285,7 @@ impl Step {
 
     fn is_implausible_from_zero(&self) -> bool {
         let Self { level, point, next, .. } = *self;
-        !self.settings.has_limit() && dwarfs(point, elapsed_ms(level.point, point), next, level.expected(point))
+        dwarfs(point, elapsed_ms(level.point, point), next, level.expected(point))
     }
 }
 
@@ -313,7 +315,7 @@ impl Level {
         if expected == 0.0 {
             return size > 0.0 && step > 100.0 * size;
         }
-        (step > 50.0 * expected && step >= size) || (step > IMPLAUSIBLE * expected && step > 0.01 * size)
+        (step >= size && size > 50.0 * expected) || (step > IMPLAUSIBLE * expected && step > 0.01 * size)
     }
 
     /// Whether a counter that restarted and showed `low` could be at `point` by now.
@@ -345,7 +347,9 @@ impl Level {
 fn dwarfs(point: Point, within_ms: f64, next: Option<Point>, expected: f64) -> bool {
     let by_next = next.map_or(0.0, |next| (next.value - point.value) * (within_ms / elapsed_ms(point, next)).max(1.0));
     let step = expected.max(by_next);
-    step > 0.0 && point.value > IMPLAUSIBLE * step
+    // The steps on both sides together are better evidence than one of them.
+    let factor = if expected > 0.0 && by_next > 0.0 { IMPLAUSIBLE / 10.0 } else { IMPLAUSIBLE };
+    step > 0.0 && point.value > factor * step
 }
 
 fn elapsed_ms(from: Point, to: Point) -> f64 {
