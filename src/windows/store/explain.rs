@@ -45,7 +45,7 @@ impl AppliedCandidate<'_> {
             Err(_) => self.candidate.why_no_reading().unwrap_or_default(),
         };
         if self.candidate.missing_value().is_some() && !self.engine.targets.is_empty() {
-            text += "; it ends the hold";
+            text += ", which ends the hold";
         }
         if let Some(hint) = self.candidate.hint(self.semantics.input(), self.value) {
             text += &format!(" ({hint})");
