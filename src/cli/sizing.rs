@@ -11,8 +11,12 @@ const MIB: f64 = 1_048_576.0;
 /// The memory of a node without state, including its Kafka buffers.
 const NODE_BYTES: f64 = 80.0 * MIB;
 /// The working copy of a series and its share of the commit buffers, and their limit in one partition.
-const WORKING_BYTES: f64 = 800.0;
+const WORKING_BYTES: f64 = 600.0;
 const WORKING_BYTES_MAX: f64 = 14.0 * MIB;
+/// The partly filled chunks of a partition's arena.
+const PARTITION_BYTES: f64 = 0.5 * MIB;
+/// The share of the entries' bytes that is left after compression.
+const COMPRESSED_SHARE: f64 = 0.5;
 /// The progress record, the batch header and the transaction marker of a commit.
 const COMMIT_BYTES: f64 = 600.0;
 /// The time to load a checkpoint, on the machine of the measurements page.
@@ -52,9 +56,13 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
     let mean = |figure: fn(&SeriesCost) -> f64| costs.iter().map(figure).sum::<f64>() / costs.len() as f64;
 
     let (entries, checkpoint) = (series * mean(|cost| cost.entries), series * mean(|cost| cost.checkpoint_bytes));
-    let state = series * mean(|cost| cost.memory_bytes) + (series * WORKING_BYTES).min(partitions * WORKING_BYTES_MAX);
+    let working = (series * WORKING_BYTES).min(partitions * WORKING_BYTES_MAX);
+    let state = series * mean(|cost| cost.memory_bytes) + working + partitions * PARTITION_BYTES;
     let commits = rate.min(partitions * 1000.0 / commit_ms);
-    let changelog = rate * mean(|cost| cost.changelog_bytes_per_reading) + commits * COMMIT_BYTES;
+    let producer = config.kafka.producer_properties().unwrap_or_default();
+    let is_compressed = !producer.iter().any(|(name, value)| name.starts_with("compression.") && value == "none");
+    let share = if is_compressed { COMPRESSED_SHARE } else { 1.0 };
+    let changelog = share * rate * mean(|cost| cost.changelog_bytes_per_reading) + commits * COMMIT_BYTES;
     let restore_s = entries * RESTORE_S_PER_ENTRY + checkpoint * RESTORE_S_PER_BYTE;
     let rows = [
         ("series", format!("{series:.0}")),
@@ -64,7 +72,7 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
             "memory of a node that holds every partition",
             format!("{:.0} MiB", (NODE_BYTES + state + checkpoint / partitions) / MIB),
         ),
-        ("changelog, before compression", format!("{:.1} KiB/s", changelog / 1024.0)),
+        ("changelog", format!("{:.1} KiB/s", changelog / 1024.0)),
         ("restore from checkpoints", format!("{restore_s:.2} s")),
     ];
     let title =

@@ -111,6 +111,7 @@ impl Devices {
                 }
             }
         }
+        index.first.shrink();
         found
     }
 

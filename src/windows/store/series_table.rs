@@ -276,9 +276,8 @@ impl SeriesTable {
                 self.remove(id);
             }
         }
-        if self.storage.compact() {
-            self.index.shrink();
-        }
+        self.storage.compact();
+        self.index.shrink();
     }
 
     /// Drops all working copies. There must be no open batch.

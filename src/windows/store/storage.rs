@@ -324,12 +324,11 @@ impl SeriesStorage {
         self.spare = (0..).take(self.copies.len()).collect();
     }
 
-    /// Releases unused cells and ids if there are enough to pay for a pass over all series. Returns whether it did. There must be
-    /// no open batch.
-    pub(super) fn compact(&mut self) -> bool {
+    /// Releases unused cells and ids if there are enough to pay for a pass over all series. There must be no open batch.
+    pub(super) fn compact(&mut self) {
         let threshold = self.arena.bytes() / 3 + self.slots.len() + UNUSED_BYTES_MIN;
         if self.arena.free_bytes() < threshold {
-            return false;
+            return;
         }
         let (copies, series) = (&mut self.copies, self.slots.len() - self.free.len());
         self.arena.compact(|relocate| {
@@ -350,6 +349,5 @@ impl SeriesStorage {
         self.free = (0..).zip(&self.slots).filter(|(_, slot)| matches!(slot, Slot::Free)).map(|(id, _)| id).collect();
         // Reuse low ids first, so that the next compaction can drop the high ones.
         self.free.reverse();
-        true
     }
 }
