@@ -3,7 +3,8 @@
 from dataclasses import replace
 
 from config import Config
-from shapes import windows_of
+from input_config import Input
+from shapes import window_after, windows_of
 from window_config import WindowRule
 
 
@@ -13,7 +14,28 @@ def changed(old: Config, new: Config, newest_ms: float, log_time_ms: int) -> Con
     windows += [replace(rule, since=newest_ms) for rule in new.windows[len(old.windows):]]
     since = {value.name: value.since for value in old.input.values}
     values = [replace(value, since=since.get(value.name, newest_ms)) for value in new.input.values]
-    return replace(new, windows=windows, input=replace(new.input, values=values))
+    mappings = old.mappings
+    if newest_ms > float("-inf") and _is_remapped(old.input, new.input):
+        starts = [window_after(rule, *windows_of(rule, newest_ms)[-1])[0] for rule in old.windows if rule.kind != "session"]
+        mappings += ((min(starts, default=newest_ms + 1), old.input),)
+    outputs = (*old.outputs, (newest_ms, old.output))
+    return replace(new, windows=windows, input=replace(new.input, values=values), mappings=mappings[-8:], outputs=outputs)
+
+
+def _is_remapped(old: Input, new: Input) -> bool:
+    keys = ("device", "time", "senml_split", "records", "records_object", "decode", "decode_base64", "documents", "labels")
+    return any(getattr(old, key) != getattr(new, key) for key in keys) or not _sources(old) <= _sources(new)
+
+
+def _sources(rules: Input) -> set[tuple]:
+    return {(value.name, value.pointer, value.senml_metric, value.scale, value.offset) for value in rules.values}
+
+
+def breaks(config: Config, metric: str) -> list[int]:
+    """The switches that no hold and no step of the metric crosses."""
+    successors = [rules for _, rules in config.mappings[1:]] + [config.input]
+    pairs = zip(config.mappings, successors)
+    return [switch for (switch, old), new in pairs if any(name in (metric, None) for name, *_ in _sources(new) - _sources(old))]
 
 
 def _continued(old: WindowRule, new: WindowRule, newest_ms: float, log_time_ms: int) -> WindowRule:

@@ -26,11 +26,12 @@ class Points:
         self.judged: dict[int, float | None] = {}
         self.counter: Counter | None = None
         self.bookings: list[Booking] = []
+        self.breaks: list[int] = []
 
     def copy(self) -> "Points":
         other = Points(self.rule)
         other.waiting, other.judged, other.bookings = dict(self.waiting), dict(self.judged), list(self.bookings)
-        other.counter = deepcopy(self.counter)
+        other.counter, other.breaks = deepcopy(self.counter), self.breaks
         return other
 
     def judge(self, end_ms: int, includes_end: bool) -> None:
@@ -39,15 +40,20 @@ class Points:
         for time_ms, next_ms in zip_longest(times, times[1:]):
             if time_ms > end_ms or (time_ms == end_ms and not includes_end):
                 break
+            if any(max(self.judged, default=time_ms) < switch <= time_ms for switch in self.breaks):
+                self.counter = None
             value = self.judged[time_ms] = self.waiting.pop(time_ms)
             if value is None or self.rule is None:
                 continue
             if self.counter is None:
                 self.counter = Counter(self.rule, Point(time_ms, value))
                 continue
-            next_value = self.waiting.get(next_ms)
+            next_value = self.waiting[next_ms] if next_ms is not None and next_ms < self._next_break(time_ms) else None
             booked = self.counter.read(Point(time_ms, value), None if next_value is None else Point(next_ms, next_value))
             self.bookings.append(Booking(time_ms, time_ms == end_ms, *booked))
+
+    def _next_break(self, time_ms: int) -> float:
+        return min((switch for switch in self.breaks if switch > time_ms), default=float("inf"))
 
     def booked(self, start_ms: int, end_ms: int) -> tuple[Fraction, int]:
         """The increase and the restarts of a window."""
@@ -60,7 +66,7 @@ class Points:
         times = sorted(self.judged)
         times = times[max(bisect(times, start_ms) - 1, 0):]
         for time_ms, next_ms in zip(times, times[1:] + [end_ms]):
-            value, held_ms = self.judged[time_ms], min(next_ms, time_ms + hold_ms, end_ms) - max(time_ms, start_ms)
+            value, held_ms = self.judged[time_ms], min(next_ms, time_ms + hold_ms, end_ms, self._next_break(time_ms)) - max(time_ms, start_ms)
             if value is not None and held_ms > 0:
                 weighted += Fraction(value) * held_ms
                 covered_ms += held_ms

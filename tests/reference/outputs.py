@@ -10,10 +10,11 @@ from percentiles import percentile
 
 def text_of_output(config, partition, series, definition, window, is_final, points=None):
     """The text of a window's output, in the format of the configuration. `points` are judged up to its end."""
+    output = config.output_at(window.start)
     readings = sorted(window.readings, key=by_time)
     values = [reading.value for reading in readings]
     first, last = (readings[0], readings[-1]) if readings else (None, None)
-    unit = setting_for(config.output.circular_mean, series.metric)
+    unit = setting_for(output.circular_mean, series.metric)
     fields = {
         "device": series.device.decode(),
         "metric": series.metric,
@@ -30,16 +31,16 @@ def text_of_output(config, partition, series, definition, window, is_final, poin
         "first_ms": first and first.time_ms,
         "last": last and last.value,
         "last_ms": last and last.time_ms,
-        **_spread(config.output.variance, values),
-        **(_in_order(config.output, series.metric, points, window) if points else {}),
+        **_spread(output.variance, values),
+        **(_in_order(output, series.metric, points, window) if points else {}),
         **({"circular_mean": circular_mean(values, unit)} if unit else {}),
-        **_percentiles(config.output.percentiles, series, values),
+        **_percentiles(output.percentiles, series, values),
     }
     labels = dict(zip((label.name for label in config.input.labels), (last or definition.last_closed).labels))
     has_overflow = OVERFLOW in fields.values()
     fields = {name: None if value is OVERFLOW else value for name, value in fields.items()}
     has_fill = any(rule.fill_ms for rule in config.windows)
-    return formats.write(config.output.format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
+    return formats.write(output.format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
 
 
 def _spread(kind, values):

@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from changes import closes_at, grace
+from changes import breaks, closes_at, grace
+from config import Config
 from in_order import Points, by_time
 from output_config import setting_for
 from shapes import window_after, windows_of
@@ -30,13 +31,25 @@ class Window:
 class Definition:
     """What one [[window]] has made of one series."""
 
-    def __init__(self, rule, output, metric):
+    def __init__(self, rule):
         self.rule = rule
-        self.points = Points(setting_for(output.increase, metric)) if output.is_in_order_of_time(metric) else None
+        self.points = None
+        self.unordered_until = NEVER  # windows that start by then have no time-ordered aggregate
         self.last_closed = None  # the last reading of the latest closed window that had one
         self.to_fill = None  # the window after the latest closed one, if fill reaches it
         self.windows = {}  # open windows by start
         self.closed_end = NEVER
+
+    def keep_points(self, config: Config, metric: str) -> None:
+        """An added aggregate starts from the last reading of the newest open window."""
+        if self.points is None:
+            self.points = Points(setting_for(config.output.increase, metric))
+            for window in self.ordered()[-1:]:
+                last = max(window.readings, key=by_time)
+                self.points.waiting[last.time_ms] = last.value
+                self.points.judge(last.time_ms, includes_end=True)
+        self.points.rule, self.points.breaks = setting_for(config.output.increase, metric), breaks(config, metric)
+        self.unordered_until = max((newest for newest, it in config.outputs if not it.is_in_order_of_time(metric)), default=NEVER)
 
     def has_begun(self, time_ms, since):
         """Whether any window that holds the time began after both the definition and the reading's metric came."""
@@ -49,7 +62,7 @@ class Definition:
         oldest = max(self.rule.given_up, NEVER if retention_ms is None else log_time - retention_ms)
         if self.points:
             newest_start = time_ms if self.rule.kind == "session" else windows_of(self.rule, time_ms)[-1][0]
-            if time_ms < max(watermark - grace(self.rule, newest_start), next(reversed(self.points.judged), NEVER)):
+            if newest_start > self.unordered_until and time_ms < max(watermark - grace(self.rule, newest_start), next(reversed(self.points.judged), NEVER)):
                 return []
         if self.rule.kind == "session":
             return self._session_taking(time_ms, watermark, oldest)
@@ -69,7 +82,7 @@ class Definition:
         return [Window(first, max([end] + [window.end for window in overlapping]), overlapping)]
 
     def count(self, reading, windows):
-        if windows and self.points:
+        if windows and self.points and reading.time_ms >= next(reversed(self.points.judged), NEVER):
             self.add_point(reading.time_ms, reading.value)
         for window in windows:
             for session in window.merged:
@@ -110,7 +123,8 @@ class Series:
     def __init__(self, config, device, metric):
         self.device = device
         self.metric = metric
-        self.definitions = [Definition(rule, config.output, metric) for rule in config.windows]
+        self.definitions = []
+        self.follow(config)
         self.watermark = NEVER
         self.active_ms = 0
         self.identities = {}  # identity -> log time at which it was counted
@@ -120,7 +134,10 @@ class Series:
         for definition, rule in zip(self.definitions, config.windows):
             definition.rule = rule
         added = config.windows[len(self.definitions):]
-        self.definitions += [Definition(rule, config.output, self.metric) for rule in added]
+        self.definitions += [Definition(rule) for rule in added]
+        if config.output.is_in_order_of_time(self.metric):
+            for definition in self.definitions:
+                definition.keep_points(config, self.metric)
 
     def key(self):
         return self.device, self.metric.encode()
