@@ -9,13 +9,25 @@ use std::process::Command;
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
-use hotspare_harness::node::Node;
+use hotspare_harness::node::{Node, revive};
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::FORMAT_LEVEL;
 
 /// Each round causes a failover, which must not trigger the anti-flap backoff.
 const PATIENT: &str = "[replication]\nstandbys = 2\n\
                        [failover]\npromote_timeout = \"60s\"\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
+
+/// Every kind of window and every aggregate of format level 4.
+const ALL_KINDS: &str = r#"
+window = [
+    { name = "tumbling", size = "10s", grace = "5s" },
+    { name = "hopping", kind = "hopping", size = "30s", advance = "10s", grace = "8s" },
+    { name = "session", kind = "session", gap = "3s", grace = "5s" },
+    { name = "calendar", kind = "calendar", unit = "day", zone = "Europe/Berlin", grace = "5s" },
+]
+input = { dedup.by = "reading", label = [{ name = "unit", from = "header:unit" }] }
+output = { variance = "sample", increase = {}, time_weighted_mean.hold = "5s", percentiles.of = [50, 99] }
+"#;
 
 const ADMIN: &str = "carol-0123456789-0123456789-0123456789";
 
@@ -159,42 +171,98 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
 
 #[test]
 fn a_rolling_upgrade_from_format_level_3_changes_no_output() {
-    upgrade_from_release("3f09420", 3);
+    if let Some(old) = release("3f09420") {
+        rolling_upgrade(&old, 3, "[window]\nkind = 'hopping'\nadvance = '2s'\n[output]\nvariance = 'sample'");
+    }
 }
 
 #[test]
 fn a_rolling_upgrade_from_format_level_4_changes_no_output() {
-    upgrade_from_release("7219f4c", 4);
+    if let Some(old) = release("7219f4c") {
+        rolling_upgrade(&old, 4, ALL_KINDS);
+    }
 }
 
-fn upgrade_from_release(commit: &str, level: u32) {
+/// That release has only one window definition, so each kind needs a cluster.
+#[test]
+fn tumbling_windows_and_sessions_of_format_level_3_stay_open_through_the_upgrade() {
+    let Some(old) = release("3f09420") else { return };
+    for window in ["idle_close = '1h'", "kind = 'session'\ngap = '3s'"] {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (tokens, token) = tokens(dir.path());
+        let config = format!("[auth]\ntokens_file = {tokens:?}\n[window]\n{window}");
+        let mut cluster =
+            TestCluster::of(Broker::shared(), 1, 1).config(MESSY).config(&config).without("window", "size").prepare();
+        let mut workload = Workload::new(93, 1);
+        for program in [&old, &hotspare_harness::program()] {
+            cluster.nodes[0] = cluster.nodes[0].run_by(program);
+            cluster.nodes[0].start();
+            cluster.wait_ready();
+            if *program != old {
+                finalize(&mut cluster, &token);
+            }
+            cluster.broker.produce(&cluster.topic, &workload.chunk(200));
+            cluster.wait_clean();
+            cluster.nodes[0].kill9();
+        }
+    }
+}
+
+#[test]
+fn an_empty_partition_below_format_level_5_starts_with_the_rules_of_the_releases() {
+    let Some(old) = release("7219f4c") else { return };
+    let plan = TestCluster::of(Broker::shared(), 1, 2).config(ALL_KINDS).config("[drill]\nenabled = true");
+    let mut cluster = plan.env("HOTSPARE_PRETEND", "format_level=4").start();
+    cluster.broker.produce(&cluster.topic, &Workload::new(94, 1).chunk(200));
+    cluster.wait_clean();
+    let verified = Command::new(old).args(["verify", "--config"]).arg(&cluster.nodes[0].config).output();
+    assert!(verified.as_ref().is_ok_and(|output| output.status.success()), "{verified:?}");
+}
+
+/// Raises the format level, and waits until each partition has recorded the offset of its new rules. Restarts nodes that die.
+fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
+    cluster.wait_until("all partitions have rules version 2", WITHIN, |cluster| {
+        revive(&mut cluster.nodes);
+        upgrade(cluster, token, &["finalize", "--reason", "calm for a day", "--wait", "2s"]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+        let diff = command.args(["config", "diff", "--config"]).arg(&cluster.nodes[0].config).output();
+        let diff = String::from_utf8(diff.expect("the command runs").stdout).expect("text");
+        (diff.contains("from input offset") && !diff.contains("rules version 1")).then_some(())
+    });
+}
+
+/// The path of a released program. Skips the test if there are no releases.
+fn release(commit: &str) -> Option<String> {
     let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     if !folder.is_dir() {
         let reason = format!("there is no folder {}; HOTSPARE_TEST_RELEASES names another", folder.display());
-        return hotspare_harness::skip(&format!("the rolling upgrade from release {commit}"), &reason);
+        hotspare_harness::skip(&format!("the rolling upgrade from release {commit}"), &reason);
+        return None;
     }
     let old = folder.join(commit).join("hotspare");
     assert!(old.is_file(), "the released program {} is missing", old.display());
-    rolling_upgrade(old.display().to_string(), level);
+    Some(old.display().to_string())
 }
 
-/// Two versions work side by side through deaths, an upgrade and a downgrade. Then the format level is raised.
-fn rolling_upgrade(old: String, level: u32) {
+/// Two versions work side by side through deaths, an upgrade and a downgrade. Then the format level is raised, and actives die
+/// while the partitions change their rules and their layout.
+fn rolling_upgrade(old: &str, level: u32, settings: &str) {
     let new = std::env::var("HOTSPARE_TEST_NODE").unwrap_or_else(|_| env!("CARGO_BIN_EXE_hotspare").to_owned());
     let dir = tempfile::tempdir().expect("a folder");
     let (tokens, token) = tokens(dir.path());
-    let config = format!("[auth]\ntokens_file = {tokens:?}");
+    let config = format!("{settings}\n[drill]\nenabled = true\n[auth]\ntokens_file = {tokens:?}");
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(PATIENT).config(&config).prepare();
-    cluster.nodes = cluster.nodes.iter().map(|node| node.run_by(&old)).collect();
+    cluster.nodes = cluster.nodes.iter().map(|node| node.run_by(old)).collect();
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.wait_ready();
     let mut workload = Workload::new(91, 2);
     // Upgrade each node, then downgrade and upgrade one again. An active dies after each step.
-    for (node, program) in [(0, &new), (1, &new), (2, &new), (1, &old), (1, &new)] {
+    for (node, program) in [(0, new.as_str()), (1, &new), (2, &new), (1, old), (1, &new)] {
         cluster.nodes[node].sigterm();
         cluster.nodes[node].wait_exit_code(0, WITHIN);
         cluster.nodes[node] = cluster.nodes[node].run_by(program);
+        cluster.nodes[node].env.insert("HOTSPARE_FAILPOINTS".to_owned(), "after_settings_commit=kill".to_owned());
         cluster.nodes[node].start();
         cluster.wait_ready();
         act_through_each(&cluster, &token);
@@ -207,13 +275,24 @@ fn rolling_upgrade(old: String, level: u32) {
         cluster.nodes[active].start();
         cluster.wait_ready();
     }
-    let said = cluster.wait_until("all know the new level", WITHIN, |cluster| {
-        let (code, said) = upgrade(cluster, &token, &["finalize", "--reason", "calm for a day", "--wait", "60s"]);
-        (code == 0).then_some(said)
+    cluster.wait_clean();
+    let has_level = |cluster: &TestCluster<'_>, level| {
+        upgrade(cluster, &token, &["status"]).1.contains(&format!("format level of the cluster: {level}"))
+    };
+    assert!(has_level(&cluster, level));
+    // The running processes keep their failpoint.
+    cluster.nodes.iter_mut().for_each(|node| drop(node.env.remove("HOTSPARE_FAILPOINTS")));
+    finalize(&mut cluster, &token);
+    cluster.wait_until("the killed actives are back", WITHIN, |cluster| {
+        revive(&mut cluster.nodes);
+        (cluster.nodes.iter().all(Node::is_ready) && has_level(cluster, FORMAT_LEVEL)).then_some(())
     });
-    assert!(said.contains(&format!("format level {level} → {FORMAT_LEVEL}")), "{said}");
+    // A series migrates with its next reading, so the next active finds both layouts.
+    cluster.broker.produce(&cluster.topic, &workload.chunk(6));
+    cluster.wait_clean();
     // After finalizing, the leader requires the token and looks up the operator's name itself.
     act_through_each(&cluster, &token);
     one_dies(&mut cluster, &mut workload);
+    cluster.broker.produce(&cluster.topic, &workload.chunk(400));
     cluster.wait_clean();
 }

@@ -201,6 +201,7 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::Finalize { level: 3 },
         OperationKind::Configure { settings: "{}".into(), before: Some("7f3c".into()) },
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
+        OperationKind::ResetDevice { device: "meter-7".into(), time: Some(WallTime(0)) },
         OperationKind::AdoptPartitions { count: 14 },
         OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
         OperationKind::TargetDrill { drill: OperationId(812), slots: vec![slot()] },

@@ -117,6 +117,12 @@ pub enum OperationKind {
         /// Where reading resumes.
         from: InputPosition,
     },
+    /// Sets the event time of a device back, after its clock ran ahead.
+    ResetDevice {
+        device: String,
+        /// By default the time at which the active receives the task.
+        time: Option<WallTime>,
+    },
     /// Starts consuming partitions that were added to the input topic.
     AdoptPartitions {
         /// The new total number of partitions.
@@ -147,6 +153,7 @@ impl OperationKind {
     pub(crate) fn format_level(&self) -> u32 {
         match self {
             Self::TargetDrill { .. } => DRILL_TARGETS_SINCE,
+            Self::ResetDevice { .. } => 5,
             Self::Drill { .. }
             | Self::FinishDrill { .. }
             | Self::Configure { .. }
@@ -168,13 +175,13 @@ impl OperationKind {
     /// Whether the operation changes settings or partitions. Only one such operation runs at a time, because each
     /// builds on the last.
     pub(crate) fn is_exclusive(&self) -> bool {
-        matches!(self, Self::Configure { .. } | Self::AdoptPartitions { .. })
+        matches!(self, Self::Configure { .. } | Self::ResetDevice { .. } | Self::AdoptPartitions { .. })
     }
 
     /// Whether each partition's active carries out the operation as a [`Task`].
     #[must_use]
     pub fn runs_on_actives(&self) -> bool {
-        matches!(self, Self::Configure { .. } | Self::RestartInput { .. })
+        matches!(self, Self::Configure { .. } | Self::ResetDevice { .. } | Self::RestartInput { .. })
     }
 }
 

@@ -9,7 +9,7 @@ use std::num::ParseIntError;
 
 use hotspare_cluster::{Fault, OperationKind, PartitionSelector, Verdict, View};
 use hotspare_types::units::Timespan;
-use hotspare_types::{InputPosition, OperationId, PartitionId, Slot};
+use hotspare_types::{InputPosition, OperationId, PartitionId, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -41,7 +41,7 @@ macro_rules! operations {
 }
 
 operations! {
-    commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, Replace, Remove;
+    commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, ResetDevice, Replace, Remove;
     others: Finalize, Configure, AdoptPartitions, StartDrill, TargetDrill, FinishDrill;
 }
 
@@ -273,6 +273,26 @@ impl Request for Replace {
 
     fn resolve(self, _: &View) -> Result<OperationKind, String> {
         Ok(OperationKind::Replace { slot: self.slot })
+    }
+}
+
+/// Let the readings of a device count again after its clock ran ahead. Discards its windows in the future.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema, clap::Args)]
+pub struct ResetDevice {
+    /// Name of the device, as in the outputs.
+    pub device: String,
+    /// The event time to set the device back to, such as 2026-03-01T10:00:00Z. Windows that start later begin anew. Default: now.
+    #[arg(long, value_name = "TIME")]
+    pub time: Option<WallTime>,
+}
+
+impl Request for ResetDevice {
+    const PATH: &str = "/v1/reset-device";
+    const ROLE: TokenRole = TokenRole::Admin;
+
+    fn resolve(self, _: &View) -> Result<OperationKind, String> {
+        check_length("device", &self.device)?;
+        Ok(OperationKind::ResetDevice { device: self.device, time: self.time })
     }
 }
 

@@ -118,6 +118,13 @@ pub(crate) enum Command {
     History(crate::history::HistoryArgs),
     /// Recompute all windows from the input and compare them with the published windows.
     Verify(crate::verify::VerifyArgs),
+    /// Compute the windows of a time range again from the input, into a file or another topic.
+    Recompute {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::recompute::RecomputeArgs,
+    },
     /// Print completions for a shell.
     Completions {
         /// The shell.

@@ -56,6 +56,8 @@ hotspare join --discard-state --server http://node-4:7401 --token-file admin.tok
 hotspare state export backup --config hotspare.toml
 hotspare state inspect backup
 hotspare state import backup --config new.toml
+hotspare recompute --config corrected.toml --from 2026-03-01T06:00Z --to 2026-03-01T12:00Z --file corrected.jsonl
+hotspare reset-device meter-7 --token-file admin.token
 hotspare restart-input --all --from start --token-file oncall.token
 hotspare unsafe-recover --config hotspare.toml --lost node-2=2 --lost node-3=3 --reason disks-lost";
 

@@ -26,7 +26,7 @@ pub(crate) enum Kind {
     Failover,
     /// Switchovers.
     Switchover,
-    /// Data that Kafka lost or changed, and the repairs.
+    /// Data that Kafka lost or changed, the repairs, and resets of devices.
     Incident,
     /// Periods in which partitions processed nothing, such as Kafka outages.
     Standstill,

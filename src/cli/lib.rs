@@ -17,6 +17,7 @@ mod operate;
 mod outputs;
 mod parser;
 mod printable;
+mod recompute;
 mod recover;
 mod sizing;
 mod state;
@@ -80,6 +81,7 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
             StateCommand::Kafka(command) => state::run(&command, &config.load()?, out, confirm),
         },
         Command::UnsafeRecover { config, command } => block_on(recover::run(command, &config.load()?, out)),
+        Command::Recompute { config, command } => recompute::run(command, &config.load()?, err),
         Command::Verify(args) => block_on(verify::run(&args, out, err)),
         Command::Demo(args) => block_on(demo::run(&args, out, err)),
         Command::Drill { config, command } => block_on(drill::run(&command, config.load()?, out, err)),

@@ -152,7 +152,8 @@ fn exit_code(error: &VerifyError) -> Exit {
         VerifyError::NoTopic(_)
         | VerifyError::NoPartition { .. }
         | VerifyError::OtherSemantics { .. }
-        | VerifyError::State { .. } => Exit::Usage,
+        | VerifyError::State { .. }
+        | VerifyError::Scratch(_) => Exit::Usage,
         VerifyError::Deleted { .. }
         | VerifyError::StartedEmpty { .. }
         | VerifyError::Reseeding { .. }

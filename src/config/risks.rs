@@ -1,4 +1,4 @@
-//! Warnings about valid settings that expose secrets.
+//! Warnings about valid settings that expose secrets or have no effect.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::sections::{Property, Sections};
 const KEY_FILES: [&str; 2] = ["ssl.key.location", "ssl.keystore.location"];
 
 impl Config {
-    /// One warning for each secret that others can read on disk or on the network.
+    /// One warning for each secret that others can read on disk or on the network, and for each misspelt metric.
     #[must_use]
     pub fn risks(&self) -> Vec<String> {
         let secrets = secret_files(self).into_iter().filter(|(_, path)| is_world_readable(path));
@@ -20,7 +20,8 @@ impl Config {
             let path = path.display();
             format!("{key}: every user of this machine can read {path}. Repair: chmod o= {path}")
         });
-        on_disk.chain(plain_tokens(self)).collect()
+        let misspelt = self.semantics().configured_metrics().map(|metrics| self.semantics().metric_warnings(&metrics));
+        on_disk.chain(plain_tokens(self)).chain(misspelt.unwrap_or_default()).collect()
     }
 }
 

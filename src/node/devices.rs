@@ -11,6 +11,8 @@ use hotspare_types::PartitionId;
 use hotspare_types::table::{Entry, Table};
 use hotspare_windows::store::{SeriesEvent, Store};
 
+use crate::metric_watch::MetricWatch;
+
 /// At most this many devices that span partitions are reported by name. The rest are only counted.
 const NAMED_MAX: usize = 100;
 /// How many hash table buckets are prefetched into the CPU cache at a time.
@@ -38,6 +40,7 @@ struct DeviceIndex {
     /// A random multiplier for device hashes, so that crafted names cannot make the hashes' leading bits collide. It is odd, so
     /// distinct hashes stay distinct.
     factor: u64,
+    metrics: MetricWatch,
 }
 
 /// A device's presence on one partition. Packed into 12 bytes, because there can be millions.
@@ -77,7 +80,13 @@ fn hash_prefix(hash: u64) -> u32 {
 impl Default for DeviceIndex {
     fn default() -> Self {
         let factor = RandomState::new().hash_one(0) | 1;
-        Self { first: Table::default(), others: HashMap::new(), names: HashMap::new(), factor }
+        Self {
+            first: Table::default(),
+            others: HashMap::new(),
+            names: HashMap::new(),
+            factor,
+            metrics: MetricWatch::default(),
+        }
     }
 }
 
@@ -89,6 +98,9 @@ impl Devices {
     /// Records the devices that the store has added or removed. Returns those that have just appeared on more than one partition.
     fn record(&self, store: &mut Store) -> Vec<SplitDevice> {
         let events = store.take_series_events();
+        for warning in self.lock().metrics.record(store, &events) {
+            tracing::warn!(event = "metric_unmatched", "{warning}");
+        }
         if events.is_empty() {
             return Vec::new();
         }

@@ -11,6 +11,7 @@ pub mod http;
 mod kafka_watch;
 pub mod maintenance;
 mod memory;
+mod metric_watch;
 mod options;
 mod peers;
 mod process;

@@ -19,7 +19,7 @@ use hotspare_replica::control::{HandoverResult, PromotionStats, TaskKind, Tenure
 use hotspare_replica::standby::StandbyEvent;
 use hotspare_system::thread;
 use hotspare_types::metrics::catalogue::FENCED;
-use hotspare_types::state_machine::SettingsRequest;
+use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, EventId, NodeId, OperationId, PartitionId, PromotionPhases};
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
@@ -460,7 +460,11 @@ fn submit_task(control: &TenureControl, Task { operation, by, kind }: Task) {
             TaskKind::Configure(SettingsRequest { settings, expected_hash: before })
         }
         OperationKind::RestartInput { from, .. } => TaskKind::RestartInput(from),
-        // Only settings changes and input restarts are executed by the active.
+        OperationKind::ResetDevice { device, time } => {
+            let to_ms = time.map_or_else(hotspare_system::wall_clock_ms, |time| time.0);
+            TaskKind::ResetDevice(DeviceReset { operation, device, to_ms })
+        }
+        // The active has no part in other operations.
         _ => return,
     };
     control.submit(hotspare_replica::control::Task { operation, by, kind });

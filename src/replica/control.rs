@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_system::mpsc::{Receiver, Sender, channel};
 use hotspare_system::sync::Mutex;
-use hotspare_types::state_machine::SettingsRequest;
+use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{InputPosition, Offset, OperationId, PromotionPhases};
 
 /// The work that one partition's active does for an operator's request, such as `configure`.
@@ -20,6 +20,7 @@ pub struct Task {
 #[derive(Debug)]
 pub enum TaskKind {
     Configure(SettingsRequest),
+    ResetDevice(DeviceReset),
     /// Resume at this position if the committed input offset no longer exists.
     RestartInput(InputPosition),
 }

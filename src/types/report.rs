@@ -136,16 +136,19 @@ pub enum IncidentKind {
     OutputsLost,
     /// Kafka does not allow the active to read back what it wrote.
     ReadBackDenied,
+    /// An operator reset a device whose clock ran ahead.
+    DeviceReset,
 }
 
 impl IncidentKind {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::ChangelogReseeded,
         Self::OutputsRewritten,
         Self::OutputsAhead,
         Self::InputTruncated,
         Self::OutputsLost,
         Self::ReadBackDenied,
+        Self::DeviceReset,
     ];
 
     /// The name in JSON, logs and metrics.
@@ -158,6 +161,7 @@ impl IncidentKind {
             Self::InputTruncated => "input_truncated",
             Self::OutputsLost => "outputs_lost",
             Self::ReadBackDenied => "read_back_denied",
+            Self::DeviceReset => "device_reset",
         }
     }
 }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
-use crate::{Epoch, Offset, PartitionId};
+use crate::{Epoch, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -69,6 +70,12 @@ pub trait StateMachine: Send + Sized + 'static {
         offset: Offset,
         allows_upgrade: bool,
     ) -> SettingsPlan<Self::Settings>;
+
+    /// Plans the reset of a device as a change of the settings, so that their history records it. An uncommitted
+    /// [`Self::switch_settings`] carries it out. The plan has the current settings if the reset is already committed.
+    fn plan_reset(&self, _reset: &DeviceReset, _offset: Offset) -> SettingsPlan<Self::Settings> {
+        Err("this state has no devices".to_owned())
+    }
 
     /// Plans a switch to the newest computation rules of this release, if the settings were recorded with older rules.
     fn plan_upgrade(&self, _offset: Offset) -> Option<SettingsPlan<Self::Settings>> {
@@ -193,6 +200,15 @@ pub struct SettingsRequest {
     pub settings: String,
     /// If set, the change is refused unless [`Summary::settings_hash`] has this hexadecimal value.
     pub expected_hash: Option<String>,
+}
+
+/// An operator's request to set the event time of a device back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceReset {
+    /// Tells a successor that the reset is already committed.
+    pub operation: OperationId,
+    pub device: String,
+    pub to_ms: i64,
 }
 
 /// A planned change of settings, or the reason why the change is refused.

@@ -1,6 +1,7 @@
 //! Wall-clock timestamps in the history and in HTTP responses.
 
 use std::fmt;
+use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,18 @@ impl fmt::Display for WallTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = jiff::Timestamp::from_millisecond(self.0).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
         write!(f, "{shown:.3}")
+    }
+}
+
+impl FromStr for WallTime {
+    type Err = &'static str;
+
+    /// Accepts RFC 3339, or milliseconds since 1970 as in the outputs.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let time = text.parse().map_or_else(|_| text.parse(), jiff::Timestamp::from_millisecond);
+        let time =
+            time.map_err(|_| "write a time with an offset such as 2026-03-01T00:00:00Z, or milliseconds since 1970")?;
+        Ok(Self(time.as_millisecond()))
     }
 }
 

@@ -44,6 +44,9 @@ impl Observer {
             .set("enable.partition.eof", "true")
             .set("auto.offset.reset", "error")
             .set("isolation.level", "read_committed")
+            // Bound the records that wait in memory, and fetch again soon after the queue was full.
+            .set("queued.min.messages", "20000")
+            .set("fetch.queue.backoff.ms", "10")
             // librdkafka reports the end of a partition only after an empty fetch, so keep fetches short.
             .set("fetch.wait.max.ms", "20");
         let (cluster, topics) = (config.cluster.name.clone(), config.topic_names());

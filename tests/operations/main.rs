@@ -4,6 +4,7 @@
 
 mod dead_letters;
 mod input;
+mod past;
 mod rules;
 mod settings;
 mod verify;

@@ -109,4 +109,7 @@ fn a_failover_does_not_need_the_registry(registry: &mut Apicurio) {
     let windows = cluster.broker.read_committed(&cluster.output_topic());
     assert_eq!(windows.len(), 22);
     windows.iter().for_each(|window| assert!(window.text().contains(r#""count":5,"sum":5,"#), "{}", window.text()));
+    let recompute = "recompute --from 2000-01-01T00:00Z --to 2100-01-01T00:00Z --config".split(' ');
+    let recomputed = stdout(Command::new(program()).args(recompute).arg(&cluster.nodes[0].config));
+    assert!(windows.iter().all(|window| recomputed.contains(&window.text())), "{recomputed}");
 }

@@ -201,7 +201,8 @@ impl Checks {
             self.failures.push(format!("a checkpoint on {slot} does not hold the state that it names"));
         }
         for kind in counted.get(INCIDENTS.name).into_iter().flatten().flat_map(|(kinds, _)| kinds) {
-            if self.scenario.is_none() || kind == IncidentKind::OutputsLost.name() {
+            let is_expected = self.scenario.is_some() || kind == IncidentKind::DeviceReset.name();
+            if !is_expected || kind == IncidentKind::OutputsLost.name() {
                 self.failures.push(format!("{slot} has reported the incident {kind}"));
             }
         }

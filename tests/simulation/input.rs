@@ -27,7 +27,8 @@ pub const ADDRESSES: [&str; 12] = [
     "10.0.0.11",
     "10.0.0.12",
 ];
-const DAY_MS: i64 = 86_400_000;
+/// The event time of the first plain record.
+pub const FIRST_MS: i64 = BEGIN_MS - 86_400_000;
 
 /// Records for one seed.
 pub enum Input {
@@ -60,14 +61,20 @@ impl Input {
                     "[window]\nkind = \"session\"\ngap = \"4s\"\nidle_close = \"6s\"",
                     "[window]\nsize = \"10s\"\nidle_close = \"12s\"",
                     "[[window]]\nname = \"10s\"\nsize = \"10s\"\nidle_close = \"12s\"\n[[window]]\nname = \"1m\"\nsize = \"1m\"\ngrace = \"20s\"",
+                    "[window]\nsize = \"2s\"\ngrace = \"5s\"\nidle_close = \"3s\"\nfill = \"10s\"",
+                    "[window]\nkind = \"hopping\"\nsize = \"40s\"\nadvance = \"2s\"\ngrace = \"15s\"\nidle_close = \"9s\"\nfill = \"6s\"",
                 ]);
+                let meter = "increase = { wrap_at = 10000, max_rate = 500, max_rate_per = \"1s\", restarts = true }\n\
+                    time_weighted_mean = { hold = \"8s\", missing_ends_hold = true, covered = true, integral = \"1h\" }\n";
+                let limits = dice.pick(&["", "", "", "limits.max_series = 2\n"]);
                 let in_order = "[output.time_weighted_mean]\nhold = \"30s\"\n[output.increase]\nmax_step = 50\n";
-                let extra = dice.pick(&["", "", in_order, "[output.percentiles]\nof = [50, 99]\n"]);
+                let extra = dice.pick(&["", "", in_order, meter, meter, "[output.percentiles]\nof = [50, 99]\n"]);
                 // Session windows emit only final results.
-                let emit = if window.contains("session") { "final" } else { dice.pick(&["final", "changes"]) };
+                let emit =
+                    if window.contains("session") { "final" } else { dice.pick(&["final", "changes", "on_time"]) };
                 let dedup = dice.pick(&["", "[input.dedup]\nby = \"reading\"\nkeep = \"30s\"\n"]);
                 format!(
-                    "[input]\ntopic = \"t\"\n{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
+                    "[input]\ntopic = \"t\"\n{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
                 )
             }
         }
@@ -84,10 +91,18 @@ impl Input {
 
 fn plain(dice: &mut Dice, partitions: u32, number: usize) -> (u32, NewRecord) {
     let device = dice.below(3 * u64::from(partitions));
-    let now_ms = BEGIN_MS - DAY_MS + i64::try_from(number).expect("few") * 400;
+    let now_ms = FIRST_MS + i64::try_from(number).expect("few") * 400;
     let late_ms = if dice.chance(100) { i64::try_from(dice.below(60_000)).expect("small") } else { 0 };
     let ts = (now_ms - late_ms) as f64 / 1000.0;
-    let value = if dice.chance(30) { "\"?\"".to_owned() } else { format!("{}.{}", dice.below(200), dice.below(10)) };
+    // A meter that restarts every 100 s, with glitches, dips and outages.
+    let total = (now_ms - late_ms) % 100_000 / 100;
+    let value = match dice.below(100) {
+        0..3 => "\"?\"".to_owned(),
+        3..7 => "null".to_owned(),
+        7..10 => "0".to_owned(),
+        10..15 => (total - 20).to_string(),
+        _ => format!("{total}.{}", dice.below(10)),
+    };
     let text = format!("{{\"device_id\":\"d{device}\",\"ts\":{ts},\"value\":{value}}}");
     let key = Some(format!("d{device}").into());
     let record = NewRecord { timestamp_ms: now_ms, key, value: Some(text.into()), headers: Vec::new() };

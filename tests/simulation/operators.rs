@@ -7,10 +7,11 @@ use std::time::Duration;
 use hotspare_cluster::{OperationKind, OperationRequest, PartitionSelector, TokenHash, View};
 use hotspare_system::simulation::faults::Dice;
 use hotspare_system::simulation::{self, HostId};
-use hotspare_types::{PartitionId, Slot};
+use hotspare_types::{PartitionId, Slot, WallTime};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use crate::input::FIRST_MS;
 use crate::world::{NAMES, STORM_BEGIN, STORM_END, Shape};
 
 /// Failpoints at which the old active, its successor or the Raft leader can be killed.
@@ -70,16 +71,26 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
         if dice.chance(300) {
             drawn.push((at, Deed::KillAt(dice.pick(&["before_settings_commit", "after_settings_commit"]))));
         }
-        drawn.push((at, Deed::Configure(host(&mut dice, shape), dice.below(1_000))));
+        let deed = if dice.chance(300) {
+            let (device, time) = (format!("d{}", dice.below(6)), WallTime(FIRST_MS).after(dice.below(60_000)));
+            Deed::Ask(host(&mut dice, shape), OperationKind::ResetDevice { device, time: Some(time) })
+        } else {
+            Deed::Configure(host(&mut dice, shape), dice.below(1_000))
+        };
+        drawn.push((at, deed));
     }
     drawn.sort_by_key(|(at, _)| *at);
     drawn
 }
 
 /// Derives different settings that are compatible with the existing state.
-pub fn other_settings(settings: &str, number: u64) -> String {
-    let mut settings: Value = serde_json::from_str(settings).expect("as it was written");
-    settings.as_object_mut().expect("an object").remove("changes");
+pub fn other_settings(mut settings: Value, number: u64) -> String {
+    match number % 7 {
+        0 => settings["input"]["value"] = json!([{ "name": "value", "pointer": "/value", "scale": 0.1 }]),
+        1 => settings["output"]["increase"] = json!({ "restarts": true }),
+        2 => settings["output"]["percentiles"] = json!({ "of": [90] }),
+        _ => {}
+    }
     let time = |times: [&str; 3]| Value::from(times[usize::try_from(number / 5 % 3).expect("few")]);
     if settings["window"].is_null() {
         settings["window"] = json!({});

@@ -320,7 +320,7 @@ impl World {
         match deed {
             Deed::Ask(host, kind) => self.ask(host, kind),
             Deed::Configure(host, number) => {
-                let settings = operators::other_settings(self.configs[host.0].semantics().serialized(), number);
+                let settings = operators::other_settings(self.configs[host.0].semantics().settings_json(), number);
                 self.ask(host, OperationKind::Configure { settings, before: None });
             }
             Deed::Stop(host) => {

@@ -192,6 +192,7 @@ impl State {
             OperationKind::Switchover { .. }
             | OperationKind::Failover { .. }
             | OperationKind::Configure { .. }
+            | OperationKind::ResetDevice { .. }
             | OperationKind::RestartInput { .. } => {}
             OperationKind::AdoptPartitions { count } => self.adopt(id, count, at),
             OperationKind::Pause { partition, for_ms } => self.pause(id, partition, for_ms, at),

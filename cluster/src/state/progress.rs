@@ -60,7 +60,9 @@ impl State {
                     (true, true) => None,
                 }
             }
-            OperationKind::Configure { .. } | OperationKind::RestartInput { .. } => {
+            OperationKind::Configure { .. }
+            | OperationKind::ResetDevice { .. }
+            | OperationKind::RestartInput { .. } => {
                 Some(format!("waits for the active of {}", listed(&of(StepState::Waiting))))
             }
             _ => None,

@@ -97,6 +97,10 @@ pub fn plan_discard(
         if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
             // Continue the old checkpoint's commit numbers, so that a later reseed prefers checkpoints written after the discard.
             progress.commit = best.progress.commit;
+            // Older programs may still be in the cluster.
+            if best.settings.rules_version() < settings.rules_version() {
+                settings = best.settings.without_lineage().map_or(settings, Arc::new);
+            }
             plan.lines.push(format!(
                 "  warning: this node has a checkpoint with {} entries, after {} counted readings; hotspare state reseed would keep it",
                 best.progress.entries, best.progress.counters.counted

@@ -38,7 +38,8 @@ impl ClusterSettings {
     pub fn outdated(self) -> Result<Option<Arc<Semantics>>, MaintenanceError> {
         if self.partitions.contains_key(&Comparison::Unrecorded) {
             return refuse(
-                "an older version wrote the last commit without its settings. Repair: upgrade all nodes first",
+                "input.topic differs, or an older version wrote the last commit without its settings. Repair: keep the topic, \
+                 or upgrade all nodes first",
             );
         }
         Ok(self.other)
@@ -53,6 +54,7 @@ pub fn plan_apply(config: &Config, cluster: &Semantics) -> Result<Configure, Mai
              (docs/guide/changing-settings.md)",
         );
     }
+    cluster.check_change(config.semantics()).or_else(|error| refuse(error.to_string()))?;
     if let Some(why) = input_topic_problem(config) {
         return refuse(why);
     }
@@ -118,13 +120,37 @@ pub fn differences(cluster: &Semantics, own: &Semantics) -> Vec<Vec<String>> {
 }
 
 fn effect(difference: &Difference, is_refused: bool) -> &'static str {
+    const MAPPING: [&str; 14] = [
+        "records",
+        "decode",
+        "decode_base64",
+        "records_object",
+        "documents",
+        "unnest",
+        "connect_decimals",
+        "booleans",
+        "numeric_strings",
+        "device",
+        "time",
+        "value",
+        "senml",
+        "label",
+    ];
+    const AGGREGATES: [&str; 5] = ["variance", "time_weighted_mean", "increase", "percentiles", "circular_mean"];
+    let below = |section| difference.key.strip_prefix(section).and_then(|rest| rest.split('.').next());
+    let table = below("input.").or(below("output.")).unwrap_or_default();
     let is_new = difference.one.is_none();
     match difference.key.rsplit('.').next() {
         _ if is_refused => "needs a second cluster",
-        _ if is_new && difference.key != "window.name" => "counts from its first whole window on",
-        _ if difference.key == "input.value" => "new metrics count from their first whole window on",
+        _ if MAPPING.contains(&table) && !(is_new && difference.key.matches('.').count() == 2 && table == "value") => {
+            "for readings from the next window on"
+        }
+        _ if AGGREGATES.contains(&table) => "for windows that have not begun",
+        Some("idle_close" | "idle_close_early" | "fill" | "retention") => "at once, for open windows too",
+        _ if is_new && matches!(table, "" | "value") && difference.key != "window.name" => {
+            "counts from its first whole window on"
+        }
         Some("grace") => "for windows that have not begun",
-        Some("idle_close" | "retention") => "at once, for open windows too",
         _ => "from then on",
     }
 }

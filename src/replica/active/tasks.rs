@@ -1,8 +1,9 @@
-//! Work that an active does between commits: changing settings, and upgrading the versioned rules by which results are computed.
+//! Work that an active does between commits: changing settings, resetting devices, and upgrading the rules.
 
 use std::sync::Arc;
 
-use hotspare_types::state_machine::{SettingsChange, SettingsRequest, StateMachine};
+use hotspare_types::IncidentKind;
+use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
 
 use super::{ActiveLoop, GateState, TenureEnd};
 use crate::control::{TaskKind, TenureEvent};
@@ -19,6 +20,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let Some(task) = self.tenure.control.take_task() else { return Ok(()) };
         let result = match &task.kind {
             TaskKind::Configure(request) => self.configure(request)?,
+            TaskKind::ResetDevice(reset) => self.reset_device(reset, &task.by)?,
             TaskKind::RestartInput(_) => Err("the active can read its input, so no restart is needed".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
@@ -33,6 +35,20 @@ impl<M: StateMachine> ActiveLoop<M> {
         if let Ok(SettingsChange { settings: Some(next), .. }) = &plan {
             self.commit_settings(Arc::clone(next))?;
             self.tenure.control.recheck_rules();
+        }
+        Ok(plan.map(|change| change.description))
+    }
+
+    /// Resets a device at the next input offset, in a commit of its own.
+    fn reset_device(&mut self, reset: &DeviceReset, by: &str) -> Result<Result<String, String>, TenureEnd> {
+        self.commit_changes()?;
+        let plan = self.owned.0.state().plan_reset(reset, self.next_input);
+        if let Ok(SettingsChange { settings: Some(next), description }) = &plan {
+            if next.hash() != self.replica().settings().hash() {
+                self.commit_settings(Arc::clone(next))?;
+            }
+            let detail = format!("{} by {by}: {description}", reset.operation);
+            self.tenure.statuses.report_incident(self.tenure.partition, IncidentKind::DeviceReset, detail);
         }
         Ok(plan.map(|change| change.description))
     }

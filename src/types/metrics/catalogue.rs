@@ -85,8 +85,15 @@ const RESULTS: [&str; 3] = ["success", "failed", "superseded"];
 const PHASES: [&str; 9] =
     ["prepare", "last_commit", "detect", "held", "elect", "decide", "fence", "catch_up", "first_output"];
 const OUTCOMES: [&str; 6] = ["counted", "late", "missing", "duplicate", "rejected", "null_record"];
-const INCIDENT_KINDS: [&str; 6] =
-    ["changelog_reseeded", "outputs_rewritten", "outputs_ahead", "input_truncated", "outputs_lost", "read_back_denied"];
+const INCIDENT_KINDS: [&str; 7] = [
+    "changelog_reseeded",
+    "outputs_rewritten",
+    "outputs_ahead",
+    "input_truncated",
+    "outputs_lost",
+    "read_back_denied",
+    "device_reset",
+];
 const ANY: [&str; 0] = [];
 const COMMIT_BOUNDS_S: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 const ENTRY_BOUNDS: &[f64] = &[1.0, 10.0, 100.0, 1000.0, 10_000.0, 100_000.0];
@@ -184,7 +191,7 @@ catalogue! {
     KAFKA_LAST_CONTACT = "kafka_last_contact_timestamp_seconds", Gauge, Node, [], "When a broker last responded; initially the start of the process.";
     KAFKA_RTT = "kafka_rtt_seconds", Gauge, Node, ["broker": ANY], "Round trip of a request to the broker of this id, measured every kafka.statistics_interval.";
     TOPIC_SETTING_WRONG = "topic_setting_wrong", Gauge, Node, ["topic": ANY, "setting": ANY], "1 if the topic setting differs from what hotspare requires.";
-    INCIDENTS = "incidents_total", Counter, Node, ["kind": INCIDENT_KINDS], "Incidents that the replicas of this node reported: Kafka lost or changed data. hotspare history describes each one.";
+    INCIDENTS = "incidents_total", Counter, Node, ["kind": INCIDENT_KINDS], "Incidents that the replicas of this node reported: Kafka lost or changed data, or an operator reset a device. hotspare history describes each one.";
     INCIDENT_LAST = "incident_last_timestamp_seconds", Gauge, Node, ["kind": INCIDENT_KINDS], "When any node last reported an incident of this kind; absent after 24 hours.";
     OUTPUTS_LOST = "outputs_lost_timestamp_seconds", Gauge, Node, ["detail": ANY], "When any node reported outputs that cannot be written again; detail names the partition and the windows. The newest 10 of the last 24 hours.";
 

@@ -4,7 +4,7 @@ mod source;
 mod spool;
 mod topic;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -67,6 +67,8 @@ struct Run {
     config_text: String,
     semantics: Arc<Semantics>,
     partitions: BTreeMap<PartitionId, Partition>,
+    /// The metrics that have had a series.
+    metrics: BTreeSet<String>,
     /// Outputs and dead letters to print at the end. `None` with `--explain`.
     results: Option<Spool<(Kind, PartitionId)>>,
 }
@@ -87,7 +89,13 @@ impl Run {
         let text = text_file::read(config).map_err(|source| FileError::Read { path: config.to_owned(), source })?;
         let semantics = Semantics::from_toml_file(&text, Some(config))
             .map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
-        Ok(Self { config_text: text, semantics: Arc::new(semantics), partitions: BTreeMap::new(), results: None })
+        Ok(Self {
+            config_text: text,
+            semantics: Arc::new(semantics),
+            partitions: BTreeMap::new(),
+            metrics: BTreeSet::new(),
+            results: None,
+        })
     }
 
     /// Calls `apply` with each record of the sample and the store of its partition.
@@ -121,7 +129,12 @@ impl Run {
                 }
                 Ok(())
             })?;
-        Ok(Some(layout.notes.join("\n")).filter(|note| !note.is_empty()))
+        let ids: Vec<_> = self.partitions.keys().copied().collect();
+        ids.into_iter().try_for_each(|id| self.commit(id))?;
+        let warnings = semantics.metric_warnings(semantics.configured_metrics().as_ref().unwrap_or(&self.metrics));
+        let notes: Vec<_> =
+            layout.notes.into_iter().chain(warnings.iter().map(|text| format!("warning: {text}"))).collect();
+        Ok(Some(notes.join("\n")).filter(|note| !note.is_empty()))
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -167,8 +180,13 @@ impl Run {
 
     fn commit(&mut self, id: PartitionId) -> io::Result<()> {
         let Partition { store, next_offset } = self.partition(id);
+        store.watch_devices();
         let batch = store.batch(Epoch(0), *next_offset);
         store.committed();
+        let events = store.take_series_events();
+        let metrics: Vec<_> =
+            events.iter().filter_map(|event| store.metric_of(event.series).map(str::to_owned)).collect();
+        self.metrics.extend(metrics);
         let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
         let format = self.semantics.output().format;
@@ -187,10 +205,7 @@ impl Run {
         results.append((Kind::DeadLetter, id), &dead_letters)
     }
 
-    fn finish(mut self, out: &mut impl Write) -> io::Result<()> {
-        for id in self.partitions.keys().copied().collect::<Vec<_>>() {
-            self.commit(id)?;
-        }
+    fn finish(self, out: &mut impl Write) -> io::Result<()> {
         self.results.unwrap_or_default().write_to(out)?;
         let counters: Vec<_> = self.partitions.values().map(|partition| partition.store.counters()).collect();
         writeln!(out, "{{\"counters\":{}}}", counters_text(&counters))?;

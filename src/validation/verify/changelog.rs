@@ -10,7 +10,7 @@ use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{RestoreOutcome, Store};
 
 use super::reader::RangeReader;
-use super::{Findings, VerifyError, state};
+use super::{Findings, Options, VerifyError, state};
 
 /// A commit whose state can still be restored: replaying the changelog up to it yields its digest. For other commits, compaction
 /// has removed entries that later records replaced.
@@ -42,7 +42,7 @@ impl CompleteCommit {
 
 pub(super) struct Changelog {
     pub(super) store: Store,
-    /// The commits whose state can still be restored from the changelog and whose settings are still known.
+    /// The oldest commit at which a check can start, and the newest one at or before [`Options::since_ms`].
     pub(super) complete_commits: Vec<CompleteCommit>,
     /// The offset up to which the changelog was read.
     pub(super) end: Offset,
@@ -62,7 +62,8 @@ impl Changelog {
     pub(super) fn read(
         reader: &RangeReader<'_>,
         settings: &Arc<Semantics>,
-        input_topic_id: &str,
+        options: &Options,
+        input_begin: Offset,
     ) -> Result<Self, VerifyError> {
         let (partition, (begin, end)) = (reader.partition, reader.bounds()?);
         let mut this = Self {
@@ -80,7 +81,7 @@ impl Changelog {
             let key = record.key.unwrap_or_default();
             if key == RESEED_KEY {
                 is_reseeding = record.value.is_some();
-                return Ok(());
+                return;
             }
             let before = this.store.progress().map(Progress::as_commit);
             let applied = this.store.apply_changelog(key, record.value);
@@ -94,16 +95,16 @@ impl Changelog {
                 });
                 state::check_succession(partition, record.offset.0, before.as_ref(), progress, &mut this.findings);
                 this.note_commit(progress, origin, record.offset, record.timestamp_ms);
+                this.prune_commits(input_begin, options.since_ms);
             }
             unreadable.track(record.offset, key, record.value, applied.err());
-            Ok(())
         })?;
         this.store.flush();
         if is_reseeding {
             return Err(VerifyError::Reseeding { partition });
         }
         if let Some(progress) = this.store.progress() {
-            if let Some(why) = this.origin.topic_mismatch(input_topic_id, progress.next_input_offset) {
+            if let Some(why) = this.origin.topic_mismatch(&options.input_topic_id, progress.next_input_offset) {
                 return Err(VerifyError::Replaced { partition, why });
             }
             // Report a settings mismatch before unreadable records, because entries written with other settings look corrupt.
@@ -117,6 +118,17 @@ impl Changelog {
             Some((offset, source)) => {
                 Err(VerifyError::Changelog { partition, offset: offset.0, source: source.clone() })
             }
+        }
+    }
+
+    /// Drops the commits that cannot become the start of the check.
+    fn prune_commits(&mut self, input_begin: Offset, since_ms: Option<i64>) {
+        let commits = &mut self.complete_commits;
+        commits.retain(|it| it.next_input >= input_begin && it.commit >= self.origin.begun_anew_at);
+        match commits[..] {
+            [_, .., newest] if since_ms.is_none_or(|since_ms| newest.at_ms > since_ms) => _ = commits.pop(),
+            [_, _, _] => _ = commits.remove(1),
+            _ => {}
         }
     }
 

@@ -4,10 +4,14 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::formats::InputRecord;
-use hotspare_windows::settings::{Change, Semantics};
+use hotspare_windows::settings::{Change, Emit, Semantics};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
+
+/// Bounds the size of a batch when many timers are due at once.
+const TIMERS_MAX: usize = 10_000;
 
 /// Runs a store with a commit after every record, so it passes through every state that a cluster could have published.
 pub(super) struct CleanRun {
@@ -37,23 +41,31 @@ impl CleanRun {
         self
     }
 
-    /// If the next settings change is due at `offset`, commits, applies the change and returns the committed batch.
-    pub(super) fn apply_due_change(&mut self, offset: Offset) -> Option<Batch> {
-        let (change, settings) = self.changes.pop_front_if(|(change, _)| change.offset <= offset)?;
-        self.facts_until(change.offset, change.log_time_ms);
-        self.store.raise_log_time(change.log_time_ms, usize::MAX);
-        let batch = self.commit(change.offset);
-        self.store.reconfigure(settings);
-        Some(batch)
+    /// Applies the next settings change if it is due at `offset`, and returns whether it was.
+    pub(super) fn apply_due_change(&mut self, offset: Offset, sink: &mut dyn FnMut(&Batch)) -> bool {
+        let Some((change, settings)) = self.changes.pop_front_if(|(change, _)| change.offset <= offset) else {
+            return false;
+        };
+        self.facts_until(change.offset, change.log_time_ms, sink);
+        self.in_steps(change.offset, sink, |store, limit| store.raise_log_time(change.log_time_ms, limit));
+        sink(&self.commit(change.offset));
+        self.store.apply_change(settings);
+        sink(&self.commit(change.offset));
+        true
     }
 
-    /// Applies one record and commits.
+    /// Applies the log-time facts up to `offset`, and then advances log time to the timestamp of the record there.
+    pub(super) fn advance(&mut self, offset: Offset, timestamp_ms: i64, sink: &mut dyn FnMut(&Batch)) {
+        self.facts_until(offset, i64::MAX, sink);
+        self.in_steps(offset, sink, |store, limit| store.raise_log_time(timestamp_ms, limit));
+    }
+
+    /// Applies one record, or its next part as an active would, and commits.
     pub(super) fn step(&mut self, record: &InputRecord<'_>) -> Batch {
-        self.facts_until(record.offset, i64::MAX);
         let store = &mut self.store;
         self.schemas.supply(store, record);
         // Like the active, reject a record that causes a panic.
-        if catch_unwind(AssertUnwindSafe(|| store.apply(record))).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| StateMachine::apply(store, record))).is_err() {
             store.undo();
             self.schemas.supply(store, record);
             store.reject_internal(record);
@@ -61,20 +73,29 @@ impl CleanRun {
         self.commit(Offset(record.offset.0.saturating_add(1)))
     }
 
-    /// Applies the log-time facts that follow the last input record, and commits.
-    pub(super) fn finish(&mut self, end: Offset) -> Batch {
-        self.facts_until(end, i64::MAX);
-        self.commit(end)
-    }
-
-    fn facts_until(&mut self, offset: Offset, until_ms: i64) {
+    fn facts_until(&mut self, offset: Offset, until_ms: i64, sink: &mut dyn FnMut(&Batch)) {
         let is_due = |(before, log_time_ms): &mut (Offset, i64)| *before <= offset && *log_time_ms <= until_ms;
         while let Some((before, log_time_ms)) = self.facts.pop_front_if(is_due) {
-            self.store.record_log_time(before, log_time_ms, usize::MAX);
+            self.in_steps(before, sink, |store, limit| store.record_log_time(before, log_time_ms, limit));
         }
     }
 
-    fn commit(&mut self, next: Offset) -> Batch {
+    /// Calls `raise` with a limit of timers until it returns true, and commits in between.
+    fn in_steps(&mut self, next: Offset, sink: &mut dyn FnMut(&Batch), raise: impl Fn(&mut Store, usize) -> bool) {
+        // With `on_time`, the cluster may have published the state after any timer.
+        let limit = if self.store.semantics().emit() == Emit::OnTime { 1 } else { TIMERS_MAX };
+        loop {
+            let is_done = raise(&mut self.store, limit);
+            if !self.store.pending().is_empty() {
+                sink(&self.commit(next));
+            }
+            if is_done {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn commit(&mut self, next: Offset) -> Batch {
         let batch = self.store.batch(Epoch(0), next);
         self.store.committed();
         batch

@@ -14,7 +14,8 @@ mod letters;
 mod outputs;
 mod partition;
 mod print;
-mod reader;
+pub(crate) mod reader;
+mod sorter;
 mod start;
 mod state;
 
@@ -160,6 +161,8 @@ pub enum VerifyError {
     Reseeding { partition: PartitionId },
     #[error("cannot save the state for the next check: {source}")]
     State { source: std::io::Error },
+    #[error("cannot use a temporary file: {0}. Repair: set TMPDIR to a folder with free space")]
+    Scratch(#[source] std::io::Error),
     /// The input topic was replaced since the cluster consumed it.
     #[error("partition {partition}: {why}")]
     Replaced { partition: PartitionId, why: String },
@@ -265,7 +268,11 @@ fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: Partiti
     Ok(config.with_semantics(settings))
 }
 
-fn partitions(config: &Config, log: &dyn Topics, options: &Options) -> Result<Vec<PartitionId>, VerifyError> {
+pub(crate) fn partitions(
+    config: &Config,
+    log: &dyn Topics,
+    options: &Options,
+) -> Result<Vec<PartitionId>, VerifyError> {
     let count = log
         .partitions(Topic::Input)
         .map_err(|source| VerifyError::Log { what: format!("topic \"{}\"", config.input.topic), source })?

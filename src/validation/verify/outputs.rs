@@ -1,215 +1,297 @@
 //! Compares the output topic with the outputs recomputed from the input.
 //!
-//! Only about 50 bytes of hashes are kept for each output, so millions of outputs fit in memory.
+//! Each published and each recomputed output becomes a row of hashes. The rows are sorted by window on disk, and then compared.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
 
 use hotspare_types::PartitionId;
 use hotspare_windows::settings::OutputFormat;
-use hotspare_windows::window::OutputKey;
+use hotspare_windows::window::{OutputKey, without_provisional};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::findings::{Example, Findings, lossy_text};
+use super::sorter::Sorter;
 
-/// Identifies an output by its window, its reading count and whether it is final.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Identity {
+/// The size of the filter of published outputs. The filter only saves space and selects examples; it decides no verdict.
+const FILTER_BITS: u64 = 1 << 25;
+/// How many recomputed outputs are kept as text for the examples.
+const TEXTS_MAX: usize = 1000;
+
+/// The rank of a final output. Other outputs have their reading count as their rank.
+const FINAL: u64 = u64::MAX;
+
+// The sources of a row, in the order in which they are compared.
+/// Published before `hotspare state import` or `discard` replaced the state.
+const EARLIER: u64 = 0;
+const PUBLISHED: u64 = 1;
+const RECOMPUTED: u64 = 2;
+/// Recomputed from input that the user excluded from the check.
+const UNCHECKED: u64 = 3;
+/// The state of a window that is still open after the recomputation.
+const CURRENT: u64 = 4;
+
+#[derive(Clone, Copy, Debug)]
+struct Row {
     /// Hash of device, metric, partition, start and end.
-    window: u128,
-    count: u64,
-    is_final: bool,
+    window: [u64; 2],
+    rank: u64,
+    source: u64,
+    /// The offset of a published output, or the sequence number of a recomputed one.
+    position: u64,
+    hash: u64,
 }
 
-impl Identity {
-    /// Orders the outputs of one window.
-    fn rank(self) -> u64 {
-        if self.is_final { u64::MAX } else { self.count }
-    }
+impl Row {
+    /// The columns with window and rank.
+    const KEY_COLUMNS: usize = 3;
 
     /// Returns `None` if `value` is not an output in this format.
-    fn of(format: OutputFormat, value: &[u8]) -> Option<Self> {
+    fn of(format: OutputFormat, source: u64, position: u64, key: Option<&[u8]>, value: &[u8]) -> Option<Self> {
         let OutputKey { window: [names, time], count, is_final } = OutputKey::of(format, value)?;
-        let mut window = Xxh3::new();
-        window.update(names.as_bytes());
-        window.update(time.as_bytes());
-        Some(Self { window: window.digest128(), count, is_final })
+        let mut hash = Xxh3::new();
+        hash.update(names.as_bytes());
+        hash.update(time.as_bytes());
+        let window = hash.digest128();
+        hash.update(&key.map_or(u64::MAX, |key| key.len() as u64).to_le_bytes());
+        hash.update(key.unwrap_or_default());
+        hash.update(without_provisional(format, value).as_deref().unwrap_or(value));
+        #[allow(clippy::cast_possible_truncation, reason = "the two halves")]
+        let window = [(window >> 64) as u64, window as u64];
+        Some(Self { window, rank: if is_final { FINAL } else { count }, source, position, hash: hash.digest() })
+    }
+
+    /// The rank is inverted, so that the newest state of a window comes first.
+    fn encode(self) -> [u64; 6] {
+        [self.window[0], self.window[1], !self.rank, self.source, self.position, self.hash]
+    }
+
+    fn decode(&[high, low, rank, source, position, hash]: &[u64; 6]) -> Self {
+        Self { window: [high, low], rank: !rank, source, position, hash }
+    }
+
+    fn state_hash(self) -> u64 {
+        self.window[0].wrapping_add(self.rank)
+    }
+
+    fn what(self) -> &'static str {
+        if self.rank == FINAL { "final" } else { "change" }
     }
 }
 
+/// A Bloom filter with one hash function.
 #[derive(Debug)]
-struct ObservedOutput {
-    hash: u64,
-    offset: i64,
-    is_expected: bool,
+struct Filter(Vec<u8>);
+
+impl Filter {
+    fn insert(&mut self, hash: u64) {
+        self.0[(hash % FILTER_BITS / 8) as usize] |= 1 << (hash % 8);
+    }
+
+    fn may_contain(&self, hash: u64) -> bool {
+        self.0[(hash % FILTER_BITS / 8) as usize] & (1 << (hash % 8)) != 0
+    }
 }
 
+/// Collects first all published outputs, and then the recomputed ones.
 #[derive(Debug)]
 pub(super) struct OutputCheck {
-    partition: PartitionId,
     format: OutputFormat,
-    finals: HashMap<u128, ObservedOutput>,
-    changes: HashMap<(u128, u64), ObservedOutput>,
-    /// The highest reading count published for each window.
-    newest: HashMap<u128, u64>,
-    /// The highest reading count published for each window before `hotspare state import` or `discard` replaced the state.
-    /// `u64::MAX` marks a final output.
-    earlier: HashMap<u128, u64>,
+    rows: Sorter<6>,
+    published: Filter,
+    recomputed: u64,
+    comparison: Comparison,
 }
 
 impl OutputCheck {
-    pub(super) fn new(partition: PartitionId, format: OutputFormat) -> Self {
-        Self {
+    /// With `may_repeat`, a window can have the same rank several times, so only the recomputation can tell a duplicate.
+    pub(super) fn new(partition: PartitionId, format: OutputFormat, may_repeat: bool, folder: PathBuf) -> Self {
+        let rows = Sorter::new(folder);
+        let comparison = Comparison {
             partition,
-            format,
-            finals: HashMap::new(),
-            changes: HashMap::new(),
-            newest: HashMap::new(),
-            earlier: HashMap::new(),
-        }
+            may_repeat,
+            texts: BTreeMap::new(),
+            window: WindowHistory::default(),
+            unmatched: rows.sibling(),
+            first_matched: u64::MAX,
+        };
+        Self { format, rows, published: Filter(vec![0; (FILTER_BITS / 8) as usize]), recomputed: 0, comparison }
     }
 
-    pub(super) fn take(&mut self) -> Self {
-        let empty = Self::new(self.partition, self.format);
-        std::mem::replace(self, empty)
-    }
-
-    /// Records an output from the topic. Call it in offset order.
+    /// Records an output from the topic.
     pub(super) fn read(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>, findings: &mut Findings) {
-        let partition = self.partition;
-        let found = value.unwrap_or_default();
-        let example = |what, note| Example {
-            partition,
-            what,
-            offset: Some(offset),
-            expected: None,
-            found: Some(lossy_text(found)),
-            note,
-        };
-        let Some(identity) = Identity::of(self.format, found) else {
-            return findings.wrong(|| example("final", "the record is not a hotspare output"));
-        };
-        let hash = hash(key, found);
-        if identity.is_final {
-            return match self.finals.entry(identity.window) {
-                Entry::Vacant(entry) => {
-                    entry.insert(ObservedOutput { hash, offset, is_expected: false });
-                }
-                Entry::Occupied(first) if first.get().hash == hash => {
-                    findings.duplicated(|| example("final", "the window's final output was already published"));
-                }
-                Entry::Occupied(_) => {
-                    findings.wrong(|| example("final", "the window already has a different final output"));
-                }
-            };
-        }
-        let newest = self.newest.entry(identity.window).or_default();
-        let is_older = identity.count < *newest;
-        *newest = identity.count.max(*newest);
-        match self.changes.entry((identity.window, identity.count)) {
-            Entry::Occupied(_) => {
-                findings.duplicated(|| example("change", "this state of the window was already published"));
-            }
-            Entry::Vacant(entry) => {
-                entry.insert(ObservedOutput { hash, offset, is_expected: false });
-                if is_older {
-                    findings.wrong(|| example("change", "a newer state of the window was published earlier"));
-                } else if self.finals.contains_key(&identity.window) {
-                    findings.wrong(|| example("change", "the window's final output was published earlier"));
-                }
-            }
+        let offset = offset.cast_unsigned();
+        match Row::of(self.format, PUBLISHED, offset, key, value.unwrap_or_default()) {
+            Some(row) => self.add_published(row),
+            None => findings
+                .wrong(|| example(self.comparison.partition, "final", offset, "the record is not a hotspare output")),
         }
     }
 
     /// Records an output from before the state was imported or discarded. Such an output is not checked, and need not
     /// be published again.
-    pub(super) fn read_earlier(&mut self, value: Option<&[u8]>) {
-        let Some(identity) = Identity::of(self.format, value.unwrap_or_default()) else { return };
-        let rank = self.earlier.entry(identity.window).or_default();
-        *rank = identity.rank().max(*rank);
+    pub(super) fn read_earlier(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
+        if let Some(row) = Row::of(self.format, EARLIER, 0, key, value.unwrap_or_default()) {
+            self.add_published(row);
+        }
     }
 
-    fn was_published_earlier(&self, identity: Identity) -> bool {
-        self.earlier.get(&identity.window).is_some_and(|rank| *rank >= identity.rank())
+    fn add_published(&mut self, row: Row) {
+        self.published.insert(row.state_hash());
+        self.published.insert(row.hash);
+        self.rows.push(row.encode());
     }
 
-    /// Checks a recomputed output against the topic. A final output must be present. An intermediate output is optional, because
-    /// commit boundaries decide which ones are published. Reports nothing unless `is_checked`.
-    pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_checked: bool, findings: &mut Findings) {
-        let Some(identity) = Identity::of(self.format, value) else { return };
-        let what = if identity.is_final { "final" } else { "change" };
-        let is_required = is_checked && identity.is_final && !self.was_published_earlier(identity);
-        let seen = if identity.is_final {
-            self.finals.get_mut(&identity.window)
-        } else {
-            self.changes.get_mut(&(identity.window, identity.count))
-        };
-        let partition = self.partition;
-        let example = |offset, note| {
-            let expected = Some(lossy_text(value));
-            Example { partition, what, offset, expected, found: None, note }
-        };
-        match seen {
-            None if is_required => {
-                findings.lost(|| example(None, "the window's final output is not in the topic"));
-            }
-            None => {}
-            Some(seen) => {
-                seen.is_expected = true;
-                if is_checked && seen.hash != hash(Some(key), value) {
-                    let offset = Some(seen.offset);
-                    findings.wrong(|| example(offset, "the output differs from the clean run's"));
+    /// Records a recomputed output. A final output must be in the topic. An intermediate output is optional, because commit
+    /// boundaries decide which ones are published. Nothing is reported about it unless `is_checked`.
+    pub(super) fn expect(&mut self, key: &[u8], value: &[u8], is_checked: bool) {
+        self.add_recomputed(if is_checked { RECOMPUTED } else { UNCHECKED }, Some(key), value);
+    }
+
+    /// Demands that the topic has the latest state of a window that is still open after the recomputation.
+    pub(super) fn expect_current(&mut self, value: &[u8]) {
+        self.add_recomputed(CURRENT, None, value);
+    }
+
+    fn add_recomputed(&mut self, source: u64, key: Option<&[u8]>, value: &[u8]) {
+        self.recomputed += 1;
+        let Some(row) = Row::of(self.format, source, self.recomputed, key, value) else { return };
+        let is_absent = !self.published.may_contain(row.state_hash());
+        if is_absent && row.rank != FINAL && source != CURRENT {
+            return;
+        }
+        let differs = source == RECOMPUTED && !self.published.may_contain(row.hash);
+        let texts = &mut self.comparison.texts;
+        // Leave half of the space to the outputs that must be published.
+        let limit = if row.rank == FINAL || source == CURRENT { TEXTS_MAX } else { TEXTS_MAX / 2 };
+        if source != UNCHECKED && (is_absent || differs) && texts.len() < limit {
+            texts.insert(row.position, lossy_text(value));
+        }
+        self.rows.push(row.encode());
+    }
+
+    /// Reports all differences. A published output that the recomputation did not produce is ignored at or after `covered_end`,
+    /// where it may belong to a later commit. It is also ignored before both `judged_from` and the first expected output, where it
+    /// may belong to an earlier commit.
+    pub(super) fn finish(self, judged_from: Option<i64>, covered_end: i64, findings: &mut Findings) -> io::Result<()> {
+        let mut comparison = self.comparison;
+        self.rows
+            .for_each(Row::KEY_COLUMNS, |rows| comparison.compare(rows.iter().map(Row::decode).collect(), findings))?;
+        let Comparison { partition, unmatched, first_matched, .. } = comparison;
+        let judged = first_matched.min(judged_from.map_or(u64::MAX, i64::cast_unsigned))..covered_end.cast_unsigned();
+        unmatched.for_each(1, |rows| {
+            for &[offset, rank, is_copy] in rows.iter().filter(|[offset, ..]| judged.contains(offset)) {
+                let what = if rank == FINAL { "final" } else { "change" };
+                match is_copy {
+                    0 => findings.wrong(|| example(partition, what, offset, "the clean run has no such output")),
+                    _ => findings.duplicated(|| example(partition, what, offset, "the output was already published")),
                 }
             }
-        }
-    }
-
-    /// Checks that the topic has the latest state of a window that is still open after the recomputation.
-    pub(super) fn expect_current(&self, value: &[u8], findings: &mut Findings) {
-        let Some(identity) = Identity::of(self.format, value) else { return };
-        if !self.changes.contains_key(&(identity.window, identity.count)) && !self.was_published_earlier(identity) {
-            findings.lost(|| Example {
-                partition: self.partition,
-                what: "change",
-                offset: None,
-                expected: Some(lossy_text(value)),
-                found: None,
-                note: "the newest state of the open window is not in the topic",
-            });
-        }
-    }
-
-    /// Reports published outputs that the recomputation did not produce. Ignores outputs at or after `covered_end`, which may
-    /// belong to a later commit. Also ignores outputs before both `judged_from` and the first expected one, which may belong to
-    /// earlier commits.
-    pub(super) fn finish(self, judged_from: Option<i64>, covered_end: i64, findings: &mut Findings) {
-        let of = |what| move |seen: ObservedOutput| (seen.is_expected, seen.offset, what);
-        let finals = self.finals.into_values().map(of("final"));
-        let changes = self.changes.into_values().map(of("change"));
-        let mut all: Vec<_> = finals.chain(changes).filter(|(_, offset, _)| *offset < covered_end).collect();
-        all.sort_unstable_by_key(|(_, offset, _)| *offset);
-        let first = all
-            .iter()
-            .position(|(is_expected, offset, _)| *is_expected || judged_from.is_some_and(|from| *offset >= from));
-        let judged = all.into_iter().skip(first.unwrap_or(usize::MAX));
-        let unexpected = judged.filter(|(is_expected, ..)| !is_expected);
-        for (_, offset, what) in unexpected {
-            findings.wrong(|| Example {
-                partition: self.partition,
-                what,
-                offset: Some(offset),
-                expected: None,
-                found: None,
-                note: "the clean run has no such output",
-            });
-        }
+        })
     }
 }
 
-fn hash(key: Option<&[u8]>, value: &[u8]) -> u64 {
-    let mut hash = Xxh3::new();
-    hash.update(&key.map_or(u64::MAX, |key| key.len() as u64).to_le_bytes());
-    hash.update(key.unwrap_or_default());
-    hash.update(value);
-    hash.digest()
+/// What the higher ranks of the current window have shown.
+#[derive(Debug, Default)]
+struct WindowHistory {
+    window: [u64; 2],
+    was_published_earlier: bool,
+    /// The published output with the lowest offset, and the sequence number of its recomputed counterpart.
+    first: Option<(Row, Option<u64>)>,
+}
+
+#[derive(Debug)]
+struct Comparison {
+    partition: PartitionId,
+    may_repeat: bool,
+    /// Recomputed outputs that seem to be missing from the topic, by sequence number.
+    texts: BTreeMap<u64, String>,
+    window: WindowHistory,
+    /// Published outputs without a counterpart: offset, rank, and whether an equal output precedes it.
+    unmatched: Sorter<3>,
+    /// The lowest offset of an output that has a counterpart.
+    first_matched: u64,
+}
+
+impl Comparison {
+    /// Compares the rows of one window and rank.
+    fn compare(&mut self, rows: Vec<Row>, findings: &mut Findings) {
+        let Some(first) = rows.first() else { return };
+        if first.window != self.window.window {
+            self.window = WindowHistory { window: first.window, ..WindowHistory::default() };
+        }
+        self.window.was_published_earlier |= first.source == EARLIER;
+        let (published, mut recomputed): (Vec<_>, Vec<_>) =
+            rows.into_iter().filter(|row| row.source != EARLIER).partition(|row| row.source == PUBLISHED);
+        let current = recomputed.pop_if(|row| row.source == CURRENT).filter(|_| published.is_empty());
+        for (index, row) in published.iter().enumerate() {
+            let equal = recomputed.iter().position(|other| other.hash == row.hash);
+            let is_copy = published[..index].iter().any(|other| other.hash == row.hash);
+            if !self.may_repeat && index > 0 && equal.is_none() {
+                self.report_repetition(*row, is_copy, findings);
+                continue;
+            }
+            let found = equal.or((!self.may_repeat && !recomputed.is_empty()).then_some(0));
+            let counterpart = found.map(|index| recomputed.remove(index));
+            self.check_order(*row, counterpart.map(|other| other.position), findings);
+            let Some(counterpart) = counterpart else {
+                self.unmatched.push([row.position, row.rank, is_copy.into()]);
+                continue;
+            };
+            self.first_matched = self.first_matched.min(row.position);
+            if equal.is_none() && counterpart.source == RECOMPUTED {
+                let expected = self.texts.remove(&counterpart.position);
+                findings
+                    .wrong(|| Example { expected, ..self.example(*row, "the output differs from the clean run's") });
+            }
+        }
+        let required =
+            recomputed.into_iter().filter(|row| row.rank == FINAL && row.source == RECOMPUTED).chain(current);
+        for row in required.filter(|_| !self.window.was_published_earlier) {
+            let note = match row.source {
+                CURRENT => "the newest state of the open window is not in the topic",
+                _ => "the window's final output is not in the topic",
+            };
+            let expected = self.texts.get(&row.position).cloned();
+            if expected.is_some() {
+                findings.examples.lost.retain(|example| example.expected.is_some());
+            }
+            findings.lost(|| Example { offset: None, expected, ..self.example(row, note) });
+        }
+    }
+
+    fn report_repetition(&self, row: Row, is_copy: bool, findings: &mut Findings) {
+        match (row.rank, is_copy) {
+            (FINAL, true) => {
+                findings.duplicated(|| self.example(row, "the window's final output was already published"))
+            }
+            (FINAL, false) => findings.wrong(|| self.example(row, "the window already has a different final output")),
+            _ => findings.duplicated(|| self.example(row, "this state of the window was already published")),
+        }
+    }
+
+    fn check_order(&mut self, row: Row, sequence: Option<u64>, findings: &mut Findings) {
+        match self.window.first {
+            Some((first, first_sequence)) if first.position < row.position => {
+                let is_older = sequence.zip(first_sequence).map_or(!self.may_repeat, |(own, first)| own < first);
+                let note = match first.rank {
+                    FINAL => "the window's final output was published earlier",
+                    _ => "a newer state of the window was published earlier",
+                };
+                if is_older && first.rank != row.rank {
+                    findings.wrong(|| self.example(row, note));
+                }
+            }
+            _ => self.window.first = Some((row, sequence)),
+        }
+    }
+
+    fn example(&self, row: Row, note: &'static str) -> Example {
+        example(self.partition, row.what(), row.position, note)
+    }
+}
+
+fn example(partition: PartitionId, what: &'static str, offset: u64, note: &'static str) -> Example {
+    Example { partition, what, offset: Some(offset.cast_signed()), expected: None, found: None, note }
 }

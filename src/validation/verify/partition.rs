@@ -8,7 +8,6 @@ use hotspare_config::Config;
 use hotspare_kafka::{Topic, Topics};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Counters, Progress};
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Emit;
 use hotspare_windows::store::{Batch, Store};
 use serde::Serialize;
@@ -18,9 +17,9 @@ use super::clean_run::CleanRun;
 use super::findings::lossy_text;
 use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
-use super::reader::RangeReader;
+use super::reader::{RangeReader, input_record};
 use super::start::{self, ReplayableRange, StartState};
-use super::{Findings, Options, VerifyError, state};
+use super::{ComparedTopics, Findings, Options, VerifyError, state};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How many records at the end of the changelog are searched for the newest commit.
@@ -101,7 +100,7 @@ pub(super) fn save_state(
     partition: PartitionId,
 ) -> Result<(), VerifyError> {
     let mut check = Check::new(config, log, options, partition);
-    let replayed = check.changelog()?;
+    let replayed = check.changelog(Offset(0))?;
     match &options.states {
         Some(folder) => start::save(folder, config, options, &replayed.store, replayed.end),
         None => Ok(()),
@@ -119,18 +118,24 @@ pub(super) fn check(
 
 impl<'a> Check<'a> {
     fn new(config: &'a Config, log: &'a dyn Topics, options: &'a Options, partition: PartitionId) -> Self {
+        let (settings, folder) = (config.semantics(), &config.node.data_dir);
         Self {
             config,
             log,
             options,
             partition,
-            outputs: OutputCheck::new(partition, config.semantics().output().format),
-            letters: DeadLetterCheck::new(partition),
+            outputs: OutputCheck::new(
+                partition,
+                settings.output().format,
+                settings.may_repeat_outputs(),
+                folder.clone(),
+            ),
+            letters: DeadLetterCheck::new(partition, folder.clone()),
             findings: Findings::default(),
         }
     }
 
-    fn reader(&self, topic: Topic) -> RangeReader<'_> {
+    fn reader(&self, topic: Topic) -> RangeReader<'a> {
         let topics = &self.config.topics;
         let name = match topic {
             Topic::Input => &self.config.input.topic,
@@ -147,7 +152,7 @@ impl<'a> Check<'a> {
         // Fetch the end offset of the output topic before reading the changelog, so that the newest progress record covers all
         // outputs below that offset.
         let covered_output_end = if against.output { self.reader(Topic::Output).bounds()?.1 } else { Offset(0) };
-        let replayed = self.changelog()?;
+        let replayed = self.changelog(input_begin)?;
         let changelog = &replayed.store;
         let start = self.start(input_begin, &replayed)?;
         let progress = changelog.progress().cloned();
@@ -169,28 +174,32 @@ impl<'a> Check<'a> {
         let input_end = self.reader(Topic::Input).bounds()?.1;
         let unread = if reaches_newest { self.unread(end, initial_input_end)? } else { 0 };
         let mut begin = InitialState::of(start.as_ref());
-        let clean = self.clean_run(start, published_ms, end, changelog, &mut begin.open_windows)?;
+        let clean = self.clean_run(start, end, changelog, &mut begin.open_windows)?;
         if against.output && reaches_newest && self.config.semantics().emit() == Emit::Changes {
             // Skip windows that have not changed since the start or since a settings change. Their last output may be
             // older than the range that was read, or may have used other settings.
             for open in clean.open_windows().iter().filter(|open| !begin.open_windows.contains(*open)) {
-                self.outputs.expect_current(open.as_bytes(), &mut self.findings);
+                self.outputs.expect_current(open.as_bytes());
             }
         }
         if against.changelog && reaches_newest {
             state::compare(self.partition, changelog, &clean, &mut self.findings);
         }
-        let Self { config, log, options, partition, outputs: output_check, letters, mut findings } = self;
+        let readers = [Topic::Output, Topic::DeadLetters].map(|topic| self.reader(topic));
+        let Self { config, options, partition, outputs: output_check, letters, mut findings, .. } = self;
+        let lost_entries = findings.lost;
         // If the recomputation stopped before the newest commit, or the active is still reprocessing input after a reseed,
         // unmatched outputs may be valid. An end offset of 0 ignores them.
-        output_check.finish(
-            since_ms.map_or(Some(0), |_| options.outputs_from.get(&partition).map(|offset| offset.0)),
-            if reaches_newest && !is_replaying { covered_output_end.0 } else { 0 },
-            &mut findings,
-        );
-        letters.finish(begin.next_input.0..end.0, &mut findings);
-        let (topic, name) = (Topic::Output, config.topics.output());
-        load_example_outputs(&RangeReader { log, topic, name, partition, stop: &options.stop }, &mut findings)?;
+        output_check
+            .finish(
+                since_ms.map_or(Some(0), |_| options.outputs_from.get(&partition).map(|offset| offset.0)),
+                if reaches_newest && !is_replaying { covered_output_end.0 } else { 0 },
+                &mut findings,
+            )
+            .map_err(VerifyError::Scratch)?;
+        letters.finish(begin.next_input.0..end.0, &mut findings).map_err(VerifyError::Scratch)?;
+        check_deleted(&readers, against, published_ms, findings.lost - lost_entries)?;
+        load_example_outputs(&readers[0], &mut findings)?;
         if let Some(folder) =
             options.states.as_ref().filter(|_| against.changelog && reaches_newest && findings.is_clean())
         {
@@ -251,7 +260,6 @@ impl<'a> Check<'a> {
         self.reader(Topic::Changelog).read(begin, commit.end, |record| {
             // Ignore unreadable records. This commit's digest matched in the first read, so they are not part of its state.
             store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
-            Ok(())
         })?;
         Ok(Some(StartState { store, at_ms: commit.at_ms }))
     }
@@ -264,7 +272,6 @@ impl<'a> Check<'a> {
             let mut unread = 0;
             self.reader(Topic::Input).read(read, initial_input_end, |_| {
                 unread += 1;
-                Ok(())
             })?;
             if unread == 0 || begin.elapsed() >= self.options.catch_up_timeout {
                 return Ok(unread);
@@ -278,14 +285,13 @@ impl<'a> Check<'a> {
                 {
                     read = progress.next_input_offset;
                 }
-                Ok(())
             })?;
         }
     }
 
-    fn changelog(&mut self) -> Result<Changelog, VerifyError> {
+    fn changelog(&mut self, input_begin: Offset) -> Result<Changelog, VerifyError> {
         let reader = self.reader(Topic::Changelog);
-        let mut changelog = Changelog::read(&reader, self.config.semantics(), &self.options.input_topic_id)?;
+        let mut changelog = Changelog::read(&reader, self.config.semantics(), self.options, input_begin)?;
         if self.options.against.changelog {
             self.findings.merge(std::mem::take(&mut changelog.findings));
         }
@@ -307,22 +313,18 @@ impl<'a> Check<'a> {
         if !self.options.against.output {
             return Ok((0, i64::MIN));
         }
-        let mut outputs = self.outputs.take();
-        let (mut findings, mut count, mut last_ms) = (Findings::default(), 0, i64::MIN);
+        let (mut count, mut last_ms) = (0, i64::MIN);
         let reader = self.reader(Topic::Output);
         let (from, end, _) = reader.since(since_ms)?;
         reader.read(from, end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
             if replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
-                outputs.read_earlier(record.value);
+                self.outputs.read_earlier(record.key, record.value);
             } else {
-                outputs.read(record.offset.0, record.key, record.value, &mut findings);
+                self.outputs.read(record.offset.0, record.key, record.value, &mut self.findings);
             }
-            Ok(())
         })?;
-        self.outputs = outputs;
-        self.findings.merge(findings);
         Ok((count, last_ms))
     }
 
@@ -332,21 +334,15 @@ impl<'a> Check<'a> {
         if !self.options.against.dead_letters {
             return Ok(());
         }
-        let mut letters = std::mem::replace(&mut self.letters, DeadLetterCheck::new(self.partition));
-        let mut findings = Findings::default();
         let reader = self.reader(Topic::DeadLetters);
         let (from, end, _) = reader.since(since_ms)?;
         reader.read(from, end, |record| {
             if restarted_ms.is_some_and(|restarted_ms| record.timestamp_ms <= restarted_ms) {
-                letters.read_earlier((record.key, record.value), &record.headers());
+                self.letters.read_earlier((record.key, record.value), &record.headers());
             } else {
-                letters.read(record.offset.0, (record.key, record.value), &record.headers(), &mut findings);
+                self.letters.read(record.offset.0, (record.key, record.value), &record.headers(), &mut self.findings);
             }
-            Ok(())
-        })?;
-        self.letters = letters;
-        self.findings.merge(findings);
-        Ok(())
+        })
     }
 
     /// Recomputes the input from `start` to `end` (exclusive), with the log-time facts from the changelog. Adds the windows that
@@ -354,14 +350,10 @@ impl<'a> Check<'a> {
     fn clean_run(
         &mut self,
         start: Option<StartState>,
-        since_ms: Option<i64>,
         end: Offset,
         changelog: &Store,
         unchanged: &mut BTreeSet<String>,
     ) -> Result<Store, VerifyError> {
-        let mut outputs = self.outputs.take();
-        let mut letters = std::mem::replace(&mut self.letters, DeadLetterCheck::new(self.partition));
-        let mut findings = Findings::default();
         let (against, from) = (self.options.against, self.options.from.unwrap_or(Offset(0)));
         let settings = self.config.semantics();
         let store = match start {
@@ -372,57 +364,56 @@ impl<'a> Check<'a> {
         let shows_changes = against.output && settings.emit() == Emit::Changes;
         let mut clean = CleanRun::starting_from(store, changelog.log_time_facts()).with_changes_up_to(settings);
         clean.schemas = changelog.stored_schemas();
+        let input = self.reader(Topic::Input);
         let mut expect = |batch: &Batch, is_checked: bool| {
-            if against.output {
-                for output in batch.outputs() {
-                    outputs.expect(output.key, output.value, is_checked, &mut findings);
-                }
+            for output in batch.outputs().filter(|_| against.output) {
+                self.outputs.expect(output.key, output.value, is_checked);
             }
-            if against.dead_letters {
-                for letter in &batch.dead_letters {
-                    letters.expect(letter, is_checked, &mut findings);
+            for letter in batch.dead_letters.iter().filter(|_| against.dead_letters) {
+                self.letters.expect(letter, is_checked);
+            }
+        };
+        let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch)| {
+            while clean.apply_due_change(offset, expect) {
+                if shows_changes {
+                    *unchanged = clean.store.open_windows().into_iter().collect();
                 }
             }
         };
-        let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch, bool)| {
-            while let Some(batch) = clean.apply_due_change(offset) {
-                expect(&batch, offset >= from);
-                unchanged.extend(clean.store.open_windows().into_iter().filter(|_| shows_changes));
+        input.read(begin, end, |record| {
+            let expect = &mut |batch: &Batch| expect(batch, record.offset >= from);
+            change(&mut clean, record.offset, expect);
+            clean.advance(record.offset, record.timestamp_ms, expect);
+            let record = input_record(record);
+            expect(&clean.step(&record));
+            while clean.store.is_mid_record() {
+                expect(&clean.step(&record));
             }
-        };
-        self.reader(Topic::Input).read(begin, end, |record| {
-            let input = InputRecord {
-                offset: record.offset,
-                timestamp_ms: record.timestamp_ms,
-                key: record.key,
-                value: record.value,
-                headers: record.headers(),
-            };
-            change(&mut clean, record.offset, &mut expect);
-            expect(&clean.step(&input), record.offset >= from);
-            Ok(())
         })?;
-        change(&mut clean, end, &mut expect);
-        expect(&clean.finish(end), true);
-        if findings.lost > 0 {
-            self.check_deleted(since_ms, findings.lost)?;
-        }
-        (self.outputs, self.letters) = (outputs, letters);
-        self.findings.merge(findings);
+        let expect = &mut |batch: &Batch| expect(batch, true);
+        change(&mut clean, end, expect);
+        clean.advance(end, i64::MIN, expect);
+        expect(&clean.commit(end));
         Ok(clean.store)
     }
+}
 
-    /// Fails if retention may have deleted the missing outputs or dead letters, because their absence then does not prove a loss.
-    fn check_deleted(&self, since_ms: Option<i64>, missing: u64) -> Result<(), VerifyError> {
-        let against = self.options.against;
-        for (topic, is_read) in [(Topic::Output, against.output), (Topic::DeadLetters, against.dead_letters)] {
-            let reader = self.reader(topic);
-            if is_read && let (begin, _, true) = reader.since(since_ms)? {
-                return Err(VerifyError::Deleted { what: reader.describe(), begin: begin.0, missing });
-            }
+/// Fails if retention may have deleted the missing outputs or dead letters, because their absence then does not prove a loss.
+fn check_deleted(
+    readers: &[RangeReader<'_>; 2],
+    against: ComparedTopics,
+    since_ms: Option<i64>,
+    missing: u64,
+) -> Result<(), VerifyError> {
+    for (reader, is_read) in readers.iter().zip([against.output, against.dead_letters]) {
+        if missing > 0
+            && is_read
+            && let (begin, _, true) = reader.since(since_ms)?
+        {
+            return Err(VerifyError::Deleted { what: reader.describe(), begin: begin.0, missing });
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns evidence that the partition had state before this changelog began, unless a repair accounts for that state.
@@ -437,14 +428,13 @@ fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
     Some(format!("the first commit has epoch {epoch}, so the partition had an active before"))
 }
 
-/// Fetches the content of the wrong outputs that the report shows as examples. The comparison kept only their hashes.
+/// Fetches the content of the outputs that the report shows as examples. The comparison kept only their hashes.
 fn load_example_outputs(output: &RangeReader<'_>, findings: &mut Findings) -> Result<(), VerifyError> {
-    for example in &mut findings.examples.wrong {
+    for example in findings.examples.wrong.iter_mut().chain(&mut findings.examples.duplicated) {
         let is_output = example.what == "final" || example.what == "change";
         let (true, None, Some(offset)) = (is_output, &example.found, example.offset) else { continue };
         output.read(Offset(offset), Offset(offset.saturating_add(1)), |record| {
             example.found = record.value.map(lossy_text);
-            Ok(())
         })?;
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, LogError, Record, Topic, Topics};
 use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::formats::InputRecord;
 
 use super::{VerifyError, is_stopped};
 
@@ -14,17 +15,17 @@ const CLOCK_SKEW_MAX_MS: i64 = 600_000;
 /// How long to wait for the next record before failing.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct RangeReader<'a> {
-    pub(super) log: &'a dyn Topics,
-    pub(super) topic: Topic,
-    pub(super) name: &'a str,
-    pub(super) partition: PartitionId,
-    pub(super) stop: &'a AtomicBool,
+pub(crate) struct RangeReader<'a> {
+    pub(crate) log: &'a dyn Topics,
+    pub(crate) topic: Topic,
+    pub(crate) name: &'a str,
+    pub(crate) partition: PartitionId,
+    pub(crate) stop: &'a AtomicBool,
 }
 
 impl RangeReader<'_> {
     /// Names the topic and partition for error messages.
-    pub(super) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         format!("topic \"{}\" partition {}", self.name, self.partition)
     }
 
@@ -33,13 +34,13 @@ impl RangeReader<'_> {
     }
 
     /// First offset and last stable offset.
-    pub(super) fn bounds(&self) -> Result<(Offset, Offset), VerifyError> {
+    pub(crate) fn bounds(&self) -> Result<(Offset, Offset), VerifyError> {
         self.log.bounds(self.topic, self.partition).map_err(|source| self.error(source))
     }
 
     /// Returns the offset range of the records since `at_ms` (all records if `None`), and whether retention may have
     /// deleted some of them.
-    pub(super) fn since(&self, at_ms: Option<i64>) -> Result<(Offset, Offset, bool), VerifyError> {
+    pub(crate) fn since(&self, at_ms: Option<i64>) -> Result<(Offset, Offset, bool), VerifyError> {
         let (first, end) = self.bounds()?;
         let from = match at_ms {
             Some(at_ms) => {
@@ -53,12 +54,20 @@ impl RangeReader<'_> {
     }
 
     /// Reads the records in `from..to`. `to` must not exceed the last stable offset.
-    pub(super) fn read(
+    pub(crate) fn read(&self, from: Offset, to: Offset, mut each: impl FnMut(&Record<'_>)) -> Result<(), VerifyError> {
+        self.try_read(from, to, |record| {
+            each(record);
+            Ok(())
+        })
+    }
+
+    /// Like [`Self::read`], but stops at the first error of `each`.
+    pub(crate) fn try_read<E: From<VerifyError>>(
         &self,
         from: Offset,
         to: Offset,
-        mut each: impl FnMut(&Record<'_>) -> Result<(), VerifyError>,
-    ) -> Result<(), VerifyError> {
+        mut each: impl FnMut(&Record<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         if from >= to {
             return Ok(());
         }
@@ -68,7 +77,7 @@ impl RangeReader<'_> {
         let mut result = Ok(());
         while at < to && result.is_ok() {
             if is_stopped(self.stop) {
-                return Err(VerifyError::Interrupted);
+                return Err(VerifyError::Interrupted.into());
             }
             let before = at;
             reader.poll(POLL_TIMEOUT, &mut |event| match event {
@@ -80,7 +89,7 @@ impl RangeReader<'_> {
                 }
                 Event::End(_, end) => at = at.max(end),
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::Configuration(_))) => {
-                    result = Err(self.error(error));
+                    result = Err(self.error(error).into());
                 }
                 // Ignore other errors, because librdkafka retries by itself.
                 Event::Error(..) | Event::Undecided(..) => {}
@@ -93,9 +102,15 @@ impl RangeReader<'_> {
                     waited_s: STALL_TIMEOUT.as_secs(),
                     at: at.0,
                     wanted: to.0,
-                });
+                }
+                .into());
             }
         }
         result
     }
+}
+
+pub(crate) fn input_record<'a>(record: &Record<'a>) -> InputRecord<'a> {
+    let Record { offset, timestamp_ms, key, value, .. } = *record;
+    InputRecord { offset, timestamp_ms, key, value, headers: record.headers() }
 }

@@ -1,4 +1,5 @@
 use std::borrow::Cow;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use hotspare_types::{Offset, PartitionId};
@@ -75,19 +76,20 @@ fn clean(mut each: impl FnMut(&Batch)) -> Clean {
 
 /// Compares the content of an output topic with the recomputed outputs.
 fn compare(topic: &[Output]) -> Findings {
-    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
+    let (mut outputs, mut findings) =
+        (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
     for (offset, output) in (0..).zip(topic) {
         outputs.read(offset, Some(&output.key), Some(&output.value), &mut findings);
     }
     let clean = clean(|batch| {
         for output in batch.outputs() {
-            outputs.expect(output.key, output.value, true, &mut findings);
+            outputs.expect(output.key, output.value, true);
         }
     });
     for open in clean.run.store.open_windows() {
-        outputs.expect_current(open.as_bytes(), &mut findings);
+        outputs.expect_current(open.as_bytes());
     }
-    outputs.finish(Some(0), i64::MAX, &mut findings);
+    outputs.finish(Some(0), i64::MAX, &mut findings).unwrap();
     findings
 }
 
@@ -191,36 +193,38 @@ fn a_doubled_a_wrong_and_an_old_change_are_found() {
 
 #[test]
 fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
-    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
+    let (mut outputs, mut findings) =
+        (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
     outputs.read(0, None, Some(br#"{"device":"a","count":1,"final":true}"#), &mut findings);
     outputs.read(7, None, Some(br#"{"device":"b","count":1,"final":true}"#), &mut findings);
-    outputs.finish(Some(0), 7, &mut findings);
+    outputs.finish(Some(0), 7, &mut findings).unwrap();
     assert_eq!(counts(&findings), (0, 0, 1));
     assert_eq!(findings.examples.wrong[0].offset, Some(0));
 }
 
 #[test]
 fn a_resumed_run_ignores_only_outputs_before_its_first_output() {
-    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, OutputFormat::Json), Findings::default());
+    let (mut outputs, mut findings) =
+        (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
     let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":true}}");
     for (offset, device) in (0..).zip(["a", "b", "c"]) {
         outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
     }
-    outputs.expect(b"k", output("b").as_bytes(), true, &mut findings);
-    outputs.finish(None, 9, &mut findings);
+    outputs.expect(b"k", output("b").as_bytes(), true);
+    outputs.finish(None, 9, &mut findings).unwrap();
     assert_eq!(counts(&findings), (0, 0, 1));
     assert_eq!(findings.examples.wrong[0].offset, Some(2));
 }
 
 fn compare_letters(topic: &[DeadLetter]) -> Findings {
-    let (mut letters, mut findings) = (DeadLetterCheck::new(PARTITION), Findings::default());
+    let (mut letters, mut findings) = (DeadLetterCheck::new(PARTITION, PathBuf::new()), Findings::default());
     for (offset, letter) in (0..).zip(topic) {
         let headers: Vec<_> =
             letter.headers.iter().map(|(name, value)| (Cow::from(name.as_str()), value.as_deref())).collect();
         letters.read(offset, (letter.key.as_deref(), letter.value.as_deref()), &headers, &mut findings);
     }
-    clean(|batch| batch.dead_letters.iter().for_each(|letter| letters.expect(letter, true, &mut findings)));
-    letters.finish(0..READINGS.len() as i64, &mut findings);
+    clean(|batch| batch.dead_letters.iter().for_each(|letter| letters.expect(letter, true)));
+    letters.finish(0..READINGS.len() as i64, &mut findings).unwrap();
     findings
 }
 
@@ -299,8 +303,8 @@ fn a_state_that_misses_a_reading_is_found() {
 #[test]
 fn a_progress_record_that_does_not_follow_from_the_one_before_is_wrong() {
     let mut run = empty_run();
-    let first = run.finish(Offset(0)).progress;
-    let second = run.finish(Offset(0)).progress;
+    let first = run.commit(Offset(0)).progress;
+    let second = run.commit(Offset(0)).progress;
     let mut findings = Findings::default();
     state::check_succession(PARTITION, 7, None, &second, &mut findings);
     state::check_succession(PARTITION, 8, Some(&first.as_commit()), &second, &mut findings);
@@ -309,4 +313,23 @@ fn a_progress_record_that_does_not_follow_from_the_one_before_is_wrong() {
     assert_eq!((findings.wrong, findings.examples.wrong[0].offset), (1, Some(9)));
     let found = findings.examples.wrong[0].found.as_deref().unwrap_or_default();
     assert!(found.starts_with("invariant commit_by_one (P1) is violated: commit 1 after commit 2"), "{found}");
+}
+
+#[test]
+fn after_a_reset_a_window_is_published_as_often_as_the_clean_run_publishes_it() {
+    let output = |sum| format!("{{\"device\":\"a\",\"count\":1,\"sum\":{sum},\"final\":true}}");
+    for (topic, wanted) in
+        [(&[1, 2][..], (0, 0, 0)), (&[1], (1, 0, 0)), (&[1, 2, 2], (0, 1, 0)), (&[1, 2, 3], (0, 0, 1))]
+    {
+        let (mut outputs, mut findings) =
+            (OutputCheck::new(PARTITION, OutputFormat::Json, true, PathBuf::new()), Findings::default());
+        for (offset, sum) in (0..).zip(topic) {
+            outputs.read(offset, Some(b"a"), Some(output(*sum).as_bytes()), &mut findings);
+        }
+        for sum in [1, 2] {
+            outputs.expect(b"a", output(sum).as_bytes(), true);
+        }
+        outputs.finish(Some(0), 9, &mut findings).unwrap();
+        assert_eq!(counts(&findings), wanted, "{topic:?}");
+    }
 }

@@ -50,6 +50,11 @@ impl Aggregates {
         PerMetric::get(&self.increase, metric).is_some()
     }
 
+    /// How long a value holds, or 0 without the time-weighted mean.
+    pub(crate) fn hold_ms(&self) -> i64 {
+        self.time_weighted_mean.as_ref().map_or(0, |mean| mean.settings.hold_ms)
+    }
+
     /// Returns the settings of a metric's time-ordered aggregates, or `None` if it has none.
     pub(crate) fn ordered(&self, metric: &str) -> Option<OrderedSettings> {
         let mean = PerMetric::get(&self.time_weighted_mean, metric).copied();

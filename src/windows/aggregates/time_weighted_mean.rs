@@ -35,7 +35,7 @@ pub struct TimeWeightedMeanSection {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
-    hold_ms: i64,
+    pub(super) hold_ms: i64,
     pub(super) missing_ends_hold: bool,
     pub(super) has_covered: bool,
     pub(super) integral_unit_ms: Option<i64>,

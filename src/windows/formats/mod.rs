@@ -24,6 +24,7 @@ mod outcome;
 mod period;
 mod pointer;
 mod probe;
+mod remap;
 mod repetition;
 mod rules;
 mod scalar;

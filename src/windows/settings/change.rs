@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
+use hotspare_types::state_machine::DeviceReset;
 use serde::{Deserialize, Serialize};
 
-use super::tables::{Difference, Tables};
-use super::{Semantics, WindowKind};
+use super::compatible::{with_basic_changes, with_compatible_changes};
+use super::tables::Difference;
+use super::{Emit, Semantics};
 
 /// The position in a partition at which new settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,8 @@ pub struct Predecessor {
     pub settings: Arc<Semantics>,
     /// The position at which these settings were replaced.
     pub change: Change,
+    /// Set if the change is the reset of a device, which leaves the settings as they are.
+    pub reset: Option<DeviceReset>,
 }
 
 /// The reason why an existing state cannot switch to new settings.
@@ -52,33 +56,6 @@ fn describe_differences(differences: &[Difference]) -> String {
     differences.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns `old` with every compatible change from `new` applied.
-fn with_compatible_changes(old: &Tables, new: &Tables) -> Tables {
-    let mut tables = old.clone();
-    tables.output.dead_letter.clone_from(&new.output.dead_letter);
-    tables.output.emit = new.output.emit;
-
-    // `[[input.value]]` tables cannot be added with session windows, because a running session would lack its first readings.
-    let has_sessions = new.window.0.iter().any(|window| window.kind == WindowKind::Session);
-    tables.input.apply_compatible_changes(&new.input, !has_sessions);
-    let windows = &mut tables.window.0;
-    let is_same = windows.iter().zip(&new.window.0).all(|(old, new)| old.name.is_none() || old.name == new.name);
-    if !is_same || windows.len() > new.window.0.len() {
-        return tables;
-    }
-    for (window, new) in windows.iter_mut().zip(&new.window.0) {
-        window.name.clone_from(&new.name);
-        window.idle_close.clone_from(&new.idle_close);
-        window.retention.clone_from(&new.retention);
-        if window.kind != WindowKind::Session {
-            window.grace.clone_from(&new.grace);
-        }
-    }
-    let added = new.window.0.iter().skip(windows.len()).filter(|window| window.kind != WindowKind::Session);
-    windows.extend(added.cloned().collect::<Vec<_>>());
-    tables
-}
-
 impl Semantics {
     /// The settings before the last change, if there was a change.
     #[must_use]
@@ -89,6 +66,13 @@ impl Semantics {
     /// Iterates over these settings and their predecessors, newest first.
     pub fn lineage(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
         std::iter::successors(Some(self), |settings| settings.predecessor.as_ref().map(|before| &before.settings))
+    }
+
+    /// Whether a correct partition can have published a window twice with the same count, or twice as final.
+    #[must_use]
+    pub fn may_repeat_outputs(self: &Arc<Self>) -> bool {
+        self.lineage()
+            .any(|it| it.emit == Emit::OnTime || it.predecessor().is_some_and(|before| before.reset.is_some()))
     }
 
     /// Whether these settings or one of their predecessors have this hash.
@@ -108,17 +92,29 @@ impl Semantics {
     #[must_use]
     pub fn incompatible_changes(&self, wanted: &Self) -> Vec<Difference> {
         let (old, new) = (self.tables(), wanted.tables());
-        with_compatible_changes(&old, &new).differences(&new)
+        with_compatible_changes(&old, &new, self.configured_metrics().as_ref()).differences(&new)
     }
 
-    /// Switches to `wanted` at the position `change`. Windows that have already started keep their old settings. The
-    /// rules version and zone data stay unchanged.
-    pub fn changed(self: &Arc<Self>, wanted: &Self, change: Change) -> Result<Self, ReconfigureError> {
+    /// Fails if an existing state cannot adopt `wanted`, or not before an upgrade of its rules.
+    pub fn check_change(&self, wanted: &Self) -> Result<(), ReconfigureError> {
         let refused = self.incompatible_changes(wanted);
         if !refused.is_empty() {
             return Err(ReconfigureError::Settings(refused));
         }
         wanted.check_rules_version(self.rules_version())?;
+        let newer = with_basic_changes(&self.tables(), &wanted.tables()).differences(&wanted.tables());
+        if self.rules_version() == 1 && !newer.is_empty() {
+            return Err(ReconfigureError::RulesVersion(
+                newer.iter().map(|it| format!("a change of {}", it.key)).collect(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Switches to `wanted` at the position `change`. Windows that have already started keep their old settings. The
+    /// rules version and zone data stay unchanged.
+    pub fn changed(self: &Arc<Self>, wanted: &Self, change: Change) -> Result<Self, ReconfigureError> {
+        self.check_change(wanted)?;
         let wanted = wanted.clone().with_rules(self.rules.with_new_zones(&wanted.rules));
         wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(ReconfigureError::Rules)
     }
@@ -182,6 +178,15 @@ mod tests {
     }
 
     #[test]
+    fn large_settings_shorten_the_history() {
+        let large = |step: usize| {
+            semantics(&MINUTES.replacen('\n', &format!("\nmissing_text = ['{}']\n", "x".repeat(60_000 + step)), 1))
+        };
+        let last = (1..7).fold(large(0), |before, step| Arc::new(before.changed(&large(step), change(0)).unwrap()));
+        assert!(last.serialized().len() <= 256 << 10 && last.predecessor().is_some());
+    }
+
+    #[test]
     fn incompatible_changes_are_refused_by_key() {
         let from = |old: &str, new: &str| {
             let refused = semantics(old).incompatible_changes(&semantics(new));
@@ -198,8 +203,12 @@ mod tests {
             assert!(from(MINUTES, &with(text)).is_empty(), "{text}");
         }
         assert_eq!(from(MINUTES, &MINUTES.replace("1m", "2m")), ["window.size"]);
-        assert_eq!(from(MINUTES, &with("[input.device]\nfrom = \"key\"\n")), ["input.device.from"]);
-        assert_eq!(from(&with("[[input.value]]\nname = \"b\"\npointer = \"/b\"\n"), MINUTES), ["input.value.b"]);
+        let mean = |text: &str| with(&format!("[output.time_weighted_mean]\n{text}"));
+        assert_eq!(from(&mean("hold = '1h'"), MINUTES), ["output.time_weighted_mean"]);
+        assert_eq!(from(&mean("hold = '1h'"), &mean("hold = '2h'")), ["output.time_weighted_mean.hold"]);
+        let of = |name: &str| mean(&format!("hold = '1h'\nmetrics = ['{name}']"));
+        assert_eq!(from(&of("a"), &of("A")), ["output.time_weighted_mean.metrics"]);
+        assert!(from(&of("A"), &of("a")).is_empty(), "a misspelt name");
         let head = MINUTES.split("[window]").next().unwrap();
         let windows = |names: &[&str]| {
             let one = |name: &&str| format!("[[window]]\nname = \"{name}\"\nsize = \"{name}\"\n");

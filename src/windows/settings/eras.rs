@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::tables::Tables;
-use super::{InputSection, OutputSection, Semantics};
+use super::{InputSection, OutputSection, Semantics, ValueSection};
 use crate::aggregates::Aggregates;
 use crate::formats::Input;
 
@@ -32,36 +32,24 @@ pub(super) struct Eras {
 
 /// Returns `base` with the settings of `mapping` that say where device, time and values are.
 pub(super) fn with_mapping(base: &InputSection, mapping: &InputSection) -> InputSection {
-    let InputSection {
-        records,
-        decode,
-        decode_base64,
-        records_object,
-        documents,
-        booleans,
-        numeric_strings,
-        device,
-        time,
-        value,
-        senml,
-        ..
-    } = mapping.clone();
     let has_same_labels = base.label.iter().map(|it| &it.name).eq(mapping.label.iter().map(|it| &it.name));
-    let label = if has_same_labels { &mapping.label } else { &base.label }.clone();
+    let (base, mapping) = (base.clone(), mapping.clone());
     InputSection {
-        records,
-        decode,
-        decode_base64,
-        records_object,
-        documents,
-        booleans,
-        numeric_strings,
-        device,
-        time,
-        value,
-        senml,
-        label,
-        ..base.clone()
+        records: mapping.records,
+        records_object: mapping.records_object,
+        decode: mapping.decode,
+        decode_base64: mapping.decode_base64,
+        documents: mapping.documents,
+        unnest: mapping.unnest,
+        connect_decimals: mapping.connect_decimals,
+        booleans: mapping.booleans,
+        numeric_strings: mapping.numeric_strings,
+        device: mapping.device,
+        time: mapping.time,
+        value: mapping.value,
+        senml: mapping.senml,
+        label: if has_same_labels { mapping.label } else { base.label },
+        ..base
     }
 }
 
@@ -76,10 +64,11 @@ fn is_remapped(old: &InputSection, new: &InputSection) -> bool {
 fn rescaled_metrics(old: &InputSection, new: &InputSection) -> Vec<Option<String>> {
     let (old, new) = (old.values(), new.values());
     let changed = new.iter().filter(|new| {
-        let source = (&new.name, &new.pointer, &new.metric, new.scale, new.offset);
-        !old.iter().any(|old| (&old.name, &old.pointer, &old.metric, old.scale, old.offset) == source)
+        let source = (&new.name, &new.pointer, &new.metric, new.scale, new.offset, new.decimal_scale);
+        !old.iter()
+            .any(|old| (&old.name, &old.pointer, &old.metric, old.scale, old.offset, old.decimal_scale) == source)
     });
-    changed.map(|value| (!value.name.is_empty() && value.name_pointer.is_none()).then(|| value.name.clone())).collect()
+    changed.map(ValueSection::fixed_name).collect()
 }
 
 fn push_era<Table>(eras: &mut Vec<(i64, Table)>, until_ms: i64, table: Table) {
@@ -115,7 +104,10 @@ impl Semantics {
             return eras;
         }
         if is_remapped(&old.input, &new.input) {
-            push_era(&mut eras.mappings, self.next_start_ms(newest_ms), old.input);
+            // Leave out the other settings, because schemas can be large.
+            let bare =
+                InputSection { format: old.input.format, label: old.input.label.clone(), ..InputSection::default() };
+            push_era(&mut eras.mappings, self.next_start_ms(newest_ms), with_mapping(&bare, &old.input));
             eras.mappings.drain(..eras.mappings.len().saturating_sub(MAPPINGS_MAX));
         }
         let output = OutputSection { emit: new.output.emit, dead_letter: new.output.dead_letter.clone(), ..old.output };

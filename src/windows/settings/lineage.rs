@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotspare_types::state_machine::DeviceReset;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,6 +19,8 @@ use super::{Change, Predecessor, Semantics};
 const CHANGES_MAX: usize = 100;
 /// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;
+/// A longer text keeps only its last change, because it is in every progress record and each change can hold schemas.
+const TEXT_BYTES_MAX: usize = 256 << 10;
 
 type JsonObject = Map<String, Value>;
 
@@ -27,6 +30,8 @@ struct ChangeEntry {
     change: Change,
     /// The old value of each top-level member (`input`, `window`, `output` or `rules`) that changed.
     was: JsonObject,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reset: Option<DeviceReset>,
 }
 
 /// The lasting effects of old settings changes that were dropped from the serialized history. Holds no input offsets.
@@ -107,7 +112,7 @@ fn compile(mut text: JsonObject) -> Option<Semantics> {
 }
 
 /// Serializes `new` with the change history of `old`, extended by the change from `old` to `new`.
-fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
+fn write(old: &Semantics, new: &Semantics, change: Change, reset: Option<DeviceReset>) -> String {
     let (mut before, mut text) = (parse(&old.serialized), parse(&new.serialized));
     let mut changes = match before.remove("changes") {
         Some(Value::Array(changes)) => changes,
@@ -117,7 +122,7 @@ fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
     let differs = |name: &&str| table(&before, name) != table(&text, name);
     let was = ["input", "window", "output", "rules"].into_iter().filter(differs);
     let was = was.map(|name| (name.to_owned(), table(&before, name))).collect();
-    changes.push(json!(ChangeEntry { change, was }));
+    changes.push(json!(ChangeEntry { change, was, reset }));
     text.insert("changes".to_owned(), Value::Array(changes));
     text.extend(before.remove_entry("summary"));
     Value::Object(text).to_string()
@@ -126,8 +131,17 @@ fn write(old: &Semantics, new: &Semantics, change: Change) -> String {
 impl Semantics {
     /// Returns `next` as the successor of these settings from `change` on. `next` keeps its own computation version and time zone
     /// data. Returns `None` if recorded zone data is invalid.
-    pub(super) fn followed_by(self: &Arc<Self>, mut next: Self, change: Change) -> Option<Self> {
-        let serialized = write(self, &next, change);
+    pub(super) fn followed_by(self: &Arc<Self>, next: Self, change: Change) -> Option<Self> {
+        self.link(next, change, None)
+    }
+
+    /// Returns the same settings with a reset of a device at `change` in their history.
+    pub(crate) fn with_reset(self: &Arc<Self>, reset: DeviceReset, change: Change) -> Option<Self> {
+        self.link(self.without_lineage()?, change, Some(reset))?.folded()
+    }
+
+    fn link(self: &Arc<Self>, mut next: Self, change: Change, reset: Option<DeviceReset>) -> Option<Self> {
+        let serialized = write(self, &next, change, reset.clone());
         let Change { log_time_ms, newest_ms, .. } = change;
         next.expired_until_ms = self.oldest_end_ms(log_time_ms);
         // Treat all windows before the retention cutoff as started: after a restore, `newest_ms` does not cover expired series,
@@ -152,10 +166,16 @@ impl Semantics {
         // all later settings keep writing it.
         let is_first = next.has_expiry() && !self.has_expiry();
         next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
+        // After a reset, the watermark of a series no longer follows from its windows.
+        next.series_since_ms = next.series_since_ms.or(reset.is_some().then_some(log_time_ms));
         next.changes = self.changes.checked_add(1)?;
         let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
-        (next.serialized, next.predecessor) = (serialized, Some(Predecessor { settings: Arc::clone(self), change }));
+        if let Some(reset) = &reset {
+            next.hash ^= xxh3_64(json!([reset.device, reset.to_ms]).to_string().as_bytes());
+        }
+        (next.serialized, next.predecessor) =
+            (serialized, Some(Predecessor { settings: Arc::clone(self), change, reset }));
         Some(next)
     }
 
@@ -170,32 +190,34 @@ impl Semantics {
             return None;
         }
         let mut steps = Vec::with_capacity(changes.len());
-        for ChangeEntry { change, was } in changes.into_iter().rev() {
-            steps.push((compile(text.clone())?, change));
+        for ChangeEntry { change, was, reset } in changes.into_iter().rev() {
+            steps.push((compile(text.clone())?, change, reset));
             text.extend(was);
         }
         let mut settings = compile(text)?;
         if let Some(summary) = summary {
             settings = summary.apply(settings)?;
         }
-        for (next, change) in steps.into_iter().rev() {
+        for (next, change, reset) in steps.into_iter().rev() {
             if !settings.incompatible_changes(&next).is_empty() {
                 return None;
             }
-            settings = Arc::new(settings).followed_by(next, change)?;
+            settings = Arc::new(settings).link(next, change, reset)?;
         }
         Some(settings)
     }
 
     /// Compacts the oldest settings changes into a `Summary` if the history is too long. The hash does not change.
     pub(super) fn folded(self) -> Option<Self> {
-        if self.changes - self.folded_changes() <= CHANGES_MAX {
+        let (listed_max, kept) =
+            if self.serialized.len() > TEXT_BYTES_MAX { (1, 1) } else { (CHANGES_MAX, CHANGES_KEPT) };
+        if self.changes - self.folded_changes() <= listed_max {
             return Some(self);
         }
         let mut text = parse(&self.serialized);
         let changes = text.get_mut("changes")?.as_array_mut()?;
-        changes.drain(..changes.len().checked_sub(CHANGES_KEPT)?);
-        let summary = Summary::of(Arc::new(self).lineage().nth(CHANGES_KEPT)?)?;
+        changes.drain(..changes.len().checked_sub(kept)?);
+        let summary = Summary::of(Arc::new(self).lineage().nth(kept)?)?;
         text.insert("summary".to_owned(), json!(summary));
         Self::from_serialized(&Value::Object(text).to_string())
     }

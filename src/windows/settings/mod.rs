@@ -1,19 +1,23 @@
 //! Validates and compiles the `[input]`, `[window]` and `[output]` settings, which together determine all results.
 
 mod change;
+mod compatible;
 mod compile;
 mod eras;
 mod fingerprint;
 mod level_4;
 mod lineage;
 mod output;
+mod reach;
 mod rules;
+mod selected_metrics;
 mod tables;
 mod window;
 
 pub use change::{Change, Predecessor, ReconfigureError};
 use hotspare_types::text_file::quotes_hint;
 pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
+pub use reach::Reach;
 pub use rules::{RULES_FORMAT_LEVEL, program_rules};
 use serde::Deserialize;
 pub use tables::Difference;

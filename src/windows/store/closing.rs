@@ -2,6 +2,7 @@
 
 use hotspare_types::PartitionId;
 
+use super::Store;
 use super::definition::{Definition, lane};
 use super::fold::Fold;
 use super::open_batch::OpenBatch;
@@ -11,6 +12,24 @@ use crate::aggregates::Bounds;
 use crate::changelog::Counters;
 use crate::settings::{Emit, Semantics};
 use crate::window::{Content, WindowView};
+
+impl Store {
+    /// Closes the windows that start before `until_ms`, by device and metric, because no more input follows.
+    pub fn close_all(&mut self, until_ms: i64) {
+        let (Self { semantics, engine, .. }, mut ids) = (self, Vec::new());
+        engine.state.for_each_encoded(|id, _, _, _| ids.push(id));
+        ids.sort_unstable_by_key(|id| engine.state.names_of(*id));
+        for id in ids {
+            engine.touch_series(id, semantics);
+            let Some(series) = engine.state.get_mut(id) else { continue };
+            for definition in Definition::all(semantics) {
+                while let Some(window) = series.next_to_close(definition).filter(|window| window.start_ms < until_ms) {
+                    series.close(definition, window, engine.partition, (&mut engine.open, &mut engine.totals.counters));
+                }
+            }
+        }
+    }
+}
 
 impl Series {
     /// The window that closes next. With `fill`, it may have no reading.

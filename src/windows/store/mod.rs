@@ -28,6 +28,7 @@ mod points;
 mod query;
 mod readings;
 mod records;
+mod reset;
 mod restore;
 mod restore_buffer;
 mod revisions;
@@ -371,6 +372,11 @@ impl Store {
     pub fn device_of(&self, series: SeriesId, device_hash: u64) -> Option<&str> {
         let device = self.engine.state.names_of(series)?.device;
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
+    }
+
+    #[must_use]
+    pub fn metric_of(&self, series: SeriesId) -> Option<&str> {
+        self.engine.state.names_of(series).map(|names| names.metric)
     }
 
     /// The number of series.

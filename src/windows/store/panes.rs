@@ -45,7 +45,12 @@ impl Series {
     }
 
     /// Gives the open windows before the start `until_ms` entries of their own.
-    fn detach_windows(&mut self, (definition, hops): (Definition<'_>, Hops), until_ms: i64, open: &mut OpenBatch) {
+    pub(super) fn detach_windows(
+        &mut self,
+        (definition, hops): (Definition<'_>, Hops),
+        until_ms: i64,
+        open: &mut OpenBatch,
+    ) {
         let mut from_ms = i64::MIN;
         while let Some(start_ms) = self.next_pane_window((definition, hops), from_ms).filter(|it| *it < until_ms) {
             if let Some(merged) = self.merge_panes((definition, hops), start_ms) {

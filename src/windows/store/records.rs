@@ -50,7 +50,7 @@ impl Store {
             engine.resume(semantics, record);
         }
         let (mut dead_letter, mut index) = (None, 0);
-        reader.read(semantics.input(), record, |candidate| {
+        let mut visit = |candidate: Candidate<'_>| {
             if engine.unfinished.is_some() {
                 return;
             }
@@ -65,7 +65,11 @@ impl Store {
                 );
             }
             watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
-        });
+        };
+        match semantics.earlier_mappings() {
+            [] => reader.read(semantics.input(), record, visit),
+            earlier => reader.read_remapped(earlier, semantics.input(), record, &mut visit),
+        }
         match &mut engine.unfinished {
             Some(unfinished) => {
                 (unfinished.record_hash, unfinished.outcomes) = (hash_of(record), engine.outcomes.clone())

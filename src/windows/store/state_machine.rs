@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use hotspare_types::state_machine::{
-    MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary,
+    DeviceReset, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary,
 };
-use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
@@ -99,7 +99,7 @@ impl StateMachine for Store {
         if is_committed {
             self.reconfigure(settings);
         } else {
-            self.reconfigure_in_batch(settings);
+            self.apply_change(settings);
         }
     }
 
@@ -108,7 +108,12 @@ impl StateMachine for Store {
         let wanted = wanted.ok_or("the active cannot read these settings: its version differs from the client's")?;
         let current = self.semantics();
         let describe = |settings: &Semantics| match settings.predecessor() {
-            Some(before) => format!("from input offset {} on", before.change.offset),
+            Some(before) => {
+                let is_new = |switch_ms: &i64| *switch_ms > before.change.newest_ms;
+                let switch_ms = settings.earlier_mappings().last().map(|(switch_ms, _)| *switch_ms).filter(is_new);
+                let mapping = switch_ms.map(|ms| format!("; the new mapping reads the times from {} on", WallTime(ms)));
+                format!("from input offset {} on{}", before.change.offset, mapping.unwrap_or_default())
+            }
             None => "from the beginning".to_owned(),
         };
         // Succeed if the settings already match: the previous active may have committed the change and died before reporting it.
@@ -125,6 +130,10 @@ impl StateMachine for Store {
                 .to_owned());
         }
         Ok(SettingsChange { description: describe(&next), settings: Some(next) })
+    }
+
+    fn plan_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Semantics> {
+        self.plan_device_reset(reset, offset)
     }
 
     fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Semantics>> {

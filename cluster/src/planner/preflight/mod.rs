@@ -59,10 +59,10 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
             }
             _ => Err(OperationError::NotFound(format!("there is no drill {drill}"))),
         },
-        OperationKind::Configure { .. } => {
-            check_exclusive(state)?;
-            let partitions: Vec<_> = state.partitions.keys().copied().collect();
-            tasks(state, &partitions, "the actives switch to the new settings")
+        OperationKind::Configure { .. } => exclusive_tasks(state, "the actives switch to the new settings"),
+        OperationKind::ResetDevice { device, time } => {
+            let time = time.map_or_else(|| "now".to_owned(), |time| time.to_string());
+            exclusive_tasks(state, &format!("the windows of {device:?} that start after {time} are discarded"))
         }
         OperationKind::RestartInput { which, .. } => restart_input(facts, state, which),
         OperationKind::AdoptPartitions { count } => {
@@ -132,6 +132,12 @@ fn tasks(state: &State, partitions: &[PartitionId], detail: &str) -> Result<Appr
         return refused("there is no partition yet".to_owned());
     }
     Ok(Approval { steps, ..allowed(detail.to_owned())? })
+}
+
+/// Gives a task to the active of every partition, unless another exclusive operation is running.
+fn exclusive_tasks(state: &State, detail: &str) -> Result<Approval, OperationError> {
+    check_exclusive(state)?;
+    tasks(state, &state.partitions.keys().copied().collect::<Vec<_>>(), detail)
 }
 
 /// Checks a request to resume the input at another offset. Only partitions that a replica reports as blocked qualify, because a

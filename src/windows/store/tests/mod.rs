@@ -1,3 +1,4 @@
+mod corrections;
 mod crashes;
 mod expiry;
 mod layouts;

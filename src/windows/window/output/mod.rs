@@ -67,6 +67,16 @@ pub fn without_provisional(format: OutputFormat, output: &[u8]) -> Option<Vec<u8
     Some(text.into_bytes())
 }
 
+/// Reads the start and the end of the window of a final output. Returns `None` for any other bytes.
+pub fn final_bounds(format: OutputFormat, output: &[u8]) -> Option<(i64, i64)> {
+    let [_, start_ns] = OutputKey::of(format, output).filter(|key| key.is_final)?.window;
+    let field = |name| str::from_utf8(output).ok()?.split_once(name)?.1.split([',', 'i']).next()?.parse().ok();
+    if format == OutputFormat::Influx {
+        return i64::try_from(start_ns.parse::<i128>().ok()? / 1_000_000).ok().zip(field(" window_end_ms="));
+    }
+    field(",\"window_start_ms\":").zip(field(",\"window_end_ms\":"))
+}
+
 /// Identifies one output among all outputs of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputKey<'a> {
@@ -150,6 +160,8 @@ mod tests {
             assert_eq!((closed.count, closed.is_final, open.count, open.is_final), (3, true, 2, false));
             assert!(closed.window == open.window && closed.window != other.window);
             assert_eq!(OutputKey::of(format, b"{}"), None);
+            let bounds = texts.each_ref().map(|text| super::final_bounds(format, text.as_bytes()));
+            assert_eq!(bounds, [Some((1000, 2000)), None, Some((1001, 2000))]);
         }
     }
 }

@@ -1,0 +1,87 @@
+//! `hotspare recompute`.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use hotspare_api::Exit;
+use hotspare_config::Config;
+use hotspare_types::WallTime;
+use hotspare_validation::recompute::{self, Options, RecomputeError, Report};
+
+use crate::failure::{CommandResult, Failure};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RecomputeArgs {
+    /// Start of the range in event time, such as 2026-03-01T00:00:00Z. Every window that overlaps the range is computed whole.
+    #[arg(long, value_name = "TIME")]
+    from: WallTime,
+    /// End of the range, exclusive.
+    #[arg(long, value_name = "TIME")]
+    to: WallTime,
+    /// Only the windows of this device. May be given several times.
+    #[arg(long, value_name = "NAME")]
+    device: Vec<String>,
+    /// Write the windows to this file, one per line. Default: standard output.
+    #[arg(long, value_name = "FILE", conflicts_with = "topic")]
+    file: Option<PathBuf>,
+    /// Produce the windows to this topic, which is created if it is missing.
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Also compute windows of which the input's retention may have deleted readings.
+    #[arg(long)]
+    allow_partial: bool,
+}
+
+pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> CommandResult {
+    let RecomputeArgs { from, to, device: devices, file, topic, allow_partial } = args;
+    if from >= to {
+        return Err(Failure::new(Exit::Usage, format!("--from {from} must be before --to {to}")));
+    }
+    let own = [&config.input.topic, config.topics.output(), config.topics.changelog(), config.topics.dead_letters()];
+    if let Some(topic) = topic.as_deref().filter(|topic| own.contains(topic)) {
+        let why = format!(
+            "refused: the cluster uses the topic \"{topic}\". Repair: name another topic, such as \"{topic}-corrected\""
+        );
+        return Err(Failure::new(Exit::Refused, why));
+    }
+    let mut shown_at = None::<Instant>;
+    let mut progress = |Report { offsets_read, offsets_total, windows, .. }: &Report| {
+        if shown_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
+            shown_at = Some(Instant::now());
+            let percent = (offsets_read * 100).checked_div(*offsets_total).unwrap_or(100);
+            writeln!(err, "{percent:>3} %  {offsets_read} of {offsets_total} input offsets, {windows} windows").ok();
+        }
+    };
+    let done = recompute::run(config, &Options { from, to, devices, allow_partial }, &mut progress);
+    let (results, report) = done.map_err(|error| match error {
+        RecomputeError::Incomplete { .. } => Failure::new(Exit::Refused, format!("refused: {error}")),
+        RecomputeError::Read(_) | RecomputeError::Registry(_) => Failure::new(Exit::Unreachable, error),
+        RecomputeError::Scratch(_) => Failure::other(error),
+    })?;
+    let (written, target) = match (file, topic) {
+        (Some(path), _) => (File::create(&path).and_then(|file| results.write_lines(file)), path.display().to_string()),
+        (_, Some(topic)) => (results.produce(config, &topic), format!("topic \"{topic}\"")),
+        (None, None) => (results.write_lines(io::stdout().lock()), "standard output".to_owned()),
+    };
+    written.map_err(|error| Failure::other(format!("cannot write to {target}: {error}")))?;
+    let Report { windows, still_open, unfinished, counted, late, missing, rejected, .. } = report;
+    writeln!(err, "done: {windows} windows written to {target}")?;
+    writeln!(
+        err,
+        "readings in all input that was read: {counted} counted, {late} late, {missing} missing, {rejected} rejected"
+    )?;
+    for (count, note) in [
+        (late, "late readings did not count; a longer grace takes them, such as --set window.grace=1d"),
+        (still_open, "of these windows have ended, but a reading that is still to come could change them"),
+        (unfinished, "windows were left out because they have not ended"),
+    ] {
+        if count > 0 {
+            writeln!(err, "note: {count} {note}")?;
+        }
+    }
+    Ok(Exit::Done)
+}

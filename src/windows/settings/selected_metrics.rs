@@ -1,0 +1,65 @@
+//! Finds names in `metrics = [...]` that match no metric.
+
+use std::collections::BTreeSet;
+
+use super::{Semantics, ValueSection};
+
+/// The number of metric names that a warning lists.
+const LISTED_MAX: usize = 10;
+
+impl ValueSection {
+    /// The name of the metric, unless the data can name it.
+    pub(super) fn fixed_name(&self) -> Option<String> {
+        (!self.members && self.name_pointer.is_none() && self.name_from.is_none()).then(|| self.name.clone())
+    }
+}
+
+impl Semantics {
+    /// The names of all metrics, or `None` if names can come from the data.
+    #[must_use]
+    pub fn configured_metrics(&self) -> Option<BTreeSet<String>> {
+        let input = self.tables().input;
+        let values = input.values();
+        if values.is_empty() { None } else { values.iter().map(ValueSection::fixed_name).collect() }
+    }
+
+    /// One warning for each name in a `metrics` setting that is not among `metrics`.
+    #[must_use]
+    pub fn metric_warnings(&self, metrics: &BTreeSet<String>) -> Vec<String> {
+        let (tables, mut warnings) = (self.settings_json(), Vec::new());
+        let listed: Vec<_> = metrics.iter().take(LISTED_MAX).collect();
+        let more = if metrics.len() > LISTED_MAX { " and more" } else { "" };
+        for (aggregate, table) in tables["output"].as_object().into_iter().flatten() {
+            let names = table["metrics"].as_array().into_iter().flatten().filter_map(|name| name.as_str());
+            warnings.extend(names.filter(|name| !metrics.contains(*name)).map(|name| {
+                format!(
+                    "output.{aggregate}.metrics: {name:?} matches no metric, so it adds {aggregate} to no window. The metrics are \
+                     {listed:?}{more}. Repair: correct the name"
+                )
+            }));
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_metric_is_named_beside_the_real_ones() {
+        let settings = |input: &str| {
+            Semantics::from_toml(&format!(
+                "[input]\ntopic = 't'\n{input}\n[output.increase]\nmetrics = ['value', 'kWh']"
+            ))
+            .unwrap()
+        };
+        let warnings = settings("").metric_warnings(&settings("").configured_metrics().unwrap());
+        assert!(
+            matches!(&warnings[..], [one] if one.starts_with("output.increase.metrics: \"kWh\"") && one.contains("[\"value\"]"))
+        );
+        for input in ["format = 'senml'", "value = [{ pointer = '/v', members = true }]"] {
+            assert_eq!(settings(input).configured_metrics(), None);
+        }
+    }
+}
