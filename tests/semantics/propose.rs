@@ -8,6 +8,7 @@ use crate::{beside, cases};
 fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
     let saved = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&saved, file).expect("written");
+    saved.as_file().set_modified("2027-01-01T00:00Z".parse::<jiff::Timestamp>().expect("a time").into()).expect("set");
     let (sample, _) = crate::Source::File(saved.path()).collect(&Default::default()).expect("a sample");
     infer::propose(&sample, topic)
 }
@@ -34,6 +35,12 @@ fn settings(text: &str) -> Vec<String> {
 fn case(name: &str) -> String {
     let (_, _, records) = cases::inputs().into_iter().find(|(found, ..)| found == name).expect("a case");
     records
+}
+
+#[test]
+fn old_readings_in_a_new_file_get_the_setting_that_try_needs() {
+    let file = "timestamp,value\n2015-08-31 18:22:00,90\n2015-08-31 18:32:00,80\n2015-08-31 18:42:00,84\n";
+    assert!(crate::tried(&proposed(file), file).contains("\"counted\":3,"));
 }
 
 #[test]

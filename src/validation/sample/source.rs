@@ -96,6 +96,7 @@ impl Source<'_> {
         })?;
         (sample.how, sample.has_metadata) = (layout.name, layout.has_metadata);
         if !layout.has_metadata {
+            sample.file_time_ms = sample.records.first().map_or(-1, |record| record.timestamp_ms);
             sample.records.iter_mut().for_each(|record| record.timestamp_ms = -1);
         }
         if !settings.schema_registry.url.is_empty() {

@@ -34,7 +34,6 @@ pub(super) struct Proposal {
     pub(super) has_values: bool,
     /// Whether each array element has its own device, time or metric.
     pub(super) has_own_identity: bool,
-    pub(super) is_record_time: bool,
 }
 
 /// What all proposals for a sample have in common.
@@ -125,7 +124,6 @@ fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: 
         text: writer.0,
         has_values: values.values.iter().any(|value| shape.is_none_or(|shape| shape.contains(value.pointer))),
         has_own_identity: has_own_identity || period.is_some(),
-        is_record_time: time.from == "record",
     }
 }
 

@@ -85,18 +85,17 @@ pub fn propose(sample: &Sample, topic: &str) -> Result<String, ProposeError> {
     if parsed.is_err() && decoded.try_csv()? {
         parsed = detect_format(&decoded);
     }
-    let (mut toml, is_record_time) = match parsed? {
+    let mut toml = match parsed? {
         ParsedSample::Json { documents, records } => {
             let best = best(Context { topic, sample: &decoded, counts: records }, sample, documents)?;
-            (best.text, best.is_record_time)
+            best.text
         }
         ParsedSample::Senml { documents, records } => {
-            (senml::propose(topic, &decoded, records, &senml::Packs::of(&documents)), false)
+            senml::propose(topic, &decoded, records, &senml::Packs::of(&documents))
         }
-        ParsedSample::Influx { lines, bad } => (influx::propose(topic, bad, &decoded, &lines), false),
+        ParsedSample::Influx { lines, bad } => influx::propose(topic, bad, &decoded, &lines),
     };
-    let (outcomes, warnings) =
-        remedy::improve(&mut toml, |toml| Outcomes::of(toml, sample, is_record_time, usize::MAX))?;
+    let (outcomes, warnings) = remedy::improve(&mut toml, |toml| Outcomes::of(toml, sample, usize::MAX))?;
     Ok(trial::header(sample, &outcomes, &warnings) + &remedy::with_state_limits(&toml))
 }
 
@@ -110,7 +109,7 @@ fn best(context: Context<'_>, sample: &Sample, documents: Vec<Document>) -> Resu
             let is_array = found.is_some();
             let view = View::of(&context.sample.sample, &decoded.documents, found);
             let proposal = json::propose(context, &decoded, &view);
-            let outcomes = Outcomes::of(&proposal.text, sample, proposal.is_record_time, TRIED_MAX)?;
+            let outcomes = Outcomes::of(&proposal.text, sample, TRIED_MAX)?;
             // Favor splitting an array only if its elements have their own device, time or metric. Otherwise they may be details
             // of one reading.
             let weight = match (proposal.has_values, is_array, proposal.has_own_identity) {

@@ -13,6 +13,8 @@ pub struct Sample {
     pub how: &'static str,
     /// Whether the file has timestamps, keys and headers, not payloads only.
     pub has_metadata: bool,
+    /// The Kafka timestamp that `hotspare try` gives to bare payloads.
+    pub file_time_ms: i64,
     /// The schemas that the registry has for the ids in the records.
     pub schemas: BTreeMap<SchemaId, SchemaBundle>,
     /// The format and the schema files of the values, if the user names them.

@@ -12,8 +12,6 @@ use crate::store::Store;
 
 /// The same batch size as in `hotspare try`.
 const BATCH_RECORDS: u64 = 1000;
-/// Stands in for the Kafka timestamp, which bare payloads lack.
-const PLACEHOLDER_TIME_MS: i64 = 1_704_067_200_000;
 
 /// The outcomes of the sample's readings under the proposed settings.
 pub(super) struct Outcomes {
@@ -23,14 +21,8 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Runs the proposed settings on the first `records_max` records. `is_record_time` says that they use the Kafka timestamp as
-    /// the event time.
-    pub(super) fn of(
-        toml: &str,
-        sample: &Sample,
-        is_record_time: bool,
-        records_max: usize,
-    ) -> Result<Self, ProposeError> {
+    /// Runs the proposed settings on the first `records_max` records.
+    pub(super) fn of(toml: &str, sample: &Sample, records_max: usize) -> Result<Self, ProposeError> {
         let refused = |errors: Vec<SemanticsError>| {
             let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
             ProposeError::Refused(errors.join("; "))
@@ -42,8 +34,8 @@ impl Outcomes {
         sample.schemas.iter().for_each(|(id, bundle)| store.add_schema(*id, Offset(0), bundle));
         for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
             let mut record = record.at(offset);
-            if is_record_time && !sample.has_metadata {
-                record.timestamp_ms = PLACEHOLDER_TIME_MS;
+            if !sample.has_metadata {
+                record.timestamp_ms = sample.file_time_ms;
             }
             store.apply(&record);
             if store.pending().records >= BATCH_RECORDS {
@@ -103,7 +95,7 @@ pub(super) fn header(sample: &Sample, outcomes: &Outcomes, warnings: &str) -> St
         counts.join(", ")
     );
     if !sample.has_metadata {
-        head += "# The sample has no keys, headers or Kafka timestamps, so future times were not checked.\n";
+        head += "# The sample has no keys, headers or Kafka timestamps, so times were checked against the time of the file.\n";
     }
     head + warnings
         + "# Review each line, especially those marked UNSURE. Then check the readings with `hotspare try --explain`.\n\n"
