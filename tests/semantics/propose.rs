@@ -29,6 +29,8 @@ fn settings(text: &str) -> Vec<String> {
             _ => tables.push(line.to_owned()),
         }
     }
+    // Every proposal has these limits.
+    tables.retain(|table| table != "[input.limits] max_series = 100000 max_entries = 1000000");
     tables
 }
 
@@ -101,6 +103,7 @@ fn local_times_need_a_zone_and_sentinels_are_suspected() {
         "[input.device] pointer = \"/station\"",
         "[input.time] pointer = \"/datetime\" zone = \"UTC\"",
         "[[input.value]] name = \"speed\" pointer = \"/speed\" missing = [-9999.0]",
+        "[input.limits] max_series = 100000 max_entries = 1000000 max_past = \"off\"",
     ];
     assert_eq!(settings(&text), wanted);
     assert!(text.contains("UNSURE: far from the others (25 of 2500)"), "{text}");
