@@ -186,8 +186,8 @@ impl Run {
         let events = store.take_series_events();
         let metrics: Vec<_> =
             events.iter().filter_map(|event| store.metric_of(event.series).map(str::to_owned)).collect();
-        self.metrics.extend(metrics);
         let is_on_time = store.semantics().emit() == Emit::OnTime;
+        self.metrics.extend(metrics);
         let Some(results) = &mut self.results else { return Ok(()) };
         let format = self.semantics.output().format;
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());
