@@ -58,6 +58,7 @@ fn referred(config: &str, records: &str) -> String {
         .arg(beside("reference/windows.py"))
         .args([&config_path, &records_path])
         .env("PYTHONPYCACHEPREFIX", concat!(env!("CARGO_TARGET_TMPDIR"), "/pycache"))
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         .env("PYTHONIOENCODING", "utf-8")
         .output()
         .unwrap_or_else(|error| panic!("this test needs python3, 3.11 or later, to run the reference: {error}"));
