@@ -67,7 +67,7 @@ fn other_problems_degrade_the_cluster() {
     let standby = "no promotable standby for 1";
     let other_settings =
         "[input], [window] or [output] in the configuration of hotspare-0 are not those of the cluster";
-    let cases: [(Change, &str); 12] = [
+    let cases: [(Change, &str); 13] = [
         (|s| s.view.nodes[0].report.as_mut().unwrap().settings_differ = true, other_settings),
         (split, "2 devices on more than one partition, so their windows are split, such as \"b\" on 0, 3"),
         (|s| s.view.nodes[0].state = Liveness::Suspect, "node hotspare-0 is suspect, last heard 21 ms ago"),
