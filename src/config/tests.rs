@@ -235,7 +235,7 @@ fn a_missing_file_is_reported() {
     assert_eq!(
         error,
         "configuration: cannot read \"/nowhere/hotspare.toml\": No such file or directory (os error 2). Name the file with \
-         --config, or make it readable for this user"
+         --config or HOTSPARE_CONFIG, or make it readable for this user"
     );
 }
 

@@ -383,7 +383,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 // End the tenure. The next promotion finds the exact cause and tells the operator how to repair it.
                 Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::TopicRecreated { .. })) => {
                     outcome = ReadOutcome::Lost(format!(
-                        "the input cannot be resumed at offset {next_input}: {error}. Repair: hotspare restart-input"
+                        "the input cannot be resumed at offset {next_input}: {error}. Repair: hotspare restart-input --from start --all"
                     ));
                 }
                 Event::Error(_, error) => {

@@ -7,20 +7,22 @@ import sys
 import tempfile
 import textwrap
 import tomllib
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
-import yaml
+import yaml  # type: ignore[import-untyped]
 
 CHART = Path("deploy/helm/hotspare")
 # The other sections of TOML examples hold addresses and paths, which the chart sets.
 SECTIONS = ("input", "window", "output", "kafka", "topics", "schema_registry")
 
 
-def examples():
+def examples() -> Iterator[tuple[str, Any]]:
     """Yields the location and the chart values of each example."""
     known = yaml.safe_load((CHART / "values.yaml").read_text()).keys()
     for file in sorted(Path("deploy/helm/values").glob("*.yaml")):
-        yield file, yaml.safe_load(file.read_text())
+        yield str(file), yaml.safe_load(file.read_text())
     for page in [Path("README.md"), *sorted(Path("docs").rglob("*.md"))]:
         text = page.read_text()
         for block in re.finditer(r"```(toml|yaml)\n(.*?)```", text, re.DOTALL):
@@ -37,14 +39,14 @@ def examples():
     yield "schemaFiles", {"config": config, "schemaFiles": {"reading.avsc": schema}}
 
 
-def contains(whole, part):
+def contains(whole: Any, part: Any) -> bool:
     if isinstance(part, dict):
         return all(key in whole and contains(whole[key], value) for key, value in part.items())
-    return whole == part
+    return bool(whole == part)
 
 
-def problem(program, values):
-    command = ["helm", "template", "hotspare", CHART, "--kube-version=1.34.0", "-f-", "-stemplates/configmap.yaml"]
+def problem(program: str, values: Any) -> str | None:
+    command = ["helm", "template", "hotspare", str(CHART), "--kube-version=1.34.0", "-f-", "-stemplates/configmap.yaml"]
     helm = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
     if helm.returncode:
         return helm.stderr

@@ -66,6 +66,7 @@ class Level:
 @dataclass
 class Jump:
     """The counter as it was before an unusual step."""
+
     verdict: str
     level: Level
     total: Fraction

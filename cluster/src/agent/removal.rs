@@ -66,7 +66,10 @@ pub(super) async fn rejoin(node: &Arc<Node>) -> Result<PathBuf, JoinError> {
         return Err(JoinError::Refused(match me.0 {
             0 => "this node has no id yet: it will join automatically".to_owned(),
             _ => {
-                format!("node id {me} was not removed; first run hotspare remove {} on another node", node.options.slot)
+                format!(
+                    "node id {me} was not removed; first run hotspare remove {} --reason rejoin on another node",
+                    node.options.slot
+                )
             }
         }));
     }

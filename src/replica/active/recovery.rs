@@ -53,8 +53,8 @@ impl<M: StateMachine> Tenure<M> {
         let (replica, checkpoints) = &mut *owned;
         if replica.progress().is_none() && (self.had_state || checkpoints.had_state()) {
             let why = "the changelog is empty, but this partition had state: its open windows would be lost. Repair: hotspare state \
-                       reseed writes a checkpoint to the changelog, and hotspare state import a backup; hotspare state discard \
-                       starts empty";
+                       reseed writes a checkpoint to the changelog, hotspare state import FOLDER writes a backup; \
+                       hotspare state discard --from end starts empty";
             return Err(TenureEnd::Barred(PromotionBar {
                 why: why.to_owned(),
                 code: Problem::ChangelogLost,

@@ -91,7 +91,8 @@ impl Origin {
                 "the input topic was deleted and recreated: offset {next_input} belongs to the one with id {}, now it has id \
                  {input_topic_id}. Nothing of it is read. Repair: if the topic holds only new records, hotspare restart-input \
                  --from start --all keeps the open windows. If it is a copy of the old topic (a mirror, another Kafka), that would \
-                 count readings twice: use hotspare state export and hotspare state import (docs/operate/backup-and-migration.md)",
+                 count readings twice: use hotspare state export backup, then hotspare state import backup \
+                 (docs/operate/backup-and-migration.md)",
                 self.input_topic_id
             )
         })

@@ -42,12 +42,12 @@ pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<A
         Liveness::Live if held.is_empty() && evacuated(known, seen) => {}
         Liveness::Live if held.is_empty() => {
             return refused(format!(
-                "{slot} is live and may be given replicas: hotspare drain {slot} --evacuate first, or stop it"
+                "{slot} is live and may be given replicas: hotspare drain {slot} --evacuate --reason removal first, or stop it"
             ));
         }
         Liveness::Live => {
             return refused(format!(
-                "{slot} is live and holds partitions {}: hotspare drain {slot} --evacuate first, or stop it",
+                "{slot} is live and holds partitions {}: hotspare drain {slot} --evacuate --reason removal first, or stop it",
                 held.join(", ")
             ));
         }

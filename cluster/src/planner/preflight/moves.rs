@@ -117,7 +117,9 @@ impl MoveCheck<'_> {
         }
         let live = |node| self.facts.nodes.get(&node).is_some_and(|seen| seen.liveness == Liveness::Live);
         if self.kind == EventKind::Switchover && !entry.active.is_some_and(live) {
-            return Some(format!("partition {partition} has no live active; use hotspare failover instead"));
+            return Some(format!(
+                "partition {partition} has no live active; use hotspare failover {partition} --reason down"
+            ));
         }
         match (choice.target, trigger.intent.to) {
             (Some(_), _) => None,

@@ -48,7 +48,7 @@ pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -
     let all: Vec<String> = state.nodes.iter().map(of).collect();
     Some(format!(
         "format level {wanted} requires that every node is live and supports it: {}. Upgrade the older ones, start those that \
-         are down, or remove them with hotspare remove",
+         are down, or remove them with hotspare remove SLOT --reason retired",
         all.join(", ")
     ))
 }
