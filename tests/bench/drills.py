@@ -91,7 +91,7 @@ class Cluster:
                     forge = False
             if drill.returncode in (0, 6, 7):
                 print(self.folder.name, log.read_text(), file=sys.stderr)
-                return json.loads((self.folder / "report.json").read_text())
+                return dict(json.loads((self.folder / "report.json").read_text()))
         raise RuntimeError(log.read_text() + (self.folder / "n0.log").read_text()[-2000:])
 
 

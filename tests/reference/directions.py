@@ -22,7 +22,7 @@ def circular_mean(values: list[float], unit: str) -> float | None:
     if not values:
         return None
     turn = 360.0 if unit == "degrees" else tau
-    x, y = (nearest(mean(parts)) for parts in zip(*(vector(fmod(value, turn) / (turn / 4)) for value in values)))
+    x, y = (nearest(mean(parts)) for parts in zip(*(vector(fmod(value, turn) / (turn / 4)) for value in values), strict=True))
     if abs(x) < 1e-12 and abs(y) < 1e-12:
         return None
     quarters: float = (0 if x > 0 else 2) if abs(x) >= abs(y) else (1 if y > 0 else 3)
