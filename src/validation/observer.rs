@@ -49,6 +49,10 @@ impl Observer {
             .set("fetch.queue.backoff.ms", "10")
             // librdkafka reports the end of a partition only after an empty fetch, so keep fetches short.
             .set("fetch.wait.max.ms", "20");
+        // A compressed fetch of small records takes many times its size in memory. A larger batch is still delivered.
+        if !properties.contains_key("max.partition.fetch.bytes") {
+            client.set("max.partition.fetch.bytes", "131072");
+        }
         let (cluster, topics) = (config.cluster.name.clone(), config.topic_names());
         let queries = connect(&client, &properties, &cluster, "queries")?;
         Ok(Self { client, properties, cluster, topics, timeout: kafka.operation_timeout.get(), queries })
