@@ -39,6 +39,7 @@ pub(super) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
         name_bytes_max: usize::try_from(input.limits.max_device_id).ok()?,
         series_max: input.limits.max_series,
         entries_max: input.limits.max_entries,
+        limits_repetition: true,
         readings_max: usize::try_from(input.limits.max_readings_per_record).ok()?,
     })
 }

@@ -414,7 +414,9 @@ impl Tally {
         match self.candidates {
             _ if self.bodies == 0 => Err(Fault::Empty),
             candidates if candidates > rules.readings_max => Err(Fault::TooMany { candidates }),
-            _ => repetition::check(self.shared_bytes + self.bodies * self.record_bytes.unwrap_or(0), self.bodies),
+            _ => {
+                repetition::check(rules, self.shared_bytes + self.bodies * self.record_bytes.unwrap_or(0), self.bodies)
+            }
         }
     }
 }

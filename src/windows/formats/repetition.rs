@@ -16,8 +16,11 @@ const BYTES_PER_RECORD: usize = 1 << 20;
 const BYTES_PER_READING: usize = 1 << 10;
 
 /// Checks the bytes that `count` bodies or readings read from shared fields, in total.
-pub(super) fn check(bytes: usize, count: usize) -> Result<(), Fault> {
-    if count <= UNCHECKED_BODIES_MAX || bytes <= BYTES_PER_RECORD + count * BYTES_PER_READING {
+pub(super) fn check(rules: &InputRules, bytes: usize, count: usize) -> Result<(), Fault> {
+    if !rules.limits_repetition
+        || count <= UNCHECKED_BODIES_MAX
+        || bytes <= BYTES_PER_RECORD + count * BYTES_PER_READING
+    {
         return Ok(());
     }
     let message = "too many readings share a key, header, name or field of more than 1 KiB";

@@ -27,6 +27,8 @@ pub struct InputRules {
     /// The length limit for device names, and for metric names that come from the data.
     pub(crate) name_bytes_max: usize,
     pub(crate) readings_max: usize,
+    /// Whether the limit on shared data applies (SEMANTICS 3.10). Rules version 1 does not have it.
+    pub(crate) limits_repetition: bool,
     pub(crate) series_max: Option<u32>,
     pub(crate) entries_max: Option<u32>,
 }

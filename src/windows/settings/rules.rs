@@ -179,6 +179,7 @@ impl Semantics {
     pub(super) fn record_rules(&mut self, rules: Rules) {
         self.hash = self.settings_hash;
         self.input.rules.time.always_earlier = rules.version == 1;
+        self.input.rules.limits_repetition = rules.version > 1;
         if rules == Rules::default() && self.rules == rules {
             return;
         }

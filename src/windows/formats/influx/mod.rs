@@ -229,7 +229,7 @@ fn check_repetition<'d>(rules: &InputRules, record: &InputRecord<'d>, lines: &Li
         bytes += record_bytes + names * written(line.text, line.node.name).len();
         count += names.max(1);
     }
-    repetition::check(bytes, count)
+    repetition::check(rules, bytes, count)
 }
 
 /// Emits each numeric field as the metric `measurement.field`.

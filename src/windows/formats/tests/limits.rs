@@ -1,6 +1,6 @@
 //! Records that would take quadratic time, or unbounded memory or stack, without a guard.
 
-use super::{InputRecord, Reader, gzip, input, outcomes, outcomes_of, record, schema_file};
+use super::{InputRecord, Reader, Semantics, gzip, input, outcomes, outcomes_of, record, schema_file};
 
 fn list(count: usize, item: impl Fn(usize) -> String) -> String {
     Vec::from_iter((0..count).map(item)).join(",")
@@ -38,6 +38,17 @@ fn many_readings_cannot_share_a_long_field() {
         };
         assert_eq!(read(1000).len(), 500, "{format} {settings}");
         assert_eq!(read(50_000), ["- too_many_readings"], "{format} {settings}");
+    }
+}
+
+#[test]
+fn rules_version_1_has_no_limit_on_shared_fields() {
+    let value = format!(r#"[{{"bn":"{}"}},{}]"#, "x".repeat(50_000), list(500, |_| r#"{"v":1}"#.into()));
+    for (version, expected) in [(1, 500), (2, 1)] {
+        let semantics = Semantics::from_toml(&input("senml", "")).unwrap().with_rules_version(version).unwrap();
+        let mut candidates = 0;
+        Reader::default().read(semantics.input(), &record(value.as_bytes()), |_| candidates += 1);
+        assert_eq!(candidates, expected);
     }
 }
 
