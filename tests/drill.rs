@@ -219,6 +219,14 @@ fn a_drill_on_monthly_windows_fails_slow_detection_by_the_objective_of_the_clust
     let (code, printed) =
         Drill::start(&cluster, &["kill", "--dry-run", "--set", "cluster.name=other"]).end(&mut cluster);
     assert!(code == 3 && printed.contains("pass the configuration of a node"), "{code} {printed}");
+    let notes = cluster.wait_until("a dry run without a token is allowed", WITHIN, |cluster| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+        command.args(["drill", "run", "kill", "--dry-run", "--config"]).arg(&cluster.nodes[0].config);
+        command.args(["--server", &format!("http://{}", cluster.nodes[0].http)]).env_remove("HOTSPARE_TOKEN_FILE");
+        let output = command.output().expect("the command runs");
+        output.status.success().then_some(output.stderr)
+    });
+    assert!(String::from_utf8_lossy(&notes).contains("not checked without --token-file"));
     let (code, printed) =
         Drill::start(&cluster, &["freeze", "--set", "failover.objective_silent=60s"]).end(&mut cluster);
     assert!(code == 6 && printed.contains("freeze: 0 of 1 within 600 ms"), "{code} {printed}");

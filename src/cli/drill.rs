@@ -140,7 +140,12 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
         }
     };
     match done.unwrap_or_else(|error| Err(DrillError::Inconclusive(error.to_string()))) {
-        Ok(None) => writeln!(out, "allowed: the cluster is fit for this drill").map(|()| Exit::Done),
+        Ok(None) => {
+            if args.client.token_file.is_none() {
+                writeln!(err, "not checked without --token-file: the token, drill.enabled, and other running drills")?;
+            }
+            writeln!(out, "allowed: the cluster is fit for this drill").map(|()| Exit::Done)
+        }
         Ok(Some(report)) => write_report(args, &report, baseline.as_ref(), out, err),
         Err(error) => {
             writeln!(err, "{error}")?;

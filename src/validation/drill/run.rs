@@ -32,7 +32,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs only the preflight checks, and returns the status that passed them.
 pub fn dry_run(config: &Config, args: &ClientArgs, options: &Options) -> Result<StatusDoc, DrillError> {
     let status = ClusterClient::new(args).status()?;
-    if status.has_quorum {
+    if status.has_quorum && args.token_file.is_some() {
         Lease::check(args, options)?;
     }
     let mut reasons = objections(&status, &options.scenarios, options.partition);
