@@ -163,22 +163,29 @@ impl<'a> Fold<'a> {
         rewound.map_or(state, |folded_ms| FoldState { folded_ms, ..FoldState::default() })
     }
 
-    /// The totals that an open window would have if it closed now.
-    pub(super) fn provisional(self, series: &Series, Bounds { start_ms, end_ms }: Bounds) -> Totals {
-        let mut state = self.resume_before(series, start_ms);
-        let is_passed = state.subtotal.time_ms >= start_ms;
-        let first_ms = start_ms + i64::from(series.will_publish_until(self.definition, start_ms));
+    /// The totals that open windows would have if they closed now. The windows must be sorted, and share one pass over the points.
+    pub(super) fn provisional(self, series: &Series, windows: &[Bounds]) -> Vec<Totals> {
+        let Some(first) = windows.first() else { return Vec::new() };
+        let mut state = self.resume_before(series, first.start_ms);
+        let mut edges = Vec::new();
+        for (index, &Bounds { start_ms, end_ms }) in windows.iter().enumerate() {
+            let first_ms = start_ms + i64::from(series.will_publish_until(self.definition, start_ms));
+            edges.push((first_ms, start_ms, state.subtotal.time_ms >= start_ms, index));
+            edges.push((end_ms + 1, end_ms, false, index));
+        }
+        edges.sort_unstable();
         let mut steps = self.steps(series, state.folded_ms).peekable();
-        let mut totals_before = |until_ms: i64, edge_ms: i64, is_passed: bool| {
+        // Each slot holds the totals at its window's start until the pass reaches the end.
+        let mut results = vec![None::<Totals>; windows.len()];
+        for (until_ms, edge_ms, is_passed, index) in edges {
             while let Some(step) = steps.next_if(|(point, _)| point.time_ms < until_ms) {
                 self.apply(series, &mut state, step);
             }
-            self.totals_at(series, &state, edge_ms, is_passed)
-        };
-        let baseline = totals_before(first_ms, start_ms, is_passed);
-        let mut totals = totals_before(end_ms + 1, end_ms, false);
-        totals.subtract(&baseline);
-        totals
+            let mut totals = self.totals_at(series, &state, edge_ms, is_passed);
+            results[index].iter().for_each(|baseline| totals.subtract(baseline));
+            results[index] = Some(totals);
+        }
+        results.into_iter().flatten().collect()
     }
 
     /// What is unusual about the pending point at `time_ms`, and about the one before if this point changes its verdict.

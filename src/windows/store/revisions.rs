@@ -9,12 +9,14 @@ use super::fold::Fold;
 use super::open_batch::OpenBatch;
 use super::series::{Series, prefetching};
 use super::value::Value;
-use crate::aggregates::Bounds;
+use crate::aggregates::{Bounds, Totals};
 use crate::settings::{Emit, Semantics};
 use crate::window::{Accumulator, Content, WindowView};
 
 /// The approximate size of an output, for the commit limits.
 const OUTPUT_BYTES: usize = 300;
+/// What a pass over a chunk of pending points counts towards the commit limits. This bounds the work of one commit.
+const CHUNK_BYTES: usize = 64;
 
 impl Series {
     /// Notes that the open windows with starts from `first_ms` to `last_ms` are published at the next commit.
@@ -69,6 +71,8 @@ impl Series {
         let Some(first) = self.next_to_announce(definition).filter(|window| window.end_ms <= now_ms) else { return };
         if let Some(fold) = Fold::of(definition, self.key().metric) {
             fold.start(self, open);
+            let windows_in_grace = (definition.due_ms(first) - first.start_ms) / (first.end_ms - first.start_ms).max(1);
+            open.bytes += self.len() * CHUNK_BYTES / usize::try_from(windows_in_grace).unwrap_or(1).max(1);
         }
         let ended = self.open_windows(definition, first.start_ms).take_while(|window| window.end_ms <= now_ms);
         let last_ms = ended.last().unwrap_or(first).start_ms;
@@ -85,28 +89,34 @@ impl Series {
     ) {
         let is_on_time = definition.semantics.emit() == Emit::OnTime;
         let fold = if is_on_time { Fold::of(definition, self.key().metric) } else { None };
-        let mut emit = |window: Bounds, accumulator: &Accumulator| {
-            let totals = fold.map(|fold| fold.provisional(self, window));
+        let mut emit = |window: Bounds, accumulator: &Accumulator, totals: Option<&Totals>| {
             let view = self.view(definition, partition, window, Content::Readings(accumulator));
-            let view = WindowView { totals: totals.as_ref(), ..view };
+            let view = WindowView { totals, ..view };
             outputs.put(self.device().as_bytes(), |text| definition.semantics.output().format.write(text, &view));
         };
         if !is_on_time && definition.hops().is_none() {
             for ((_, start_ms), value) in self.marked().filter(|((lane, _), _)| *lane == definition.windows()) {
                 if let Value::Window(accumulator) = value {
-                    emit(definition.bounds(start_ms), accumulator);
+                    emit(definition.bounds(start_ms), accumulator, None);
                 }
             }
             return;
         }
         let mut ranges = open.revised.get(&(self.id, definition.index)).cloned().unwrap_or_default();
         ranges.sort_unstable();
-        let mut from_ms = i64::MIN;
+        let (mut windows, mut from_ms) = (Vec::new(), i64::MIN);
         for (first_ms, last_ms) in ranges {
-            for window in self.open_windows(definition, from_ms.max(first_ms)).take_while(|it| it.start_ms <= last_ms) {
-                self.window(definition, window.start_ms).iter().for_each(|accumulator| emit(window, accumulator));
-            }
+            windows
+                .extend(self.open_windows(definition, from_ms.max(first_ms)).take_while(|it| it.start_ms <= last_ms));
             from_ms = from_ms.max(last_ms + 1);
+        }
+        for overlapping in windows.chunk_by(|one, next| next.start_ms < one.end_ms) {
+            let totals = fold.map(|fold| fold.provisional(self, overlapping)).unwrap_or_default();
+            for (index, window) in overlapping.iter().enumerate() {
+                if let Some(accumulator) = self.window(definition, window.start_ms) {
+                    emit(*window, &accumulator, totals.get(index));
+                }
+            }
         }
     }
 }

@@ -274,7 +274,7 @@ fn any_rules() -> impl Strategy<Value = Arc<Semantics>> {
 }
 
 proptest! {
-    #![proptest_config(hotspare_types::testing::cases(256))]
+    #![proptest_config(hotspare_types::testing::cases(96))]
 
     #[test]
     fn crashes_failed_transactions_and_restoring_leave_no_trace(

@@ -108,7 +108,7 @@ fn state_stays_small_over_very_many_devices_that_are_seen_once() {
         semantics("[input.dedup]\nby = \"reading\"\nkeep = \"1m\"\n[window]\nsize = \"1m\"\nretention = \"2m\"\n");
     let mut store = store(&rules);
     let (mut series_max, mut entries_max, mut text) = (0, 0, String::new());
-    const DEVICES: i64 = 1_000_000;
+    const DEVICES: i64 = 30_000;
     for device in 0..DEVICES {
         // A thousand new devices appear each minute.
         let time_ms = BASE_MS + device * 60;

@@ -54,7 +54,7 @@ impl Pair {
             self.cost.changelog_bytes += entry.key.len() + value_bytes;
             self.cost.largest_entry = self.cost.largest_entry.max(value_bytes);
         }
-        self.standby.apply_changelog(&Progress::key(), Some(&batch.progress.encode())).unwrap();
+        self.standby.apply_changelog(Progress::key(), Some(&batch.progress.encode())).unwrap();
         self.cost.standby_steps += STEPS.take();
         assert_eq!(self.standby.digest(), batch.progress.digest);
         batch

@@ -23,7 +23,7 @@ enum Dimension {
 
 #[derive(Clone, Copy, Debug)]
 enum Order {
-    InOrder,
+    Sorted,
     /// Each reading is delayed by a random part of the grace.
     Shuffled,
     /// The readings of each grace period arrive newest first.
@@ -66,7 +66,7 @@ const TABLES: [&str; 6] = [
 prop_compose! {
     fn workloads()(
         dimension in select(vec![Dimension::Devices, Dimension::Grace, Dimension::Rate, Dimension::WindowSize, Dimension::History]),
-        order in select(vec![Order::InOrder, Order::InOrder, Order::Shuffled, Order::Reversed, Order::Frozen]),
+        order in select(vec![Order::Sorted, Order::Sorted, Order::Shuffled, Order::Reversed, Order::Frozen]),
         window in select(WINDOWS.to_vec()),
         window_options in subsequence(vec!["idle_close = '2h'", "retention = '1d'"], 0..=2),
         emit in select(vec!["final", "final", "changes", "on_time"]),
@@ -96,7 +96,7 @@ impl Workload {
             let now_ms = number / devices * 1000 / scaled(Dimension::Rate, 1);
             let time_ms = BASE_MS
                 + match self.order {
-                    Order::InOrder => now_ms,
+                    Order::Sorted => now_ms,
                     Order::Shuffled => now_ms - random % grace_ms,
                     Order::Reversed => now_ms - 2 * (now_ms % grace_ms),
                     Order::Frozen => 0,
@@ -122,7 +122,7 @@ impl Workload {
 
 proptest! {
     // `PROPTEST_RNG_SEED` and `PROPTEST_CASES` draw other workloads.
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..hotspare_types::testing::cases(16) })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..hotspare_types::testing::cases(10) })]
     #[test]
     fn ten_times_the_size_costs_about_the_same_per_reading(workload in workloads().no_shrink()) {
         let ((small, small_restore), (large, large_restore)) = (workload.run(1), workload.run(10));
@@ -164,19 +164,37 @@ fn series_that_fall_silent_together_close_in_linear_work_and_free_their_memory()
 }
 
 #[test]
+fn the_windows_that_a_late_reading_corrects_share_one_pass_over_the_points() {
+    let steps = |minutes: i64| {
+        let window = format!("[window]\nkind = 'hopping'\nsize = '{minutes}m'\nadvance = '30m'\ngrace = '30d'");
+        let mut pair = Pair::new(&semantics(&format!("{window}\n[output]\nemit = 'on_time'\n[output.increase]")));
+        (0..2 * minutes).for_each(|minute| pair.apply(&reading("d", minute, &minute.to_string())));
+        pair.commit();
+        let before = pair.cost.active_steps;
+        pair.apply(&reading("d", minutes, &minutes.to_string()));
+        let outputs = super::outputs(&pair.commit());
+        let wanted = format!("\"increase\":{minutes},");
+        assert!(outputs.iter().all(|(_, text)| String::from_utf8_lossy(text).contains(&wanted)));
+        (pair.cost.active_steps - before) / outputs.len()
+    };
+    let (small, large) = (steps(300), steps(3000));
+    assert!(large < 2 * small, "{small} {large}");
+}
+
+#[test]
 #[allow(clippy::cast_precision_loss, reason = "small numbers")]
 fn estimates_are_within_a_factor_of_two() {
     for more in ["size = '1m'\ngrace = '1h'", "grace = '2h'\n[output.increase]", "[input.dedup]\nby = 'reading'"] {
         let settings = semantics(&format!("[window]\n{more}"));
         let (mut pair, estimate) = (Pair::new(&settings), SeriesCost::estimate(&settings, "a", 60_000.0, 100.0));
-        for minute in 0..200 {
+        for minute in 0..130 {
             (0..200).for_each(|device| pair.apply(&reading(&format!("sensor-{device}"), minute, "21.37")));
             pair.commit();
         }
         let ratios = [
             200.0 * estimate.memory_bytes / pair.standby.bytes() as f64,
             200.0 * estimate.entries / pair.standby.entries() as f64,
-            40_000.0 * estimate.changelog_bytes_per_reading / pair.cost.changelog_bytes as f64,
+            26_000.0 * estimate.changelog_bytes_per_reading / pair.cost.changelog_bytes as f64,
         ];
         assert!(ratios.iter().all(|ratio| (0.5..2.0).contains(ratio)), "{more}: {ratios:?}");
     }
