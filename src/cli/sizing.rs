@@ -20,7 +20,8 @@ const COMPRESSED_SHARE: f64 = 0.5;
 /// The progress record, the batch header and the transaction marker of a commit.
 const COMMIT_BYTES: f64 = 600.0;
 /// The time to load a checkpoint, on the machine of the measurements page.
-const RESTORE_S_PER_ENTRY: f64 = 0.35e-6;
+const RESTORE_S: f64 = 0.05;
+const RESTORE_S_PER_ENTRY: f64 = 0.5e-6;
 const RESTORE_S_PER_BYTE: f64 = 2.5e-9;
 const YEAR_MS: f64 = 365.0 * 86_400_000.0;
 
@@ -63,7 +64,7 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
     let is_compressed = !producer.iter().any(|(name, value)| name.starts_with("compression.") && value == "none");
     let share = if is_compressed { COMPRESSED_SHARE } else { 1.0 };
     let changelog = share * rate * mean(|cost| cost.changelog_bytes_per_reading) + commits * COMMIT_BYTES;
-    let restore_s = entries * RESTORE_S_PER_ENTRY + checkpoint * RESTORE_S_PER_BYTE;
+    let restore_s = RESTORE_S + entries * RESTORE_S_PER_ENTRY + checkpoint * RESTORE_S_PER_BYTE;
     let rows = [
         ("series", format!("{series:.0}")),
         ("entries", format!("{entries:.0}")),
