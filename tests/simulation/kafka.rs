@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
-use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, Reader, Topic, TopicNames, Topics};
+use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, Reader, Topic, Topics};
 use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 use hotspare_system::sync::Mutex;

@@ -6,6 +6,7 @@ mod accidents;
 mod checks;
 mod input;
 mod kafka;
+#[allow(dead_code, reason = "shared with the semantics tests, which use more of it")]
 #[path = "../semantics/messy/mod.rs"]
 mod messy;
 mod mistakes;
