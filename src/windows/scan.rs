@@ -6,6 +6,18 @@ pub(crate) fn digits_end(bytes: &[u8], start: usize) -> Result<usize, usize> {
     if end > start { Ok(end) } else { Err(start) }
 }
 
+/// The number that eight decimal digits spell, or `None` if a byte is not a digit.
+pub(crate) fn eight_digits(bytes: [u8; 8]) -> Option<u32> {
+    let word = u64::from_le_bytes(bytes);
+    if first_of(not_digits(word)) < bytes.len() {
+        return None;
+    }
+    let digits = word ^ (ONES * 0x30);
+    let pairs = (digits * 10 + (digits >> 8)) & 0x00FF_00FF_00FF_00FF;
+    let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_FFFF_0000_FFFF;
+    Some((fours * 10_000 + (fours >> 32)) as u32)
+}
+
 /// The offset of the first quote, backslash or control character at or after `start`.
 pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
     end_of_run(bytes, start, |bytes| first_of(special(bytes)), |byte| byte >= 0x20 && byte != b'"' && byte != b'\\')

@@ -51,7 +51,11 @@ fn parse_short_integer(text: &str) -> Option<i64> {
     if text.is_empty() || text.len() > 18 {
         return None;
     }
-    text.bytes().try_fold(0, |number, byte| byte.is_ascii_digit().then(|| number * 10 + i64::from(byte - b'0')))
+    let (start, rest) = match text.as_bytes().split_first_chunk() {
+        Some((first, rest)) => (i64::from(crate::scan::eight_digits(*first)?), rest),
+        None => (0, text.as_bytes()),
+    };
+    rest.iter().try_fold(start, |number, byte| byte.is_ascii_digit().then(|| number * 10 + i64::from(byte - b'0')))
 }
 
 pub(super) fn integer_to_ms(number: i64, unit: TimeUnit) -> i64 {
