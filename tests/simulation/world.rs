@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_cluster::{Cluster, OperationKind};
 use hotspare_config::Config;
-use hotspare_kafka::model::Kafka;
 use hotspare_kafka::Log;
+use hotspare_kafka::model::Kafka;
 use hotspare_node::replication::Statuses;
 use hotspare_system::simulation::faults::{Dice, Fault, FaultSchedule};
 use hotspare_system::simulation::seeds::SeedResult;
