@@ -106,6 +106,7 @@ impl Engine {
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 
+    #[inline]
     pub(super) fn pending(&self) -> BatchSize {
         // A late reading changes no entry, but its series stays loaded until the commit.
         BatchSize {

@@ -55,7 +55,7 @@ impl Arrival<'_> {
 
     /// Calls `each` with the start of every window that accepts the reading. Of windows from panes it passes only the first,
     /// because all later ones accept the reading too.
-    #[inline]
+    #[inline(always)]
     pub(super) fn for_each_target(&self, mut each: impl FnMut(i64)) {
         match self.definition.hops() {
             Some(hops) => {

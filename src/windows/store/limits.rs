@@ -23,6 +23,17 @@ impl Engine {
         self.state.entries.saturating_add_signed(self.open.growth) + self.identities.len()
     }
 
+    /// The number of entries from which known series can be rejected, if the state has reached it.
+    #[inline]
+    pub(super) fn exceeded_entries(&self, semantics: &Semantics) -> Option<u64> {
+        semantics
+            .input()
+            .rules
+            .entries_max
+            .map(|max| HEADROOM * u64::from(max))
+            .filter(|max| self.entry_count() >= *max)
+    }
+
     /// Decides whether there is room for a reading that some window accepts. `found` is its series, which must be loaded. After
     /// `Ok`, the caller must count the reading.
     #[inline]
@@ -30,9 +41,8 @@ impl Engine {
         let known = found.filter(|id| self.open.discarded.is_empty() || !self.open.discarded.contains(id));
         let rules = &semantics.input().rules;
         if let Some(id) = known {
-            let exceeded =
-                rules.entries_max.map(|max| HEADROOM * u64::from(max)).filter(|max| self.entry_count() >= *max);
-            let is_refused = exceeded.is_some_and(|max| self.exceeds_share(semantics, id, time_ms, max));
+            let is_refused =
+                self.exceeded_entries(semantics).is_some_and(|max| self.exceeds_share(semantics, id, time_ms, max));
             return if is_refused { Err(Reason::StateFull) } else { Ok(()) };
         }
         if rules.series_max.is_some_and(|max| self.series_count() >= u64::from(max)) {

@@ -180,6 +180,7 @@ impl Store {
 
     /// The size of the open batch.
     #[must_use]
+    #[inline]
     pub fn pending(&self) -> BatchSize {
         self.engine.pending()
     }

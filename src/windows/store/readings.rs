@@ -5,16 +5,53 @@ use hotspare_types::invariants;
 use super::definition::Definition;
 use super::engine::Engine;
 use super::fold::Fold;
-use super::ids::SeriesId;
+use super::ids::{Lane, SeriesId};
 use super::lateness::Arrival;
 use crate::changelog::{PendingPoint, UnfinishedRecord};
 use crate::formats::{Outcome, Reading};
 use crate::settings::{Emit, Semantics};
+use crate::window::Shape;
 
 impl Engine {
     /// Adds a reading to every window that accepts it, and closes the windows that become due.
+    #[inline]
     pub(super) fn apply_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
         let found = self.state.find(reading.device, reading.metric);
+        if found.is_some_and(|id| self.add_to_open_window(id, semantics, reading)) {
+            return Outcome::Counted;
+        }
+        self.apply_in_general(found, semantics, reading)
+    }
+
+    /// The shortcut for most readings: the only `[[window]]` is tumbling, the reading's window is open, and none becomes due.
+    /// Otherwise this changes nothing and returns `false`.
+    #[inline(always)]
+    fn add_to_open_window(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>) -> bool {
+        let [rules] = semantics.windows() else { return false };
+        let Shape::Tumbling { size_ms, offset_ms } = rules.shape else { return false };
+        // Without series entries there is no expiry, deduplication or time-ordered aggregate.
+        if self.state.has_series_entries()
+            || self.explained_steps.is_some()
+            || self.exceeded_entries(semantics).is_some()
+        {
+            return false;
+        }
+        let Some(series) = self.state.load(id, semantics.windows()) else { return false };
+        let (time_ms, watermark_ms) = (reading.time_ms, series.metadata.watermark_ms.max(reading.time_ms));
+        let start_ms = time_ms - (time_ms - offset_ms).rem_euclid(size_ms);
+        if watermark_ms >= series.due_ms
+            || start_ms <= rules.since_ms.max(reading.since_ms)
+            || !series.add_to_existing((Lane::windows(0), start_ms), semantics, reading, &mut self.open)
+        {
+            return false;
+        }
+        series.metadata.watermark_ms = watermark_ms;
+        self.newest_ms = self.newest_ms.max(time_ms);
+        true
+    }
+
+    #[inline(never)]
+    fn apply_in_general(&mut self, found: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
         if let (Some(id), Some(identity)) = (found, &reading.identity)
             && self.identities.since_ms(id, identity).is_some()
         {

@@ -72,6 +72,7 @@ impl StateMachine for Store {
         self.count_lost(records);
     }
 
+    #[inline]
     fn pending(&self) -> BatchSize {
         self.pending()
     }

@@ -105,7 +105,7 @@ impl SeriesStorage {
     }
 
     /// Returns the device name and the metric number of a series.
-    #[inline]
+    #[inline(always)]
     pub(super) fn name(&self, id: SeriesId) -> Option<(&[u8], u32)> {
         match self.get(id) {
             Some(series) => Some((series.device.as_bytes(), series.metric_number)),

@@ -53,6 +53,12 @@ impl StoredSeries {
         self.inline().is_empty() && self.metadata().is_none()
     }
 
+    /// Whether a value that this series returned is the last one in its cell, so that no entry follows.
+    #[inline]
+    pub(super) fn ends_with(&self, value: &[u8]) -> bool {
+        self.pages.is_none() && value.as_ptr_range().end == self.cell.as_ptr_range().end
+    }
+
     pub(super) fn page_bytes(&self) -> usize {
         self.pages.as_ref().map_or(0, |pages| pages.bytes())
     }

@@ -24,9 +24,17 @@ impl Series {
         }
         for (definition, rules) in (0u8..).zip(rules) {
             let lane = Lane::windows(definition);
-            let Some(start_ms) = self.first(lane) else { continue };
+            let Some(((_, start_ms), first)) = self.stored.first_from((lane, i64::MIN)).filter(|(id, _)| id.0 == lane)
+            else {
+                continue;
+            };
             self.due_ms = self.due_ms.min(rules.due_ms(start_ms, rules.shape.end_of(start_ms, start_ms)));
-            if let Some(last_ms) = self.last(lane).and_then(|ms| last_ms_of(self.stored.get((lane, ms))?, ms)) {
+            let last_ms = if self.stored.ends_with(first) {
+                last_ms_of(first, start_ms)
+            } else {
+                self.last(lane).and_then(|ms| last_ms_of(self.stored.get((lane, ms))?, ms))
+            };
+            if let Some(last_ms) = last_ms {
                 self.metadata.watermark_ms = self.metadata.watermark_ms.max(last_ms);
                 self.metadata.active_ms = since_ms;
             }
@@ -114,7 +122,24 @@ impl Series {
         start_ms
     }
 
-    /// Adds a reading to the entry of a window or pane.
+    /// Adds a reading to the entry of a window or pane. Returns `false` if there is no such entry.
+    #[inline(always)]
+    pub(super) fn add_to_existing(
+        &mut self,
+        id: EntryId,
+        semantics: &Semantics,
+        reading: &Reading<'_>,
+        open: &mut OpenBatch,
+    ) -> bool {
+        let Some(Value::Window(accumulator)) = self.get_mut_marked(id, open) else { return false };
+        accumulator.add(reading.point(), reading.labels);
+        if accumulator.parts.is_some() && !semantics.is_legacy() {
+            accumulator.collapse();
+        }
+        true
+    }
+
+    /// Adds a reading to the new or existing entry of a window or pane.
     #[inline]
     pub(super) fn add_reading(
         &mut self,
@@ -123,11 +148,7 @@ impl Series {
         reading: &Reading<'_>,
         open: &mut OpenBatch,
     ) {
-        if let Some(Value::Window(accumulator)) = self.get_mut_marked(id, open) {
-            accumulator.add(reading.point(), reading.labels);
-            if accumulator.parts.is_some() && !semantics.is_legacy() {
-                accumulator.collapse();
-            }
+        if self.add_to_existing(id, semantics, reading, open) {
             return;
         }
         let accumulator = Accumulator::new(reading.point(), reading.labels, semantics.parts_at(id.1, reading.metric));
