@@ -28,14 +28,7 @@ pub(crate) fn view(node: &Node) -> View {
     let nodes = nodes(node, &status, now);
     let refused_connections = node.refusals().clone();
     let fenced = node.fenced().clone();
-    let leaders = |heartbeat: &Heartbeat| (Some(heartbeat.node_id), heartbeat.term) == (status.leader, status.term);
-    let heartbeat = node
-        .peers()
-        .values()
-        .map(|peer| &peer.heartbeat)
-        .find(|heartbeat| leaders(heartbeat))
-        .and_then(|heartbeat| heartbeat.led_index);
-    let led_index = if status.is_leader { status.led_index } else { heartbeat };
+    let led_index = led_index(node, &status);
     let mut meters = node.meters().clone();
     meters.peer_rtt = node.links.round_trips();
     let mut raft_fsync_us_max = 0;
@@ -121,6 +114,15 @@ pub(crate) fn view(node: &Node) -> View {
         statistics: findings.statistics,
         meters,
     }
+}
+
+/// The leader's `led_index`: this node's own, or the one in the leader's last heartbeat.
+fn led_index(node: &Node, status: &RaftStatus) -> Option<u64> {
+    if status.is_leader {
+        return status.led_index;
+    }
+    let is_leader = |heartbeat: &&Heartbeat| (Some(heartbeat.node_id), heartbeat.term) == (status.leader, status.term);
+    node.peers().values().map(|peer| &peer.heartbeat).find(is_leader)?.led_index
 }
 
 fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {

@@ -207,7 +207,7 @@ fn the_first_page_of_the_history_has_the_incidents() {
     let server = Server::start(fixture::options());
     server.source.view.lock().recent_incidents = fixture::incidents();
     for (query, expected) in [
-        ("", [3, 6]),
+        ("", [3, fixture::incidents().len()]),
         ("?kind=incident&limit=2", [0, 2]),
         ("?kind=failover", [1, 0]),
         ("?before=3", [2, 0]),
