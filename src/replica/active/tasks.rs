@@ -68,7 +68,14 @@ impl<M: StateMachine> ActiveLoop<M> {
         Ok(())
     }
 
+    /// Commits a state that `verify` can reproduce from its input offset and log time.
     fn commit_changes(&mut self) -> Result<(), TenureEnd> {
+        // A full batch, also one of the previous active, may have fired only some timers of the next millisecond.
+        let (next, rules) = (self.next_input, self.tenure.rules);
+        let until_ms = self.replica().state().summary().log_time_ms.saturating_add(1);
+        while !rules.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, until_ms, max)) {
+            self.commit(true)?;
+        }
         if self.replica().state().summary().has_changes { self.commit(true) } else { self.await_commit() }
     }
 

@@ -175,6 +175,7 @@ impl<'a> Check<'a> {
         let unread = if reaches_newest { self.unread(end, initial_input_end)? } else { 0 };
         let mut begin = InitialState::of(start.as_ref());
         let clean = self.clean_run(start, end, changelog, &mut begin.open_windows)?;
+        let reaches_newest = reaches_newest && !is_mid_timers(changelog, &clean, end < input_end);
         if against.output && reaches_newest && self.config.semantics().emit() == Emit::Changes {
             // Skip windows that have not changed since the start or since a settings change. Their last output may be
             // older than the range that was read, or may have used other settings.
@@ -362,7 +363,9 @@ impl<'a> Check<'a> {
         };
         let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let shows_changes = against.output && settings.emit() == Emit::Changes;
-        let mut clean = CleanRun::starting_from(store, changelog.log_time_facts()).with_changes_up_to(settings);
+        // A fact that is ahead of log time would fire timers that the cluster has not committed yet.
+        let facts = changelog.log_time_facts().filter(|(_, fact_ms)| *fact_ms <= changelog.log_time_ms());
+        let mut clean = CleanRun::starting_from(store, facts).with_changes_up_to(settings);
         clean.schemas = changelog.stored_schemas();
         let input = self.reader(Topic::Input);
         let mut expect = |batch: &Batch, is_checked: bool| {
@@ -396,6 +399,14 @@ impl<'a> Check<'a> {
         expect(&clean.commit(end));
         Ok(clean.store)
     }
+}
+
+/// Whether the newest commit holds only some of the timers that a log-time fact or the next input record fires. The clean run
+/// has no state that matches such a commit.
+fn is_mid_timers(changelog: &Store, clean: &Store, has_more_input: bool) -> bool {
+    let log_time_ms = changelog.log_time_ms();
+    changelog.log_time_facts().any(|(_, fact_ms)| fact_ms > log_time_ms)
+        || (has_more_input && log_time_ms > clean.log_time_ms())
 }
 
 /// Fails if retention may have deleted the missing outputs or dead letters, because their absence then does not prove a loss.

@@ -166,8 +166,10 @@ impl Semantics {
         // all later settings keep writing it.
         let is_first = next.has_expiry() && !self.has_expiry();
         next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
-        // After a reset, the watermark of a series no longer follows from its windows.
-        next.series_since_ms = next.series_since_ms.or(reset.is_some().then_some(log_time_ms));
+        // After a reset, the watermark of a series no longer follows from its windows. A reset also needs to know whether
+        // series entries began later than the state, because they then omit the windows that had already closed.
+        let needs_entries = reset.is_some() || (!next.is_legacy() && next.has_series_entries());
+        next.series_since_ms = next.series_since_ms.or(needs_entries.then_some(log_time_ms));
         next.changes = self.changes.checked_add(1)?;
         let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());

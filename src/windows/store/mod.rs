@@ -260,11 +260,10 @@ impl Store {
             EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
             // next progress record will reveal the mismatch.
-            EntryKey::Series(_) | EntryKey::Identity(..) | EntryKey::LogTime(_)
-                if !self.semantics.has_series_entries() =>
-            {
+            EntryKey::Identity(..) | EntryKey::LogTime(_) if !self.semantics.has_series_entries() => {
                 Ok(RestoreOutcome::Unknown)
             }
+            // Never skipped: a reset writes series entries before the progress record that turns them on.
             EntryKey::Series(series) => {
                 let metadata = value.map(|value| decode_series(key, value)).transpose()?;
                 self.engine.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));

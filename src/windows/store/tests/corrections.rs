@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::changelog::Progress;
 use crate::formats::InputRecord;
 use crate::settings::Semantics;
-use crate::store::Store;
+use crate::store::{RestoreOutcome, Store};
 
 /// 2024-01-01T00:00Z.
 const BEGIN_MS: i64 = 1_704_067_200_000;
@@ -127,6 +127,28 @@ fn a_reset_keeps_a_long_window_open_and_an_earlier_time_reopens_the_current_one(
     assert!(partition.reset(1, 59));
     partition.feed(&[80, 90, 1440]);
     assert_eq!(partition.published("count"), json!([[60, 1], [60, 2], [0, 4]]));
+}
+
+#[test]
+fn a_standby_with_the_old_settings_applies_every_record_of_the_first_reset() {
+    let mut partition = Partition::new("");
+    partition.feed(&[10, 190]);
+    assert!(partition.reset(1, 25));
+    let mut standby = Partition::new("").store;
+    for (key, value) in &partition.changelog {
+        assert_ne!(standby.apply_changelog(key, value.as_deref()).unwrap(), RestoreOutcome::Unknown);
+    }
+    assert_eq!(standby.digest(), partition.store.digest());
+}
+
+#[test]
+fn a_reset_does_not_reopen_a_window_that_closed_before_series_entries_began() {
+    let mut partition = Partition::new("");
+    partition.feed(&[10, 20, 190]);
+    partition.change("[output.increase]");
+    assert!(partition.reset(1, 25));
+    partition.feed(&[40, 130]);
+    assert_eq!(partition.published("count"), json!([[0, 2]]));
 }
 
 #[test]
