@@ -46,7 +46,8 @@ pub(super) fn convert(mut table: Table, input: Option<&InputSection>, file_name:
         // Spreadsheets write semicolons where the decimal mark is a comma.
         None => (table.delimiter != b';').then_some('.'),
     };
-    let mark = table.normalize_numbers(&columns.numbers, default_mark)?;
+    let numeric = columns.with_any_number(&table, input);
+    let mark = table.normalize_numbers(&numeric, default_mark)?;
     let mut out = Records::default();
     if let Some(first) = table.skipped.first() {
         out.notes.push(format!("Rows without a time were skipped: {}, first at line {first}", table.skipped.len()));
@@ -66,8 +67,7 @@ pub(super) fn convert(mut table: Table, input: Option<&InputSection>, file_name:
     // Without settings, the lines keep their decimal commas, so that the proposal also fits a topic with such lines.
     let has_commas = csv.as_ref().map_or(mark == Some(','), |csv| csv.decimal_comma);
     for row in table.rows.iter_mut().filter(|_| has_commas) {
-        let numbers =
-            row.cells.iter_mut().enumerate().filter(|(at, cell)| columns.numbers.contains(at) && is_number(cell));
+        let numbers = row.cells.iter_mut().enumerate().filter(|(at, cell)| numeric.contains(at) && is_number(cell));
         numbers.for_each(|(_, cell)| *cell = cell.replace('.', ","));
     }
     let repeated_header = table.header.as_ref().filter(|_| csv.is_some_and(|csv| csv.header));
@@ -129,6 +129,15 @@ impl Columns {
         Ok(Self { time, devices: device.map_or_else(texts, |index| vec![index]), numbers })
     }
 
+    /// The columns that have a number, except for the time and what may be the device.
+    fn with_any_number(&self, table: &Table, input: Option<&InputSection>) -> Vec<usize> {
+        let values = input.and_then(|input| self.values(table, input).ok()).unwrap_or_default();
+        let is_device = |index: usize| self.devices.contains(&index) && values.iter().all(|it| it.1 != Some(index));
+        (0..table.width)
+            .filter(|&index| index != self.time && !is_device(index) && table.column(index).any(is_number))
+            .collect()
+    }
+
     /// The column of each configured value, by its pointer.
     fn values<'a>(&self, table: &Table, input: &'a InputSection) -> Result<Vec<(&'a str, Option<usize>)>, LineError> {
         let single = input.value.iter().filter(|value| !value.members);
@@ -139,6 +148,9 @@ impl Columns {
         if let Some((pointer, _)) = values.first().filter(|_| values.iter().all(|(_, column)| column.is_none())) {
             let index = match self.numbers[..] {
                 [] => column_for(table, &name_of(pointer), "input.value")?,
+                [_] if values.iter().any(|(other, _)| other != pointer) => {
+                    column_for(table, &name_of(pointer), "input.value")?
+                }
                 [index] => index,
                 _ => return Err(ambiguous(table, &self.numbers, "value", &name_of(pointer))),
             };

@@ -117,15 +117,27 @@ impl Table {
         names.iter().position(|it| it == name).or_else(|| names.iter().position(|it| plain(it) == plain(name)))
     }
 
-    /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the next column, if that has one.
+    /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the only column that has one.
     pub(super) fn normalize_times(&mut self, index: usize) -> Result<(), LineError> {
+        let is_date = |cell: &str| DateCell::of(cell).is_some_and(|date| date.time.is_empty());
+        let is_clock = |cell: &str| {
+            cell.split_once(':').is_some_and(|(hour, _)| hour.parse::<u8>().is_ok()) && cell.matches(':').count() <= 3
+        };
+        let clocks = if self.columns_of(is_date).contains(&index) { self.columns_of(is_clock) } else { Vec::new() };
         for row in &mut self.rows {
-            if let [date, time, ..] = &mut row.cells[index..]
-                && DateCell::of(date).is_some_and(|date| date.time.is_empty())
-                && time.split_once(':').is_some_and(|(hour, _)| hour.parse::<u8>().is_ok())
-                && time.matches(':').count() <= 3
-            {
-                *date = format!("{date} {}", std::mem::take(time));
+            match clocks[..] {
+                [clock] if is_date(&row.cells[index]) && is_clock(&row.cells[clock]) => {
+                    let time = std::mem::take(&mut row.cells[clock]);
+                    row.cells[index] = format!("{} {time}", row.cells[index]);
+                }
+                [first, second, ..] => {
+                    let columns = format!("column {} or {}", first + 1, second + 1);
+                    return Err((
+                        row.line,
+                        format!("the time of day is ambiguous: it may be {columns}. Keep only one"),
+                    ));
+                }
+                _ => {}
             }
         }
         let is_day_first = self.column(index).find_map(|cell| DateCell::of(cell)?.is_day_first());

@@ -18,6 +18,7 @@ fn a_table_gives_the_same_record_however_it_is_saved() {
     for text in [
         "time,value\n2024-03-15 14:00:00,1234.5\n",
         "2024-03-15T13:00:00Z,1234.5",
+        "Time,Date,device,value\n14:00,2024-03-15,pump,1234.5\n",
         "1710507600000\t1234.5\n",
         "pump,1710507600000,1234.5\n",
         "\"Time\",\"Flow\",\"Sensor\"\r\n\"3/15/2024 2:00 PM\",\"1,234.50\",\"pump\"\r\n",
@@ -42,6 +43,7 @@ fn what_is_ambiguous_is_named() {
         ("1710507600;1.234", "\"1.234\" in column 2 is ambiguous"),
         ("1710507600,\"1,234\"", "\"1,234\" in column 2 is ambiguous"),
         ("time,temp,hum\n1710507600,1,2", "the value is ambiguous: it may be column \"temp\" or \"hum\""),
+        ("2024-03-15,10:00,11:00,1", "the time of day is ambiguous: it may be column 2 or 3"),
         ("a,hall,1710507600,1", "the device is ambiguous: it may be column 1 or 2"),
         ("time,value\n1710507600,21,5", "line 2: the row has 3 cells"),
         ("time,value\n1.71051E+12,1", "with all their digits"),
@@ -65,4 +67,18 @@ fn columns_go_where_the_settings_expect_them() {
 fn a_repeated_local_hour_follows_the_order_of_the_rows() {
     let found = values("time.zone = 'Europe/Berlin'", "2024-10-27 02:30,1\n2024-10-27 02:00,2\n").unwrap();
     assert!(found[0].contains("1729989000000") && found[1].contains("1729990800000"), "{found:?}");
+}
+
+#[test]
+fn one_column_does_not_feed_two_values() {
+    let settings = "value = [{name = 'temp', pointer = '/temp'}, {name = 'hum', pointer = '/hum'}]";
+    let error = values(settings, "ts,flow\n1710507600,20\n").unwrap_err();
+    assert!(error.contains("no column is named \"temp\""), "{error}");
+}
+
+#[test]
+fn numbers_among_text_are_converted() {
+    let text = "ts;value\n1710507600;n/a\n1710507601;n/a\n1710507602;1.234\n1710507603;987,5\n";
+    let found = values("", text).unwrap();
+    assert!(found[2].ends_with(":1234}") && found[3].ends_with(":987.5}"), "{found:?}");
 }

@@ -99,7 +99,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
             index,
             device: source::device(rules, record, body),
             time_ms: source::time(rules, record, body),
-            identity: BodyIdentity::of(rules.dedup.as_ref(), record, index, body),
+            identity: BodyIdentity::of(rules, record, index, body),
             labels: source::labels(rules, record, body),
             excluded_by: source::excluded_by(rules, record, body),
             sources: of,

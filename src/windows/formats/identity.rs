@@ -3,8 +3,8 @@
 use sha2::{Digest, Sha256};
 
 use super::InputRecord;
-use super::rules::{DedupBy, DedupRules};
-use super::source::Body;
+use super::rules::{DedupBy, InputRules};
+use super::source::{self, Body};
 
 /// A deduplication key: two readings of a series with the same key are duplicates.
 ///
@@ -40,20 +40,22 @@ pub(super) enum BodyIdentity {
     Same(Identity),
     /// Each reading's time and value form its deduplication key.
     OfReading,
+    /// As `OfReading`, hashed with this position, because the period is below a millisecond.
+    OfSample(u32),
 }
 
 impl BodyIdentity {
-    pub(super) fn of<'d>(
-        rules: Option<&DedupRules>,
-        record: &InputRecord<'d>,
-        index: u32,
-        body: &impl Body<'d>,
-    ) -> Self {
-        let Some(rules) = rules else {
+    pub(super) fn of<'d>(rules: &InputRules, record: &InputRecord<'d>, index: u32, body: &impl Body<'d>) -> Self {
+        let Some(dedup) = &rules.dedup else {
             return Self::None;
         };
-        let identity = match &rules.by {
-            DedupBy::Reading => return Self::OfReading,
+        let identity = match &dedup.by {
+            DedupBy::Reading => {
+                // With a longer period, the times differ, and overlapping arrays repeat a sample at another position.
+                let offset_ms = rules.time.period.as_ref().and_then(|period| source::period_offset(period, body));
+                let shares_times = offset_ms.is_some_and(|offset_ms| offset_ms < i64::from(body.position()));
+                return if shares_times { Self::OfSample(body.position()) } else { Self::OfReading };
+            }
             DedupBy::Header(name) => record
                 .header(name)
                 .filter(|bytes| !bytes.is_empty())
@@ -78,6 +80,9 @@ impl BodyIdentity {
             Self::None => None,
             Self::Same(identity) => Some(identity),
             Self::OfReading => Some(Identity::of_reading(time_ms, value)),
+            Self::OfSample(position) => {
+                Some(Identity::of_parts(&[&position.to_be_bytes(), &Identity::of_reading(time_ms, value).0]))
+            }
         }
     }
 }
@@ -86,8 +91,9 @@ impl BodyIdentity {
 mod tests {
     use hotspare_types::Offset;
 
-    use super::{DedupBy, DedupRules, Identity};
+    use super::{DedupBy, Identity};
     use crate::formats::pointer::Pointer;
+    use crate::formats::rules::DedupRules;
     use crate::formats::{InputRecord, Reader};
     use crate::settings::Semantics;
 
@@ -125,6 +131,13 @@ mod tests {
         let found = identities(DedupBy::Reading, "", &format!("{{{TIME},\"value\":\"1\"}}"), None);
         expected[8..].copy_from_slice(&1f64.to_bits().to_be_bytes());
         assert_eq!(found, [Some(Identity(expected))]);
+    }
+
+    #[test]
+    fn equal_samples_in_one_millisecond_are_not_duplicates() {
+        let config = "unnest = ['/value']\ntime.period = '4000Hz'";
+        let found = identities(DedupBy::Reading, config, &format!("{{{TIME},\"value\":[1,1,1,1,1,1]}}"), None);
+        assert_eq!(std::collections::BTreeSet::from_iter(found).len(), 6);
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Mapping {
         if !self.unnest.is_empty() {
             count = 0;
             for body in bodies.iter() {
-                let table = Table::of(body, &self.unnest, rules.readings_max)?;
+                let table = Table::of(body, &self.unnest, rules)?;
                 count += table.length;
                 tally.candidates += table.rows().map(|row| count_values(&rules.values, &row)).sum::<usize>();
                 tally.shared_bytes +=
@@ -254,7 +254,7 @@ impl Mapping {
         first: u32,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
-        let tables = bodies.iter().flat_map(|body| Table::of(body, &self.unnest, rules.readings_max));
+        let tables = bodies.iter().flat_map(|body| Table::of(body, &self.unnest, rules));
         tables.fold(first, |first, table| {
             table.rows().fold(first, |index, body| emit_body(&BodyContext { rules, record, body }, index, visit))
         })

@@ -368,7 +368,7 @@ impl<'d> EntryContext<'_, '_, 'd> {
         };
         let time_ms =
             self.pack.raw_time(self.entry).and_then(|time_ms| source::apply_time_limits(rules, record, time_ms));
-        let identity = BodyIdentity::of(rules.dedup.as_ref(), record, index, &self.body());
+        let identity = BodyIdentity::of(rules, record, index, &self.body());
         let labels = source::labels(rules, record, &self.body());
         let excluded_by = source::excluded_by(rules, record, &self.body());
         BodyFields { index, device, time_ms, identity, labels, excluded_by, sources: self }

@@ -8,6 +8,7 @@ use super::evidence::{Fault, Position};
 use super::mapping::DocumentBody;
 use super::outcome::Reason;
 use super::pointer::Pointer;
+use super::rules::InputRules;
 use super::source::Body;
 use super::value::Content;
 
@@ -24,7 +25,7 @@ pub(super) struct Table<'a, 'd> {
 }
 
 impl<'a, 'd> Table<'a, 'd> {
-    pub(super) fn of(outer: DocumentBody<'a, 'd>, pointers: &'a [Pointer], rows_max: usize) -> Result<Self, Fault> {
+    pub(super) fn of(outer: DocumentBody<'a, 'd>, pointers: &'a [Pointer], rules: &InputRules) -> Result<Self, Fault> {
         let invalid = |message| Err(Fault::Malformed { reason: Reason::NoRecords, message, at: Position::Whole });
         let document = outer.document;
         let (mut columns, mut names, mut rows_by_name, mut elements) = (Vec::new(), Vec::new(), HashMap::new(), 0);
@@ -49,14 +50,22 @@ impl<'a, 'd> Table<'a, 'd> {
                 }
             }
             columns.push((pointer, column));
-            if elements.max(names.len()) > rows_max {
+            if elements.max(names.len()) > rules.readings_max {
                 return Err(Fault::TooMany { candidates: elements.max(names.len()) });
             }
         }
         if elements > 0 && !names.is_empty() {
             return invalid("input.unnest points to both arrays and objects");
         }
-        Ok(Self { outer, lookups: Lookups::default(), length: elements.max(names.len()), columns, names })
+        let mut table = Self { outer, lookups: Lookups::default(), length: elements.max(names.len()), columns, names };
+        if table.length == 0 {
+            // A value outside the empty arrays still needs a row.
+            let row = Row { table: &table, index: 0 };
+            let has_value =
+                rules.values.iter().filter_map(|rule| rule.selector.pointer()).any(|it| row.resolve(it).is_some());
+            table.length = usize::from(has_value);
+        }
+        Ok(table)
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_, 'a, 'd>> {

@@ -23,6 +23,8 @@ pub(super) struct DecodedSample {
     compressed: usize,
     /// The field that stands in for each structured key in `sample`.
     pub(super) key_pointer: Option<String>,
+    /// Whether different keys have the same value in that field.
+    pub(super) merges_keys: bool,
     csv_comment: &'static str,
 }
 
@@ -36,7 +38,7 @@ impl DecodedSample {
             }
         }
         let input = InputSection { topic: "sample".to_owned(), ..InputSection::default() };
-        let mut decoded = Self { sample, input, compressed, key_pointer: None, csv_comment: "" };
+        let mut decoded = Self { sample, input, compressed, key_pointer: None, merges_keys: false, csv_comment: "" };
         decoded.decode_keys()?;
         if let Some((format, schema)) = detect(&decoded.sample, RecordPart::Value)? {
             (decoded.input.format, decoded.input.schema) = (format, schema);
@@ -92,6 +94,13 @@ impl DecodedSample {
         self.input.key = found.ok().map(|(format, schema)| KeySection { format, schema });
         let keys = self.documents(RecordPart::Key)?;
         self.key_pointer = device::key_field(&Fields::of(keys.iter().flatten()));
+        if let Some(pointer) = &self.key_pointer {
+            let distinct = |pointer: &str| {
+                let found = keys.iter().flatten().filter_map(|key| key.pointer(pointer));
+                found.map(Value::to_string).collect::<BTreeSet<_>>().len()
+            };
+            self.merges_keys = distinct("") > distinct(pointer.as_str());
+        }
         for (record, key) in self.sample.records.iter_mut().zip(keys) {
             let field = key.as_ref().zip(self.key_pointer.as_ref()).and_then(|(key, pointer)| key.pointer(pointer));
             record.key = field.and_then(text_of).map(String::into_bytes);

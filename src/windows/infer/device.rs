@@ -112,11 +112,13 @@ pub(super) fn of_json(view: &View<'_>) -> Device {
     all.extend(view.document.iter().flat_map(|document| candidates(Part::Document, document)));
     let (counters, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| view.is_counter(it.from, it.pointer));
     let mut device = best(view, &all);
-    // The placeholder must not be a key that was turned down.
+    // The placeholder must not be a key or a field that was turned down.
     if !device.is_found
         && view.sample.records.iter().any(|record| record.key.as_ref().is_some_and(|key| !key.is_empty()))
     {
-        (device.from, device.pointers) = ("body".to_owned(), vec!["/device_id".to_owned()]);
+        let is_taken = counters.iter().any(|it| it.pointer == "/device_id");
+        let placeholder = if is_taken { "/your_device_field" } else { "/device_id" };
+        (device.from, device.pointers) = ("body".to_owned(), vec![placeholder.to_owned()]);
         device.comment += ", or from = \"key\" if the keys are device numbers";
     }
     if let Some(DeviceCandidate { pointer, .. }) = counters.iter().find(|it| it.rank < OTHER_ID || !device.is_found) {

@@ -63,6 +63,9 @@ fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: 
     let key_pointer = context.sample.key_pointer.clone().filter(|_| device.from == "key" && device.is_found);
     let uses_key = key_pointer.is_some();
     device.pointers.extend(key_pointer);
+    if uses_key && context.sample.merges_keys {
+        device.comment += "; UNSURE: different keys share this field; list all that name the device in `pointers`";
+    }
     let has_own_identity = values.name_pointer.is_some()
         || (device.is_found && device.from == "body")
         || ["body", "member"].contains(&time.from.as_str());

@@ -98,3 +98,14 @@ fn a_proposal_that_rejects_most_of_its_sample_gets_the_setting_that_helps() {
     let text = propose(&sample(b"7#", b"#"), "t").unwrap();
     assert!(text.contains("(no_device: 6 of 6). Repair: set input.device"), "{text}");
 }
+
+#[test]
+fn a_key_field_that_merges_keys_is_unsure() {
+    assert_proposes(&sample(br#"{"site":"s#","sensor":"d%"}"#, b"#"), 6, &["UNSURE", "`pointers`"]);
+}
+
+#[test]
+fn the_placeholder_for_the_device_matches_nothing() {
+    let text = propose(&sample(b"7#", br#"{"device_id":10#,"temp":1.5}"#), "t").unwrap();
+    assert!(text.contains("/your_device_field") && text.contains("no_device: 6 of 6"), "{text}");
+}

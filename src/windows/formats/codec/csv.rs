@@ -106,6 +106,15 @@ pub(crate) fn lines(payload: &[u8], delimiter: u8) -> Option<Vec<Vec<String>>> {
     Some(lines)
 }
 
+/// Whether the cell is a number such as `1.234`, whose point may separate thousands.
+fn may_be_thousands(cell: &str) -> bool {
+    cell.trim_start_matches(['-', '+']).split_once('.').is_some_and(|(whole, group)| {
+        matches!((whole.len(), group.len()), (1..=3, 3))
+            && !whole.starts_with('0')
+            && whole.bytes().chain(group.bytes()).all(|byte| byte.is_ascii_digit())
+    })
+}
+
 pub(super) fn decode(
     section: &CsvSection,
     payload: &[u8],
@@ -134,6 +143,9 @@ pub(super) fn decode(
                 out.key(column);
             } else {
                 out.repeat_key(first_object + 1 + 2 * index);
+            }
+            if section.decimal_comma && may_be_thousands(cell) {
+                return Err(DecodeError::AmbiguousNumber);
             }
             let number = section.decimal_comma.then(|| cell.replace(',', "."));
             out.cell(number.as_deref().filter(|text| number::is_number_text(text)).unwrap_or(cell));

@@ -29,6 +29,7 @@ pub(crate) enum DecodeError {
     SchemaMismatch,
     UnknownMessage,
     CellCount,
+    AmbiguousNumber,
     LongColumnName,
 }
 
@@ -46,6 +47,7 @@ impl DecodeError {
             Self::SchemaMismatch => "a field does not match the schema",
             Self::UnknownMessage => "its message type is not in the schema, or input.schema.message must name it",
             Self::CellCount => "a line does not have one cell for each column",
+            Self::AmbiguousNumber => "a cell such as 1.234 is ambiguous with decimal_comma; write 1234 or 1,234",
             Self::LongColumnName => "a column name has more than 256 bytes",
         }
     }

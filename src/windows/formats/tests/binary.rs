@@ -24,8 +24,11 @@ fn avro_types() {
     let fixed = json!({"type": "fixed", "name": "D", "size": 2, "logicalType": "decimal", "precision": 4, "scale": 1});
     let list = json!({"type": "record", "name": "L", "namespace": "db-1.a", "doc": null, "fields": [
         {"name": "x", "type": fixed}, {"name": "y", "type": "D"}, {"name": "next", "type": ["null", "L"], "default": 7}]});
+    let variable = json!({"type": "record", "name": "VariableScaleDecimal", "namespace": "io.debezium.data",
+        "fields": [{"name": "scale", "type": "int"}, {"name": "value", "type": "bytes"}]});
     for (schema, value, expected) in [
         (logical("bytes", "decimal"), &b"\x04\xf8\xc6"[..], json!(-18.5)),
+        (variable, b"\x04\x04\xf8\xc6", json!(-18.5)),
         (logical("bytes", "big-decimal"), b"\x06\x02\x7b\x02", json!(12.3)),
         (logical("long", "timestamp-micros"), b"\x02", json!("1970-01-01T00:00:00.000001Z")),
         (logical("long", "local-timestamp-millis"), b"\x02", json!("1970-01-01T00:00:00.001")),
@@ -117,6 +120,8 @@ fn csv_lines() {
         Some(json!([{"id": "007", "v": 21.5}, {"id": "a;\"b", "v": null}]))
     );
     assert_eq!(document("csv", tables, b"id;v\n1;2;3"), None);
+    assert_eq!(document("csv", tables, b"id;v\na;-1.234"), None);
+    assert_eq!(document("csv", tables, b"v;w\n1,125;0.125"), Some(json!([{"v": 1.125, "w": 0.125}])));
 }
 
 #[test]

@@ -57,3 +57,10 @@ fn connect_decimals_take_their_scale_from_the_schema_or_the_settings() {
     assert_eq!(read(settings, value), ["0 a x @000 -18.5", "0 a y @000 12.3"]);
     assert_eq!(read("value = [{name = 'x', pointer = '/payload/x', decimal_scale = 3}]", value), ["0 a x @000 -1.85"]);
 }
+
+#[test]
+fn a_value_beside_an_empty_array_counts() {
+    let settings = format!("{X_AND_Y}unnest = ['/x']\ntime.period = '1s'");
+    assert_eq!(read(&settings, r#"{"ts":@,"x":[],"y":5}"#), ["0 a y @000 5"]);
+    assert_eq!(read(&settings, r#"{"ts":@,"x":[]}"#), ["- no_value"]);
+}

@@ -56,6 +56,10 @@ impl<'a> Decoder<'a> {
             Type::Bytes(length) => self.out.bytes(bytes(&mut self.input, *length)?),
             Type::Uuid(length) => self.out.display(Uuid(Cursor(bytes(&mut self.input, *length)?).array()?)),
             Type::Decimal { length, scale } => self.out.decimal(bytes(&mut self.input, *length)?, *scale)?,
+            Type::VariableScaleDecimal => {
+                let scale = self.input.signed()?;
+                self.out.decimal(bytes(&mut self.input, None)?, scale)?;
+            }
             Type::BigDecimal => {
                 let mut inner = Cursor(bytes(&mut self.input, None)?);
                 self.out.decimal(bytes(&mut inner, None)?, inner.signed()?)?;

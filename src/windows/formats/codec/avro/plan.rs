@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Once};
 
-use apache_avro::schema::{InnerDecimalSchema, UuidSchema};
+use apache_avro::schema::{InnerDecimalSchema, RecordSchema, UuidSchema};
 use apache_avro::{AvroResult, Schema, validator};
 use serde_json::Value;
 
@@ -33,6 +33,8 @@ pub(super) enum Type {
         scale: i64,
     },
     BigDecimal,
+    /// Debezium's record of a scale and an unscaled value.
+    VariableScaleDecimal,
     Date,
     Timestamp(Precision),
     LocalTimestamp(Precision),
@@ -131,6 +133,12 @@ impl validator::RecordFieldNameValidator for AnyName {
     }
 }
 
+fn is_variable_scale_decimal(record: &RecordSchema) -> bool {
+    let [scale, value] = record.fields.as_slice() else { return false };
+    record.name.fullname(None) == "io.debezium.data.VariableScaleDecimal"
+        && matches!((&scale.schema, &value.schema), (Schema::Int, Schema::Bytes))
+}
+
 #[derive(Default)]
 struct Compiler {
     indices: BTreeMap<String, usize>,
@@ -176,6 +184,7 @@ impl Compiler {
             Schema::Array(array) => Type::Array(Box::new(self.compile(&array.items))),
             Schema::Map(map) => Type::Map(Box::new(self.compile(&map.types))),
             Schema::Union(union) => Type::Union(union.variants().iter().map(|branch| self.compile(branch)).collect()),
+            Schema::Record(record) if is_variable_scale_decimal(record) => Type::VariableScaleDecimal,
             Schema::Record(record) => {
                 let fields = record.fields.iter();
                 Type::Record(fields.map(|field| (self.names.add(&field.name), self.compile(&field.schema))).collect())
