@@ -90,12 +90,13 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
 /// Series state survives kills, also while the input is idle and log time advances only through the changelog.
 #[test]
 fn sessions_duplicates_and_silence_survive_kills() {
+    // Some readings are a day ahead, so only the early close ends their sessions.
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .topic_setting("message.timestamp.type", "LogAppendTime")
         .config(MESSY)
         .config(
             "[input.dedup]\nby = \"reading\"\nkeep = \"10s\"\n[input.limits]\nmax_future = \"off\"\n\
-             [window]\nkind = \"session\"\ngap = \"900ms\"\nidle_close = \"1s\"\nretention = \"20s\"\n\
+             [window]\nkind = \"session\"\ngap = \"900ms\"\nidle_close = \"1s\"\nidle_close_early = true\nretention = \"20s\"\n\
              [output]\nvariance = \"sample\"\n[replication]\nstandbys = 2",
         )
         .without("window", "size")
