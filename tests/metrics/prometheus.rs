@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
@@ -132,6 +132,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .config(MESSY)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
+        .config("[input.limits]\nmax_series = 1000")
         .start();
     let mut workload = Workload::new(12, 2);
     let prometheus = Prometheus::start(&cluster);
@@ -213,12 +214,13 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
     }
     // No drill runs here. The promtool tests cover those expressions.
     expressions.retain(|(_, expression)| !expression.replace("hotspare_drill_running", "").contains("drill_"));
+    expressions.retain(|(_, expression)| !expression.contains("hotspare_drills_total"));
     // Kafka loses nothing here, and these series exist only after an incident.
     expressions.retain(|(_, text)| !text.contains("hotspare_incident_last") && !text.contains("hotspare_outputs_lost"));
-    for (title, expression) in expressions {
-        wait_until(&format!("data come for {title}: {expression}"), Duration::from_secs(30), || {
-            cluster.broker.produce(&cluster.topic, &workload.chunk(20));
-            prometheus.query(&expression, 0.0).iter().any(|(_, value)| !value.is_nan()).then_some(())
-        });
+    let deadline = Instant::now() + Duration::from_secs(45);
+    while !expressions.is_empty() {
+        assert!(Instant::now() < deadline, "no data for {expressions:#?}");
+        cluster.broker.produce(&cluster.topic, &workload.chunk(20));
+        expressions.retain(|(_, expression)| prometheus.query(expression, 0.0).iter().all(|(_, value)| value.is_nan()));
     }
 }
