@@ -8,6 +8,7 @@ use hotspare_replica::transaction::Transaction;
 use hotspare_types::changelog::Origin;
 use hotspare_types::record::InputRecord;
 use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_windows::changelog::EntryKey;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
@@ -80,17 +81,26 @@ fn standbys_adopt_new_settings_and_an_uncommitted_change_is_rolled_back() {
 }
 
 #[test]
-fn records_that_precede_their_settings_force_a_rebuild() {
-    let (mut active, mut standby) = (replica(), replica());
-    active.set_tenure_origin(Origin::default());
-    read(&mut active, 0, 1);
-    assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
-    change(&mut active, "idle_close = \"5s\"\n", 1);
-    // Compaction has removed the commit that changed the settings.
-    let _gone = commit(&mut active, 1);
-    read(&mut active, 1, 2);
-    let next = commit(&mut active, 2);
-    assert!(follow(&mut standby, &next, 0).is_err());
+fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
+    // The standby's settings keep a series entry, but skip a log-time fact.
+    for (has_fact, expected) in [(false, Some(Some(true))), (true, None)] {
+        let (mut active, mut standby) = (replica(), replica());
+        active.set_tenure_origin(Origin::default());
+        read(&mut active, 0, 1);
+        assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
+        change(&mut active, "idle_close = \"5s\"\n", 1);
+        // Compaction has removed the commit that changed the settings.
+        let _gone = commit(&mut active, 1);
+        read(&mut active, 1, 2);
+        let next = commit(&mut active, 2);
+        if has_fact {
+            let mut key = Vec::new();
+            EntryKey::LogTime(Offset(1)).write_key(&mut key);
+            assert_eq!(standby.follow(standby.next(), Some(&key), None), Ok(false));
+        }
+        let is_equal = follow(&mut standby, &next, 0).map(|_| standby.digest_equal());
+        assert_eq!(is_equal.ok(), expected);
+    }
 }
 
 #[test]
