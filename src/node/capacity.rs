@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::LimitUsage;
 use hotspare_types::{PartitionId, Problem, ProblemReport};
 use rustix::process::{Resource, getrlimit};
@@ -28,10 +28,6 @@ struct Sample {
 
 static SAMPLE: Mutex<Sample> = Mutex::new(Sample { memory: None, state_bytes: 0 });
 
-fn sample() -> std::sync::MutexGuard<'static, Sample> {
-    SAMPLE.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Starts a thread that watches the memory for the life of the process.
 pub(crate) fn watch_memory() -> io::Result<()> {
     let watch = || {
@@ -39,7 +35,7 @@ pub(crate) fn watch_memory() -> io::Result<()> {
         loop {
             let root = Path::new("/");
             let resident = || proc_bytes(root, "self/status", "RssAnon:").unwrap_or(0).cast_signed();
-            let state_bytes = sample().state_bytes.cast_signed();
+            let state_bytes = SAMPLE.lock().state_bytes.cast_signed();
             let excess = resident() - state_bytes;
             if excess > trimmed_excess + TRIM_STEP_BYTES {
                 memory::trim_heap();
@@ -47,7 +43,7 @@ pub(crate) fn watch_memory() -> io::Result<()> {
             }
             trimmed_excess = trimmed_excess.min(excess);
             let memory = tightest_limit(root, getrlimit(Resource::Data).current);
-            sample().memory = memory;
+            SAMPLE.lock().memory = memory;
             thread::sleep(SAMPLE_INTERVAL);
         }
     };
@@ -94,7 +90,7 @@ fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
 pub(crate) fn memory_usage(replicas: &BTreeMap<PartitionId, ReplicaStatus>) -> Option<LimitUsage> {
     let copied: u64 = replicas.values().map(|status| status.snapshot_bytes).sum();
     let largest = replicas.values().map(|status| status.state_bytes.max(status.checkpoint_bytes.unwrap_or(0))).max();
-    let mut sample = sample();
+    let mut sample = SAMPLE.lock();
     sample.state_bytes = replicas.values().map(|status| status.state_bytes).sum();
     sample.memory.map(|memory| LimitUsage { used: memory.used + largest.unwrap_or(0).saturating_sub(copied), ..memory })
 }
