@@ -21,7 +21,9 @@ pub use auth::oauth::token;
 pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
-pub use log::{Chunk, CommitResult, Event, FenceResult, Log, LogEntry, LogIdentity, Reader, Topics, Writer};
+pub use log::{
+    Chunk, CommitResult, Event, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Topics, Writer,
+};
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{Message, OwnedRecord, Producer, Record, Topic, TopicNames};
 pub use wire::cut::cut;

@@ -101,6 +101,19 @@ pub struct LogIdentity {
     pub changelog_topic_id: String,
 }
 
+/// The offset that a `ListOffsets` request looks up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// The log start offset.
+    Start,
+    /// The last stable offset.
+    Stable,
+    /// The high watermark.
+    End,
+    /// The first record at or after this Unix time in milliseconds. The offset is negative if there is none.
+    Since(i64),
+}
+
 /// Read access to the topics of one hotspare cluster.
 pub trait Topics: Send + Sync {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError>;
@@ -126,6 +139,9 @@ pub trait Log: Topics {
 
     /// The last stable offset and the high watermark of an input partition.
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+
+    /// Looks up one offset of each partition, with one request to each leader and without retries.
+    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>>;
 
     /// Opens the connections for a later [`Log::fence`].
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError>;

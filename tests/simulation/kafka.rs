@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
-use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, Reader, Topic, Topics};
+use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, Reader, Topic, Topics};
 use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 use hotspare_system::sync::Mutex;
@@ -141,6 +141,10 @@ impl Log for NodeLog {
 
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         self.log.input_ends(partition)
+    }
+
+    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+        self.log.offsets(partitions, spec)
     }
 
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_kafka::{
-    Chunk, CommitError, CommitResult, Event, FenceResult, Log, LogEntry, LogError, LogIdentity, Message, Reader, Topic,
-    Topics, Writer,
+    Chunk, CommitError, CommitResult, Event, FenceResult, Log, LogEntry, LogError, LogIdentity, Message, OffsetSpec,
+    Reader, Topic, Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -99,6 +99,10 @@ impl Log for Mistaken {
 
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         self.log.input_ends(partition)
+    }
+
+    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+        self.log.offsets(partitions, spec)
     }
 
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {

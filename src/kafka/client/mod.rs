@@ -111,6 +111,14 @@ impl Log for KafkaLog {
         Ok(Box::new(warm.map_or_else(|| self.clients.input_reader(partition), Ok)?))
     }
 
+    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let find = |(topic, partition): &(Topic, PartitionId)| {
+            Ok(Offset(reading.bounds(options.topics.of(*topic), partition_index(*partition), [spec])?[0]))
+        };
+        partitions.iter().map(find).collect()
+    }
+
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
         let connections = match self.take_warm(partition, |warm| warm.connections.take()) {
             Some(connections) => connections,

@@ -6,12 +6,12 @@ use std::time::Duration;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
-use super::link::Link;
+use super::link::{Failure, Link};
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
 use super::{Bounds, Code, Content, Entry, Kafka, World};
 use crate::error::LogError;
-use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, Reader, Topics, Writer as _};
+use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Topics, Writer as _};
 use crate::record::{OwnedRecord, Topic, TopicNames};
 
 /// The subset of [`KafkaOptions`](crate::KafkaOptions) that the model uses.
@@ -54,9 +54,7 @@ impl Topics for ModelLog {
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
         Ok(self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
-            let log = kafka.partition(self.options.topics.of(topic), partition.0)?;
-            let first = log.entries().find(|entry| entry.data().is_some_and(|data| data.timestamp_ms >= time_ms));
-            Ok(Offset(first.map_or(log.end, |entry| entry.offset).min(log.stable())))
+            offset(kafka, self.options.topics.of(topic), partition, OffsetSpec::Since(time_ms))
         })?)
     }
 
@@ -80,6 +78,15 @@ impl Log for ModelLog {
         let ask = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.input, partition.0);
         let bounds = self.link.retry_until_deadline(self.options.operation_timeout, ask)?;
         Ok((Offset(bounds.stable), Offset(bounds.end)))
+    }
+
+    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+        let find = |kafka: &Kafka, (topic, partition): (Topic, PartitionId)| {
+            offset(kafka, self.options.topics.of(topic), partition, spec).map_err(|code| Failure::Refused(code).into())
+        };
+        let find_all = |kafka: &mut Kafka| Ok(partitions.iter().map(|partition| find(kafka, *partition)).collect());
+        let found = self.link.retry_until_deadline(self.options.operation_timeout, find_all);
+        found.unwrap_or_else(|failure| vec![Err(failure.into()); partitions.len()])
     }
 
     fn prepare(&self, _partition: PartitionId) -> Result<(), LogError> {
@@ -111,6 +118,20 @@ impl Log for ModelLog {
             changelog_topic_id: found.map(|(id, _)| id.to_string()).unwrap_or_default(),
         })
     }
+}
+
+fn offset(kafka: &Kafka, topic: &str, partition: PartitionId, spec: OffsetSpec) -> Result<Offset, Code> {
+    let Bounds { start, stable, end } = kafka.bounds(topic, partition.0)?;
+    Ok(Offset(match spec {
+        OffsetSpec::Start => start,
+        OffsetSpec::Stable => stable,
+        OffsetSpec::End => end,
+        OffsetSpec::Since(time_ms) => {
+            let log = kafka.partition(topic, partition.0)?;
+            let first = log.entries().find(|entry| entry.data().is_some_and(|data| data.timestamp_ms >= time_ms));
+            first.map_or(end, |entry| entry.offset).min(stable)
+        }
+    }))
 }
 
 fn chunk(kafka: &Kafka, topic: &str, partition: PartitionId, from: i64, entries_max: usize) -> Result<Chunk, Code> {

@@ -21,6 +21,7 @@ use super::connection::Connection;
 use super::versions::SupportedRequest;
 use crate::auth::access::Access;
 use crate::error::{RequestError, check};
+pub(crate) use crate::log::OffsetSpec;
 
 /// How long to wait for a connection before trying the next broker in parallel.
 const CONNECT_STAGGER: Duration = Duration::from_millis(250);
@@ -42,19 +43,6 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 pub(crate) enum CoordinatorType {
     Group = 0,
     Transactions = 1,
-}
-
-/// The offset that a `ListOffsets` request looks up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OffsetSpec {
-    /// The log start offset.
-    Start,
-    /// The last stable offset.
-    Stable,
-    /// The high watermark.
-    End,
-    /// The first record at or after this Unix time in milliseconds. The offset is negative if there is none.
-    Since(i64),
 }
 
 pub(crate) struct Brokers {
@@ -266,10 +254,14 @@ impl Brokers {
         Ok(partitions.iter().filter_map(leader).collect())
     }
 
+    pub(crate) fn cached_leader(&self, topic: &str, partition: i32) -> Option<String> {
+        self.cache.lock().leaders.get(&(topic.to_owned(), partition)).cloned()
+    }
+
     /// The cached leader address. Fetches metadata on a cache miss.
     pub(crate) fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
-        if let Some(leader) = self.cache.lock().leaders.get(&(topic.to_owned(), partition)) {
-            return Ok(leader.clone());
+        if let Some(leader) = self.cached_leader(topic, partition) {
+            return Ok(leader);
         }
         let leader = self.leaders(topic, &[partition])?.remove(&partition);
         leader.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })

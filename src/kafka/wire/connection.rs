@@ -40,6 +40,8 @@ pub(crate) struct Connection {
     last_correlation_id: i32,
     in_flight: VecDeque<i16>,
     timeout: Duration,
+    /// When the last byte arrived, or the only request in flight was sent.
+    active_at: Instant,
     throttled_until: Option<Instant>,
     settings: Settings,
     /// When to re-authenticate (KIP-368).
@@ -78,6 +80,7 @@ impl Connection {
             last_correlation_id: 0,
             in_flight: VecDeque::new(),
             timeout: within,
+            active_at: Instant::now(),
             throttled_until: None,
             settings: settings.clone(),
             login_until: None,
@@ -100,6 +103,11 @@ impl Connection {
 
     pub(crate) fn throttled_until(&self) -> Option<Instant> {
         self.throttled_until.filter(|until| *until > Instant::now())
+    }
+
+    /// How long the broker has sent nothing. The time during which it throttles this connection does not count.
+    pub(crate) fn silent_for(&self) -> Duration {
+        self.active_at.max(self.throttled_until.unwrap_or(self.active_at)).elapsed()
     }
 
     fn fetch_api_versions(&mut self) -> Result<(), RequestError> {
@@ -167,7 +175,7 @@ impl Connection {
 
     /// Caps the request version, for callers that lack a field that newer versions require.
     pub(crate) fn send_up_to<R: SupportedRequest>(&mut self, newest: i16, request: &R) -> Result<(), RequestError> {
-        if let Some(until) = self.throttled_until.take() {
+        if let Some(until) = self.throttled_until() {
             std::thread::sleep(until.saturating_duration_since(Instant::now()));
         }
         if self.in_flight.is_empty() && self.login_until.is_some_and(|until| Instant::now() > until) {
@@ -201,6 +209,9 @@ impl Connection {
         let length = u32::try_from(frame.len() - LENGTH_BYTES).map_err(|error| self.protocol_error(error))?;
         frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
         self.write(&frame).map_err(|error| self.io_error(error))?;
+        if self.in_flight.is_empty() {
+            self.active_at = Instant::now();
+        }
         self.in_flight.push_back(version);
         if frame.capacity() <= REUSED_BUFFER_BYTES_MAX {
             self.send_buffer = frame;
@@ -224,12 +235,11 @@ impl Connection {
         &mut self,
         keep_waiting: &mut dyn FnMut() -> bool,
     ) -> Result<R::Response, RequestError> {
-        let until = Instant::now() + self.timeout;
         loop {
             match self.poll_response::<R>()? {
                 ReadOutcome::Response(response) => return Ok(response),
                 ReadOutcome::Partial => {}
-                ReadOutcome::TimedOut if Instant::now() >= until || !keep_waiting() => {
+                ReadOutcome::TimedOut if self.silent_for() >= self.timeout || !keep_waiting() => {
                     return Err(RequestError::TimedOut(self.address.clone()));
                 }
                 ReadOutcome::TimedOut => {}
@@ -270,7 +280,7 @@ impl Connection {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(ReadOutcome::TimedOut),
                 Err(error) => return Err(self.closed_error(error)),
             }
-            may_wait = false;
+            (may_wait, self.active_at) = (false, Instant::now());
             if self.received_bytes < self.receive_buffer.len() {
                 continue;
             }
