@@ -96,7 +96,7 @@ class Cluster:
     def __init__(self, program, work, bootstrap, partitions=None, nodes=3, standbys=None, commit_interval_ms=COMMIT_INTERVAL_MS, window="1m", copies=1,
                  name=None, topic=None, voters=None, overrides=""):
         """Without `standbys` each node has a copy of each partition. `copies` are those of a topic, among brokers.
-        Nodes beyond `voters` join the cluster later. `overrides` is TOML for all nodes."""
+        Nodes beyond `voters` join the cluster later. `overrides` is TOML for all nodes. A commit interval of None stays unset."""
         self.commit_interval_ms, self.window = commit_interval_ms, window
         self.copies, self.voters = copies, voters or nodes
         self.program, self.work, self.bootstrap, self.partitions = str(program), Path(work), bootstrap, partitions
@@ -117,6 +117,7 @@ class Cluster:
 
     def configuration(self, node, peers, own):
         """That of `hotspare demo`, besides the handover at SIGTERM, which is the usual one here."""
+        interval = "" if self.commit_interval_ms is None else f'commit_interval = "{self.commit_interval_ms}ms"'
         return f"""
 [cluster]
 name = "{self.name}"
@@ -146,7 +147,7 @@ standbys = {self.standbys}
 [failover]
 antiflap_window = "1s"
 [active]
-commit_interval = "{self.commit_interval_ms}ms"
+{interval}
 [input]
 topic = "{self.input}"
 [window]
