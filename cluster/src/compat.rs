@@ -3,6 +3,9 @@
 /// The first format level whose replicated state stores incidents.
 pub(crate) const INCIDENTS_SINCE: u32 = 5;
 
+/// The first format level at which a heartbeat may come without a report.
+pub(crate) const ALIVE_SINCE: u32 = 5;
+
 /// The first format level whose replicated state stores standstills.
 pub(crate) const STANDSTILLS_SINCE: u32 = 5;
 

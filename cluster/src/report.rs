@@ -120,7 +120,9 @@ impl NodeReport {
     /// The report of this node's replica of `partition`, if it holds one.
     #[must_use]
     pub fn replica(&self, partition: PartitionId) -> Option<&ReplicaReport> {
-        self.replicas.iter().find(|r| r.partition == partition)
+        // Nodes list their replicas in order, but nothing in the protocol says so.
+        let index = self.replicas.binary_search_by_key(&partition, |replica| replica.partition).ok();
+        index.map(|index| &self.replicas[index]).or_else(|| self.replicas.iter().find(|it| it.partition == partition))
     }
 }
 

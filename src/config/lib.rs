@@ -112,6 +112,12 @@ impl Config {
         &self.effective_settings
     }
 
+    /// Whether actives choose their commit interval, because the user has not set one.
+    #[must_use]
+    pub fn is_commit_interval_flexible(&self) -> bool {
+        self.effective_settings.iter().any(|it| it.key == "active.commit_interval" && it.origin == Origin::Default)
+    }
+
     /// The obsolete settings that the user has set.
     #[must_use]
     pub fn without_effect(&self) -> Vec<&EffectiveSetting> {

@@ -89,7 +89,7 @@ impl Admin {
     fn call_controller<R: SupportedRequest>(&self, request: &R) -> Result<R::Response, RequestError> {
         let controller = self.brokers.metadata(&[])?.controller_id.0;
         match self.brokers.address_of(controller) {
-            Some(address) => self.brokers.open(&address, self.timeout)?.call_while(request, &mut || true),
+            Some(address) => self.brokers.send(&address, request)?.wait_while(self.timeout, &mut || true),
             None => self.brokers.call_any(request),
         }
     }
@@ -124,7 +124,7 @@ impl Admin {
         }
         self.read_settings(&mut topics)?;
         Ok(ClusterDescription {
-            kafka_cluster_id: response.cluster_id.map(|id| id.to_string()),
+            kafka_cluster_id: response.cluster_id.as_ref().map(ToString::to_string),
             brokers: u32::try_from(response.brokers.len()).unwrap_or(u32::MAX),
             topics,
         })
@@ -165,7 +165,7 @@ impl Admin {
 
     fn fetch_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, RequestError> {
         let refused = |error| RequestError::Refused { what: "FindCoordinator", of: group.to_owned(), error };
-        let coordinator = self.brokers.coordinator(CoordinatorType::Group, group)?.map_err(refused)?;
+        let coordinator = self.brokers.find_coordinator(CoordinatorType::Group, group)?.map_err(refused)?;
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
         let response = self.brokers.call(&coordinator, &request)?;
         check("OffsetFetch", group, response.error_code)?;

@@ -1,7 +1,7 @@
 //! The one place that classifies broker and connection errors.
 
 use std::io;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
@@ -70,18 +70,18 @@ pub enum CommitError {
 }
 
 /// Why a request to a broker failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum RequestError {
     #[error("no connection to the broker {address}: {source}")]
-    Unreachable { address: String, source: io::Error },
+    Unreachable { address: String, source: Arc<io::Error> },
     /// An address from the cluster metadata is unreachable.
     #[error(
         "no connection to the broker {address}, which is the address that Kafka gives for it: {source}. Repair: that broker's \
          advertised.listeners must name an address that this host reaches"
     )]
-    Misadvertised { address: String, source: io::Error },
+    Misadvertised { address: String, source: Arc<io::Error> },
     #[error("connection to the broker {address}: {source}")]
-    Broken { address: String, source: io::Error },
+    Broken { address: String, source: Arc<io::Error> },
     #[error("the broker {0} does not answer")]
     TimedOut(String),
     #[error("the broker {address} sent an invalid response: {what}")]

@@ -48,6 +48,9 @@ pub trait Reader: Send {
         self.poll(timeout, sink);
     }
 
+    /// Lets the reader pause for this long after records have arrived at the end of a partition, to fetch more with one request.
+    fn set_linger(&mut self, _linger: Duration) {}
+
     /// The log start offset and the last stable offset.
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
 
@@ -80,6 +83,11 @@ pub trait Writer: Send {
     /// offset after the marker of the last commit to that topic. Sends no request.
     fn end(&self, topic: Topic) -> Offset;
 
+    /// The longest pause that a broker's quota asked for during the last transaction.
+    fn throttle(&self) -> Duration {
+        Duration::ZERO
+    }
+
     fn producer_id(&self) -> i64;
 }
 
@@ -90,6 +98,15 @@ pub struct FenceResult {
     pub changelog_end: Offset,
     /// The name of the fencing method, for log messages.
     pub method: &'static str,
+}
+
+/// What a promotion reads right after its fence.
+#[derive(Debug)]
+pub struct FirstReads {
+    /// The result of [`Log::read_back`].
+    pub chunks: Vec<Chunk>,
+    /// The log start offset and the last stable offset of the input.
+    pub input_bounds: (Offset, Offset),
 }
 
 /// Identifies the Kafka cluster and the changelog topic, so that checkpoints of another one are refused.
@@ -134,7 +151,7 @@ pub trait Topics: Send + Sync {
 
 /// Read and write access to the topics of one hotspare cluster, for its replicas.
 pub trait Log: Topics {
-    /// Returns a reader for an input partition. It is already connected if [`Log::keep_warm`] has prepared that partition.
+    /// Returns a reader for an input partition. It knows the id of the topic before its first fetch.
     fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
 
     /// The last stable offset and the high watermark of an input partition.
@@ -149,11 +166,25 @@ pub trait Log: Topics {
     /// Fences every earlier writer of the partition.
     fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError>;
 
+    /// Fences, and then reads back from these offsets, in as few round trips as possible. The caller is expected to commit soon.
+    /// The reads are left out if they fail.
+    fn fence_and_read(
+        &self,
+        partition: PartitionId,
+        from: &[(Topic, Offset)],
+    ) -> Result<(FenceResult, Option<FirstReads>), LogError> {
+        let fenced = self.fence(partition)?;
+        let reads = self
+            .read_back(partition, from)
+            .and_then(|chunks| Ok(FirstReads { chunks, input_bounds: self.bounds(Topic::Input, partition)? }));
+        Ok((fenced, reads.ok()))
+    }
+
     /// Reads one chunk of each topic from the given offset, `read_uncommitted` and without waiting. An offset outside the log gives
     /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
 
-    /// Keeps connections open for the partitions that this node may have to take over, and closes the others.
+    /// Keeps connections open for the partitions that this node may have to take over. Call it every few seconds.
     fn keep_warm(&self, partitions: &[PartitionId]);
 
     /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem.

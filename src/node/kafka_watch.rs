@@ -167,7 +167,7 @@ pub(super) async fn wait_for_topics(
     health: &Health,
     meters: &Meters,
     partitions: impl Fn() -> u32,
-) -> Result<(), NodeError> {
+) -> Result<TopicsReport, NodeError> {
     let (mut last_problem, started_at) = (String::new(), Instant::now());
     loop {
         let (log, settings) = (Arc::clone(log), Arc::clone(config));
@@ -187,7 +187,7 @@ pub(super) async fn wait_for_topics(
                 for problem in &report.problems {
                     tracing::warn!(%problem, "a topic setting differs from the recommended value");
                 }
-                return Ok(());
+                return Ok(report);
             }
             Ok(report) => {
                 let texts: Vec<_> = report.problems.iter().map(ToString::to_string).collect();

@@ -260,7 +260,7 @@ pub async fn run_simulated(
 /// Waits for usable topics, runs the replicas until shutdown is requested, then hands over.
 async fn run_replicas(
     config: &Arc<Config>,
-    parts: SupervisorOptions,
+    mut parts: SupervisorOptions,
     health: &Arc<Health>,
     stop_requested: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
@@ -270,9 +270,13 @@ async fn run_replicas(
     let (end_work, work_ended) = watch::channel(false);
     if config.node.replicas {
         health.set_topic_problem(Some("the topics have not been checked yet".to_owned()));
-        tokio::select! {
+        let topics = tokio::select! {
             usable = kafka_watch::wait_for_topics(config, &parts.log, health, parts.statuses.meters(), partition_count(&cluster)) => usable?,
             () = &mut stop_requested => return Ok(()),
+        };
+        // The topic may have been created by others, or without the settings that the configuration asks for.
+        if let Some(retention_ms) = topics.found.delete_retention_ms(config.topics.changelog()) {
+            parts.restore.rules.age_max = Duration::from_millis(retention_ms);
         }
         let meters = parts.statuses.meters().clone();
         let (config, health) = (Arc::clone(config), Arc::clone(health));

@@ -81,6 +81,7 @@ pub(super) fn active(config: &Config) -> ActiveOptions {
             InputStart::At(time) => StartPosition::AtMs(time.as_millisecond()),
         },
         commit_interval: config.active.commit_interval.get(),
+        is_interval_flexible: config.is_commit_interval_flexible(),
         commit_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
         reseed_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
         commit_bytes_max: usize::try_from(config.active.commit_bytes_max.get()).unwrap_or(usize::MAX),

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use hotspare_config::Config;
 use hotspare_config::sections::LogFormat;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 use crate::{NodeError, folder, memory};
@@ -28,12 +29,22 @@ pub fn run_process(config: Config) -> Result<(), NodeError> {
     if std::env::var_os("HOTSPARE_DIE_WITH_PARENT").is_some() {
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
+    raise_open_files_limit();
     memory::pin_mmap_threshold();
     if let Err(error) = memory::spawn_memory_holder() {
         tracing::warn!(%error, "cannot start the memory helper; with a large state, peers will detect a crash later");
     }
     crate::capacity::watch_memory()?;
     run_on_runtime(config).inspect_err(|error| tracing::error!(%error, "node ends"))
+}
+
+/// The usual soft limit of 1,024 exists only for programs that call `select`. Checkpoints of many partitions and HTTP clients
+/// together can exceed it.
+fn raise_open_files_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(%error, limit = limit.current, "cannot raise the limit of open files");
+    }
 }
 
 fn run_on_runtime(config: Config) -> Result<(), NodeError> {

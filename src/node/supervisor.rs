@@ -2,6 +2,7 @@
 
 mod handover;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use handover::OutgoingHandover;
 use hotspare_cluster::{
-    Assignment, Assignments, Cluster, EventKind, KafkaOutage, Liveness, OperationKind, PromotionOutcome,
+    Assignment, Assignments, Cluster, EventKind, KafkaOutage, Liveness, Operation, OperationKind, PromotionOutcome,
     PromotionResult, Task, View,
 };
 use hotspare_kafka::{Log, LogError};
@@ -138,6 +139,9 @@ impl Supervisor {
                 event = self.inbox.recv() => if let Some(event) = event { self.handle_event(event) },
                 _ = tick.tick() => {}
             }
+            while let Ok(event) = self.inbox.try_recv() {
+                self.handle_event(event);
+            }
             let now = assignments.borrow_and_update().clone();
             self.reconcile(&now);
         }
@@ -178,22 +182,25 @@ impl Supervisor {
             self.release(partition);
         }
         let (me, mut tasks) = (self.me, self.options.cluster.tasks());
+        // A view copies the reports of all replicas, so all partitions share one.
+        let view = OnceCell::new();
         for (partition, assignment) in &assignments.by_partition {
             if assignment.active == Some(me) || assignment.standbys.contains(&me) {
-                self.advance(*partition, assignment, tasks.remove(partition));
+                self.advance(*partition, assignment, tasks.remove(partition), &view);
             }
+        }
+        if let Some(view) = view.get() {
+            let is_drill = |operation: &Operation| matches!(operation.kind, OperationKind::Drill { .. });
+            self.options.statuses.set_drill_running(view.operations.iter().any(is_drill));
         }
         self.keep_warm(assignments);
     }
 
-    fn advance(&mut self, partition: PartitionId, assignment: &Assignment, task: Option<Task>) {
+    fn advance(&mut self, partition: PartitionId, assignment: &Assignment, task: Option<Task>, view: &OnceCell<View>) {
         if !self.replicas.contains_key(&partition) {
             self.restore(partition);
         }
         let ordered = assignment.active == Some(self.me);
-        let view = ordered.then(|| self.options.cluster.view());
-        let knows_rules = view.as_ref().is_some_and(all_nodes_know_rules);
-        let alone = view.is_some_and(|view| !has_live_standby(&view, assignment));
         let Some(held) = self.replicas.get_mut(&partition) else { return };
         match &held.state {
             State::Tenure { epoch, control, .. } => {
@@ -206,8 +213,9 @@ impl Supervisor {
                 } else if !ordered && !is_handed_over {
                     control.stop();
                 }
-                control.set_checkpoint(alone);
-                control.allow_new_rules(knows_rules);
+                let view = ordered.then(|| view.get_or_init(|| self.options.cluster.view()));
+                control.set_checkpoint(view.is_some_and(|view| !has_live_standby(view, assignment)));
+                control.allow_new_rules(view.is_some_and(all_nodes_know_rules));
                 if let Some(task) = task.filter(|task| held.dispatched_operation != Some(task.operation)) {
                     held.dispatched_operation = Some(task.operation);
                     submit_task(control, task);
@@ -436,7 +444,9 @@ impl Supervisor {
             .filter(|(_, assignment)| assignment.standbys.contains(&self.me))
             .map(|(partition, _)| *partition)
             .collect();
-        if wanted != self.warm || self.warmed_at.elapsed() > WARM_EVERY {
+        // Partitions that leave need nothing new, and a warm-up would compete with their promotions.
+        let has_new = wanted.iter().any(|partition| self.warm.binary_search(partition).is_err());
+        if has_new || self.warmed_at.elapsed() > WARM_EVERY {
             self.options.log.keep_warm(&wanted);
             self.warm = wanted;
             self.warmed_at = Instant::now();

@@ -4,21 +4,23 @@ mod committing;
 mod gate;
 mod handover;
 mod idle_clock;
+mod pacing;
 mod promotion;
 mod recovery;
 mod tasks;
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use committing::InFlightCommit;
+use committing::Committer;
 use fail::fail_point;
 pub use gate::{GateState, InputGate};
 use handover::Handover;
 pub use handover::Predecessor;
 use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
-use hotspare_system::{thread, wall_clock_ms};
+use hotspare_system::wall_clock_ms;
 use hotspare_types::batch::BatchSize;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
@@ -32,6 +34,7 @@ use recovery::EndWatch;
 use crate::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent};
 use crate::drill_hook;
 use crate::machine::{ApplyPanic, Replica};
+use crate::offset_watch::CHECK_INTERVAL;
 use crate::standby::{OwnedReplica, StandbyHandle};
 use crate::status::{PromotionBar, Statuses};
 
@@ -40,7 +43,6 @@ const POLL: Duration = Duration::from_millis(20);
 const POLL_WHILE_QUERIED: Duration = Duration::from_millis(2);
 /// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How many timers fire between two checks of the commit limits.
 const TIMERS_PER_CHECK: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -49,8 +51,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 pub struct ActiveOptions {
     /// Where to start reading the input if the changelog has no commit.
     pub input_start: StartPosition,
-    /// Longest time between commits while there is something to commit.
+    /// The time between commits while there is something to commit.
     pub commit_interval: Duration,
+    /// Whether commits may come later, while nobody waits for them or the broker is busy.
+    pub is_interval_flexible: bool,
     /// The max number of changed entries in one transaction.
     pub commit_entries_max: usize,
     /// The max size of one transaction.
@@ -136,7 +140,13 @@ struct ActiveLoop<M: StateMachine> {
     owned: OwnedReplica<M>,
     /// `None` while the commit thread holds the writer.
     writer: Option<Box<dyn Writer>>,
-    in_flight: Option<InFlightCommit>,
+    committer: Option<Committer<M>>,
+    /// Whether the committer has a commit in flight.
+    is_committing: bool,
+    /// The configured size limit of a transaction. The limit in `tenure.rules` follows the pacer.
+    commit_bytes_max: usize,
+    /// How long the input reader may pause between fetches.
+    linger: Duration,
     input: Box<dyn Reader>,
     next_input: Offset,
     /// The first input offset of the open batch.
@@ -191,6 +201,7 @@ impl<M: StateMachine> Tenure<M> {
                 end
             }
         };
+        statuses.pacer().end_tenure(partition);
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, ?end, "tenure over");
         end
     }
@@ -225,7 +236,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 return self.finish(report);
             }
             fail_point!("active_turn");
-            if let Err(end) = self.run_task(report).and_then(|()| self.step(POLL, false)) {
+            if let Err(end) = self.run_task(report).and_then(|()| self.step(self.poll_timeout(), false)) {
                 return end;
             }
         }
@@ -244,7 +255,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     fn first_commit(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
+        self.watch.shared.next_input.store(self.next_input.0, Ordering::Relaxed);
         let readings = self.step(FIRST_POLL, true)?;
+        self.tenure.statuses.pacer().end_promotion(self.tenure.partition);
         if let Some((operation, restart)) = &promoted.restarted {
             let words = restart.describe(self.first_record_ms);
             tracing::warn!(partition = %self.tenure.partition, words, "input lost");
@@ -281,9 +294,8 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.wait_at_gate(wait);
             return Ok(0);
         }
-        let interval = self.tenure.rules.commit_interval;
-        let pending = !self.replica().pending().is_empty();
-        let wait = if pending { wait.min(interval.saturating_sub(self.committed_at.elapsed())) } else { wait };
+        self.limit_batch();
+        let wait = self.commit_due_in().map_or(wait, |due_in| wait.min(due_in));
         match self.read(wait) {
             ReadOutcome::More => {}
             ReadOutcome::Held => return self.hold(at_once),
@@ -305,13 +317,15 @@ impl<M: StateMachine> ActiveLoop<M> {
         fail_point!("after_decode");
         self.advance_idle_time();
         let pending = self.replica().pending();
+        let is_due = at_once || self.tenure.rules.is_full(pending) || self.commit_due_in() == Some(Duration::ZERO);
         if !pending.is_empty() {
+            // The time until a commit is due does not count as waiting, or a quiet batch would look like a stall.
+            let is_waiting = is_due || self.is_committing;
             self.tenure.statuses.update(self.tenure.partition, |status| {
-                status.waiting_since.get_or_insert_with(Instant::now);
+                status.waiting_since = is_waiting.then(|| status.waiting_since.unwrap_or_else(Instant::now));
             });
         }
-        let full = self.tenure.rules.is_full(pending);
-        if at_once || full || (!pending.is_empty() && self.committed_at.elapsed() >= interval) {
+        if is_due {
             self.commit(at_once)?;
             return Ok(pending.records);
         }
@@ -323,7 +337,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (replica, next_input) = (&mut self.owned.0, &mut self.next_input);
         let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
         let (batch_begin, rules, is_full) = (self.batch_begin, self.tenure.rules, Cell::new(false));
-        let (idle_clock, oldest_ms, in_flight) = (&mut self.idle_clock, &mut self.oldest_ms, self.in_flight.is_some());
+        let (idle_clock, oldest_ms, in_flight) = (&mut self.idle_clock, &mut self.oldest_ms, self.is_committing);
+        let watched = &self.watch.shared;
         let mut gate = self.tenure.gate.as_mut().filter(|gate| gate.is_needed(replica.state()));
         let mut outcome = ReadOutcome::More;
         self.input.poll_until(wait, &is_full, &mut |event| {
@@ -371,6 +386,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 }
                 Event::End(_, end) => {
                     *next_input = (*next_input).max(end);
+                    watched.next_input.store(next_input.0, Ordering::Relaxed);
                     idle_clock.reached_end();
                     let pending = in_flight || !replica.pending().is_empty();
                     statuses.update(partition, |status| {
@@ -394,6 +410,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                 }
             }
         });
+        watched.next_input.store(next_input.0, Ordering::Relaxed);
         let undecided = self.idle_clock.undecided();
         self.tenure.statuses.update(partition, |status| {
             (status.looped_at, status.open_transaction) = (Instant::now(), undecided);
@@ -405,7 +422,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     fn advance_idle_time(&mut self) {
         let (next, rules) = (self.next_input, self.tenure.rules);
         let log_time_ms = self.replica().state().summary().log_time_ms;
-        let now_ms = self.idle_clock.tick(log_time_ms, Instant::now(), wall_clock_ms());
+        // Records that arrived while the reader paused may be unread.
+        let read_until_ms = wall_clock_ms().saturating_sub(i64::try_from(self.linger.as_millis()).unwrap_or(0));
+        let now_ms = self.idle_clock.tick(log_time_ms, Instant::now(), read_until_ms);
         if let Some(now_ms) = now_ms
             && !rules.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, now_ms, max))
         {
@@ -423,7 +442,7 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Reports the input position to the consumer group and the status, and checks the end offsets of the other topics.
     fn report_position(&mut self) {
-        if self.reported_at.elapsed() < REPORT_INTERVAL {
+        if self.reported_at.elapsed() < CHECK_INTERVAL {
             return;
         }
         self.reported_at = Instant::now();
@@ -433,20 +452,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.tenure.statuses.update(partition, |status| status.checkpoint_problem = None);
         }
         self.input.note_progress(partition, self.committed_input);
-        let (log, statuses, next) = (Arc::clone(&self.tenure.log), self.tenure.statuses.clone(), self.next_input);
-        let watch_ends = self.watch_ends();
-        thread::spawn(move || {
-            if let Ok((stable, end)) = log.input_ends(partition) {
-                statuses.update(partition, |status| {
-                    status.input_lag_records = Some((end.0 - next.0).max(0));
-                    // Records in a producer's open transaction are not yet readable, so they do not count as waiting.
-                    if stable > next {
-                        status.waiting_since.get_or_insert_with(Instant::now);
-                    }
-                });
-            }
-            watch_ends(&*log);
-        });
+        self.watch_ends();
     }
 
     fn hand_back(mut self, end: &TenureEnd) {

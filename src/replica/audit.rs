@@ -66,6 +66,12 @@ pub(super) struct Expectation {
 }
 
 impl Expectation {
+    /// The offsets of the last commit: those of the receipts, then that of the changelog.
+    pub(super) fn offsets(&self) -> Vec<(Topic, Offset)> {
+        let receipts = self.receipts.iter().map(|(topic, receipt)| (*topic, receipt.from));
+        receipts.chain([(Topic::Changelog, self.progress_from)]).collect()
+    }
+
     /// Whether the changelog's log start offset has advanced, so that entries may have been deleted.
     pub(super) fn is_trimmed(&self, changelog: &Chunk) -> bool {
         self.progress.is_some() && changelog.start > self.changelog_start
@@ -81,21 +87,14 @@ pub(super) struct Auditor<'a> {
 }
 
 impl Auditor<'_> {
-    /// Fetches from the changelog and from each receipt's topic at the offsets of the last commit, in one round trip.
-    pub(super) fn first_chunks(&self, expected: &Expectation) -> Result<(Chunk, Vec<Chunk>), LogError> {
-        let mut from: Vec<_> = expected.receipts.iter().map(|(topic, receipt)| (*topic, receipt.from)).collect();
-        from.push((Topic::Changelog, expected.progress_from));
-        let mut chunks = self.log.read_back(self.partition, &from)?;
-        Ok((chunks.pop().unwrap_or_default(), chunks))
-    }
-
     pub(super) fn chunk(&self, topic: Topic, from: Offset) -> Result<Chunk, LogError> {
         Ok(self.log.read_back(self.partition, &[(topic, from)])?.pop().unwrap_or_default())
     }
 
     /// Describes what Kafka has lost of the last commit, or returns `None` if the commit is intact.
     pub(super) fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
-        let (changelog, chunks) = self.first_chunks(expected)?;
+        let mut chunks = self.log.read_back(self.partition, &expected.offsets())?;
+        let changelog = chunks.pop().unwrap_or_default();
         if expected.is_trimmed(&changelog) {
             return Ok(Some(format!("the changelog now starts at offset {}", changelog.start)));
         }

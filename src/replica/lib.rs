@@ -18,6 +18,8 @@ pub mod drill_hook;
 pub mod fetch;
 pub mod last_commit;
 pub mod machine;
+mod offset_watch;
+pub mod pacer;
 mod publisher;
 pub mod queries;
 pub mod rate;

@@ -128,6 +128,12 @@ impl TopicPublisher {
     ) -> Result<(), LogError> {
         let topic = self.topic;
         let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
+        if chunk.is_denied && chunk.stable < chunk.end {
+            return Err(LogError::Unavailable(format!(
+                "a transaction in the {topic} topic stays open, and the active may not read whose it is. Repair: grant the user of the \
+                 nodes Read on that topic (docs/operate/kafka.md)"
+            )));
+        }
         if chunk.is_denied || is_replaced(&self.receipt, &chunk) {
             if chunk.is_denied && !self.is_denied {
                 let detail = format!(

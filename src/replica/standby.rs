@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{Event, Log, LogError, Reader, Record, Topic};
+use hotspare_kafka::{Event, Log, LogError, OffsetSpec, Reader, Record, Topic};
 use hotspare_system::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use hotspare_system::thread::{self, JoinHandle};
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, RESEED_KEY};
@@ -24,6 +24,8 @@ use crate::status::Statuses;
 const POLL: Duration = Duration::from_millis(5);
 /// The poll timeout while a promotion is waiting for a replica.
 const POLL_URGENT: Duration = Duration::from_millis(1);
+/// The pause between fetches, which lets one response carry the commits of many partitions.
+const LINGER: Duration = Duration::from_millis(5);
 const IDLE: Duration = Duration::from_millis(100);
 const LSO_EVERY: Duration = Duration::from_secs(1);
 
@@ -283,7 +285,8 @@ impl<M: StateMachine> Worker<M> {
     }
 
     fn read(&mut self) {
-        let timeout = if self.requested.is_empty() { POLL } else { POLL_URGENT };
+        let (timeout, linger) = if self.requested.is_empty() { (POLL, LINGER) } else { (POLL_URGENT, Duration::ZERO) };
+        self.reader.set_linger(linger);
         let topic_id = self.reader.topic_id();
         let (replicas, retained, statuses) = (&mut self.replicas, &mut self.retained, &self.statuses);
         let mut errors: Vec<(PartitionId, FollowError)> = Vec::new();
@@ -450,15 +453,16 @@ impl<M: StateMachine> Worker<M> {
             return;
         }
         self.lso_refreshed_at = Instant::now();
-        let lagging: Vec<_> = self.replicas.iter().filter(|(_, (r, _))| !r.is_following()).map(|(p, _)| *p).collect();
+        let lagging = self.replicas.iter().filter(|(_, (replica, _))| !replica.is_following());
+        let lagging: Vec<_> = lagging.map(|(partition, _)| (Topic::Changelog, *partition)).collect();
         if lagging.is_empty() {
             return;
         }
         let (log, statuses) = (Arc::clone(&self.log), self.statuses.clone());
         thread::spawn(move || {
-            for partition in lagging {
-                if let Ok((_, end)) = log.bounds(Topic::Changelog, partition) {
-                    statuses.update(partition, |status| status.lso = status.lso.max(end));
+            for ((_, partition), end) in lagging.iter().zip(log.offsets(&lagging, OffsetSpec::Stable)) {
+                if let Ok(end) = end {
+                    statuses.update(*partition, |status| status.lso = status.lso.max(end));
                 }
             }
         });

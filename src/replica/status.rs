@@ -16,6 +16,8 @@ use hotspare_types::{
 };
 
 use crate::machine::{DigestChecks, Replica};
+use crate::offset_watch::OffsetWatch;
+use crate::pacer::Pacer;
 use crate::queries::{DatedResponse, Queries, QueryError};
 use crate::rate::Rate;
 
@@ -46,6 +48,8 @@ pub struct ReplicaStatus<C> {
     pub commit_at: Option<Instant>,
     /// The last progress record.
     pub progress: Option<Progress<C>>,
+    /// The changelog offset of that record, if it is known.
+    pub progress_offset: Option<Offset>,
     /// The total number of input items consumed; one record can hold several. Counted separately, to check that the outcome
     /// counters add up.
     pub consumed: u64,
@@ -138,6 +142,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             end_seen: None,
             commit_at: None,
             progress: None,
+            progress_offset: None,
             consumed: 0,
             rate: Rate::default(),
             series: 0,
@@ -180,6 +185,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         }
         self.barred.take_if(|bar| !bar.still_applies(replica));
         self.origin = replica.origin().cloned();
+        self.progress_offset = replica.progress_offset();
         if self.progress.is_some() {
             self.rate.record(Instant::now(), self.consumed);
         }
@@ -276,8 +282,18 @@ impl<M: StateMachine> Clone for Statuses<M> {
 
 impl<M: StateMachine> Default for Statuses<M> {
     fn default() -> Self {
-        let (replicas, checks_before, meters, queries, format_level, incidents) = Default::default();
-        Self(Arc::new(Shared { replicas, checks_before, meters, queries, format_level, incidents }))
+        let (replicas, checks_before, meters, queries, format_level, incidents, pacer, offset_watch) =
+            Default::default();
+        Self(Arc::new(Shared {
+            replicas,
+            checks_before,
+            meters,
+            queries,
+            format_level,
+            incidents,
+            pacer,
+            offset_watch,
+        }))
     }
 }
 
@@ -289,6 +305,8 @@ struct Shared<M: StateMachine> {
     queries: Queries<M>,
     format_level: Mutex<Option<u32>>,
     incidents: Mutex<Vec<IncidentReport>>,
+    pacer: Mutex<Pacer>,
+    offset_watch: Mutex<OffsetWatch>,
 }
 
 impl<M: StateMachine> Statuses<M> {
@@ -304,6 +322,18 @@ impl<M: StateMachine> Statuses<M> {
     #[must_use]
     pub(crate) fn queries(&self) -> &Queries<M> {
         &self.0.queries
+    }
+
+    pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
+        self.0.pacer.lock()
+    }
+
+    pub(crate) fn offset_watch(&self) -> MutexGuard<'_, OffsetWatch> {
+        self.0.offset_watch.lock()
+    }
+
+    pub fn set_drill_running(&self, is_running: bool) {
+        self.pacer().is_drill_running = is_running;
     }
 
     /// Queries this node's replica of a partition. If the replica was not caught up within `max_age`, first checks the end

@@ -140,6 +140,7 @@ impl<M: StateMachine> Node<M> {
                 input_start: StartPosition::Earliest,
                 transaction_timeout: Duration::from_secs(10),
                 commit_interval: Duration::from_millis(2),
+                is_interval_flexible: false,
                 reseed_entries_max,
                 commit_entries_max: 50,
                 commit_bytes_max: 1 << 20,

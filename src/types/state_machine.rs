@@ -45,6 +45,11 @@ pub trait StateMachine: Send + Sized + 'static {
     /// The size of the open batch.
     fn pending(&self) -> BatchSize;
 
+    /// Whether a commit of the open batch may publish an output or a dead letter.
+    fn has_outputs(&self) -> bool {
+        true
+    }
+
     /// Closes the open batch as the next commit, and opens a new batch.
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch<Self::Counters>;
 

@@ -14,6 +14,7 @@ use super::leader::Leader;
 use super::metrics::{ElectionTracker, count_blocked};
 use super::node::{Input, Node, Peer, Report};
 use super::{bootstrap, election, upgrade};
+use crate::compat::ALIVE_SINCE;
 use crate::detector::{Cause, Finding, Moment, Observation};
 use crate::raft::{Group, RaftStatus, StatusWatch};
 use crate::state::Command;
@@ -27,6 +28,11 @@ const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A wall clock jump of this size between two heartbeats is logged as a clock step.
 const CLOCK_STEP_MS: i64 = 1_000;
+
+/// A report grows with the replicas. While no role changes, a node leaves it out of one heartbeat for each this many replicas, up to
+/// the maximum.
+const REPLICAS_PER_HEARTBEAT: usize = 32;
+const REPORTS_SKIPPED_MAX: usize = 4;
 
 pub(crate) struct EventLoop {
     node: Arc<Node>,
@@ -284,7 +290,7 @@ pub(crate) async fn send_heartbeats(node: Arc<Node>) {
     let mut ticks = interval(node.options.settings.heartbeat_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let clocks = |node: &Node| Node::wall().0.saturating_sub(i64::try_from(node.now().as_millis()).unwrap_or(i64::MAX));
-    let mut offset_ms = clocks(&node);
+    let (mut offset_ms, mut skipped, mut reported) = (clocks(&node), 0, None);
     loop {
         ticks.tick().await;
         let new_offset_ms = clocks(&node);
@@ -298,6 +304,16 @@ pub(crate) async fn send_heartbeats(node: Arc<Node>) {
             let now = node.now();
             node.last_heard().insert(heartbeat.node_id, now);
         }
-        node.links.notify_all(&Notice::Heartbeat(Box::new(heartbeat)));
+        let replicas = &heartbeat.report.replicas;
+        let roles: Vec<_> = replicas.iter().map(|replica| (replica.partition, replica.role, replica.epoch)).collect();
+        let state = Some((roles, heartbeat.report.stopping, heartbeat.leader, heartbeat.term));
+        let skipped_max = (replicas.len() / REPLICAS_PER_HEARTBEAT).min(REPORTS_SKIPPED_MAX);
+        if skipped < skipped_max && state == reported && node.format_level() >= ALIVE_SINCE {
+            skipped += 1;
+            node.links.notify_all(&Notice::Alive);
+        } else {
+            (skipped, reported) = (0, state);
+            node.links.notify_all(&Notice::Heartbeat(Box::new(heartbeat)));
+        }
     }
 }

@@ -52,6 +52,10 @@ impl Handler for Server {
                 let incarnation = from.incarnation;
                 let _ = node.inputs.send(Input::Heartbeat { slot, incarnation, heartbeat, at }).await;
             }
+            Notice::Alive => {
+                let seen = Observation::Heard { incarnation: from.incarnation };
+                let _ = node.inputs.send(Input::Observed { slot, seen, at }).await;
+            }
             Notice::Goodbye => {
                 let seen = Observation::Goodbye { incarnation: from.incarnation };
                 let _ = node.inputs.send(Input::Observed { slot, seen, at }).await;

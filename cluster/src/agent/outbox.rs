@@ -1,9 +1,11 @@
 //! Sends this node's queued reports to the Raft leader and retries until they are committed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_types::{NodeId, Slot};
+use futures_util::{StreamExt as _, stream};
+use hotspare_types::{NodeId, PartitionId, Slot};
 
 use super::handler::commit_outcome;
 use super::node::{Node, Report};
@@ -13,6 +15,8 @@ use crate::state::{Batch, Command};
 use crate::transport::{Request, Response};
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// Leaves room in the queue of a peer connection for heartbeats and Raft.
+const IN_FLIGHT_MAX: usize = 64;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Drains the outbox until the agent stops.
@@ -23,18 +27,39 @@ pub(crate) async fn run(node: Arc<Node>) {
             node.outbox_changed.notified().await;
             continue;
         }
-        let mut failed = false;
-        for report in waiting {
-            if is_obsolete(&node, &report) || send(&node, &report).await {
-                node.outbox().retain(|d| *d != report);
-            } else {
-                failed = true;
-            }
-        }
-        if failed {
+        // Partitions do not wait for each other, because the leader times a failover by the arrival of its outcome.
+        let mut by_partition: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        waiting.into_iter().for_each(|report| by_partition.entry(partition_of(&report)).or_default().push(report));
+        let sent = stream::iter(by_partition.into_values()).map(|reports| send_in_order(&node, reports));
+        if sent.buffer_unordered(IN_FLIGHT_MAX).collect::<Vec<_>>().await.contains(&false) {
             tokio::time::sleep(RETRY_AFTER).await;
         }
     }
+}
+
+fn partition_of(report: &Report) -> Option<PartitionId> {
+    match report {
+        Report::Outcome(outcome) => Some(outcome.partition),
+        Report::Command(
+            Command::EpochSeen { partition, .. }
+            | Command::Fenced { partition, .. }
+            | Command::TaskEnded { partition, .. },
+        ) => Some(*partition),
+        Report::Command(_) => None,
+    }
+}
+
+/// Returns whether all reports have left the outbox.
+async fn send_in_order(node: &Arc<Node>, reports: Vec<Report>) -> bool {
+    let mut is_done = true;
+    for report in reports {
+        if is_obsolete(node, &report) || send(node, &report).await {
+            node.outbox().retain(|queued| *queued != report);
+        } else {
+            is_done = false;
+        }
+    }
+    is_done
 }
 
 /// Whether a report is already in the replicated state, or no longer applies.

@@ -15,6 +15,10 @@ use crate::state::{Partition, Stage, State};
 /// After a failed promotion, a candidate must have had a Kafka response within this time.
 const KAFKA_AGE_MAX: Duration = Duration::from_secs(3);
 
+/// A warm standby that is at most this many commits behind the best one is as good. Reports are not taken at the same moment, so the
+/// newest report would otherwise win every partition.
+const CLOSE_COMMITS: u64 = 5;
+
 /// The node to promote and the rejected candidates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Choice {
@@ -43,16 +47,21 @@ pub(crate) fn choose(
             Err(reason) => choice.passed_over.push(passed_over(state, node, reason)),
         }
     }
-    // A failover ranks preferred nodes that are warm (nearly caught up) first, then the highest changelog offset, then the fewest
-    // actives, and avoids the Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores
+    // A failover ranks preferred nodes that are warm (nearly caught up) first, then the highest changelog offset or one close to it,
+    // then the fewest actives, and avoids the Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores
     // offsets. A shutdown may be part of a rolling restart, so it also favours nodes that restart last or have restarted. Each
     // partition then moves at most twice.
     let planned = trigger.kind == EventKind::Switchover;
+    let commit =
+        |node: NodeId| facts.nodes.get(&node).and_then(|it| it.report?.replica(partition)).map_or(0, |it| it.commit);
+    let (highest, newest) = good.iter().map(|(node, applied, _)| (*applied, commit(*node))).max().unwrap_or_default();
     let best = good.iter().max_by_key(|(node, applied, rank)| {
         let (warm, far) = if planned { (judge.is_warm(*node), 0) } else { (true, *applied) };
+        let is_close = *applied == highest || (judge.is_warm(*node) && commit(*node) + CLOSE_COMMITS >= newest);
+        let fit = (if is_close && !planned { highest } else { far }, Reverse(loads.actives(*node)), far);
         let stays = (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(*node));
         let preferred = facts.is_preferred(*node) && judge.is_warm(*node);
-        (warm, stays, preferred, far, Reverse(loads.actives(*node)), *node != facts.me, Reverse(*rank), Reverse(*node))
+        (warm, stays, preferred, fit, *node != facts.me, Reverse(*rank), Reverse(*node))
     });
     let Some((target, best, _)) = best.copied() else {
         return choice;

@@ -16,6 +16,8 @@ use crate::state::{Batch, NewNode};
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Notice {
     Heartbeat(Box<Heartbeat>),
+    /// A heartbeat without a report. The receiver must support format level 5.
+    Alive,
     /// The sender is shutting down, so its silence is not a failure.
     Goodbye,
     /// Assignments just committed, sent by the leader to the nodes they concern.

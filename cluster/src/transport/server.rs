@@ -122,11 +122,13 @@ async fn handle_frame<H: Handler>(
     match frame.kind {
         Kind::Notice => {
             let notice: Notice = frame.decode()?;
-            if let Notice::Heartbeat(heartbeat) = &notice {
-                if let Some(refusal) = handler.check_removed(theirs, heartbeat) {
-                    handler.refused(&refusal);
-                    return Err(io::Error::new(io::ErrorKind::ConnectionAborted, refusal.detail));
-                }
+            if let Notice::Heartbeat(heartbeat) = &notice
+                && let Some(refusal) = handler.check_removed(theirs, heartbeat)
+            {
+                handler.refused(&refusal);
+                return Err(io::Error::new(io::ErrorKind::ConnectionAborted, refusal.detail));
+            }
+            if matches!(notice, Notice::Heartbeat(_) | Notice::Alive) {
                 let _ = out.try_send(Frame { kind: Kind::Pong, id: 0, body: Vec::new() });
             }
             handler.notice(theirs, notice).await;

@@ -128,8 +128,8 @@ section! {
         pub fence_handles: u32 = 3,
         /// How long a promoted standby may take for its first commit before the next candidate is promoted.
         pub promote_timeout: Timespan = Timespan::from_secs(10),
-        /// The maximum number of partitions for which a standby node keeps Kafka connections open to speed up
-        /// promotion. Each partition needs two or three connections.
+        /// The maximum number of connections that a node keeps ready for each broker and kind of request. A node needs 2 to 8, by
+        /// the number of partitions. With 0, it opens connections only on first use, which slows its first promotion.
         pub warm_handles_max: u32 = 64,
         /// The target failover time after a process is killed. `hotspare config check` compares its prediction with
         /// this target.
@@ -174,7 +174,7 @@ section! {
         /// Whether actives are moved to balance the load between nodes.
         pub rebalance: bool = true,
         /// How long the cluster must be stable before actives are rebalanced.
-        pub rebalance_after: Timespan = Timespan::from_secs(300),
+        pub rebalance_after: Timespan = Timespan::from_secs(30),
         /// The maximum number of partitions that move at the same time.
         pub moves_max: u32 = 2,
         /// How long a node must be silent before its replicas are rebuilt on other nodes.

@@ -57,9 +57,10 @@ impl TopicsSection {
 section! {
     /// `[active]`: the active replica of a partition. Must be the same on all nodes.
     pub struct ActiveSection {
-        /// The maximum time between commits. Outputs become visible at a commit.
+        /// The time between commits. Outputs become visible at a commit.
         ///
-        /// Lower it for fresher outputs. Raise it to reduce broker load.
+        /// If it is not set, a batch without outputs waits up to 3s, and commits slow down to 1s while the broker is busy. A value
+        /// that you set is the maximum in all cases. Lower it for fresher outputs. Raise it to reduce broker load.
         pub commit_interval: Timespan = Timespan::from_ms(100),
         /// An active commits early after this many changed entries.
         pub commit_entries_max: u64 = 25_000,

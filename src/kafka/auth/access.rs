@@ -97,7 +97,7 @@ impl Settings {
         self.protocol().ends_with("SSL")
     }
 
-    fn has_login(&self) -> bool {
+    pub(crate) fn has_login(&self) -> bool {
         self.protocol().starts_with("SASL")
     }
 
@@ -141,10 +141,10 @@ impl Settings {
         self.wrong_protocol(address, "does not speak Kafka's protocol in plaintext there; the port may want TLS")
     }
 
-    /// A connection that is closed right after `ApiVersions` has probably reached a SASL listener.
+    /// A connection without a login that is closed right after `ApiVersions` has probably reached a SASL listener.
     pub(crate) fn explain_early_close(&self, address: &str, error: RequestError) -> RequestError {
         let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
-        if self.has_login() || !is_ended {
+        if !is_ended {
             return error;
         }
         self.wrong_protocol(address, "ends the connection at the first request; the port may want a login (SASL)")
@@ -164,7 +164,8 @@ impl Settings {
             return self
                 .wrong_protocol(address, "ends the connection at the TLS handshake; the port may speak plaintext");
         }
-        RequestError::Broken { address: address.to_owned(), source: io::Error::new(error.kind(), error.to_string()) }
+        let source = Arc::new(io::Error::new(error.kind(), error.to_string()));
+        RequestError::Broken { address: address.to_owned(), source }
     }
 
     fn wrong_protocol(&self, address: &str, what: &str) -> RequestError {

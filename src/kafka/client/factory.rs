@@ -1,26 +1,29 @@
 //! The broker pools that all readers and writers of a node share.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
+use uuid::Uuid;
 
 use crate::auth::access::Access;
 use crate::client::options::KafkaOptions;
-use crate::consumer::fetcher::{ConsumedOffsets, Fetcher};
+use crate::consumer::reader::{ConsumedOffsets, SessionReader};
+use crate::consumer::session::Session;
 use crate::error::LogError;
-use crate::producer::connections::ProducerConnections;
-use crate::producer::transaction::WRITTEN_TOPICS;
+use crate::producer::coordinator::Coordinator;
 use crate::properties::ClientKind;
 use crate::record::Topic;
 use crate::wire::brokers::Brokers;
-use crate::wire::partition_index;
 
 /// Creates readers and writers, which may use different credentials.
 pub(super) struct ClientFactory {
     pub(super) options: KafkaOptions,
     pub(super) reading: Arc<Brokers>,
     pub(super) writing: Arc<Brokers>,
+    sessions: Mutex<BTreeMap<Topic, Arc<Session>>>,
     progress: ConsumedOffsets,
 }
 
@@ -32,30 +35,25 @@ impl ClientFactory {
             brokers.access.settings()?.check()?;
         }
         options.compressor()?;
-        Ok(Self { options, reading, writing, progress: ConsumedOffsets::default() })
+        Ok(Self { options, reading, writing, sessions: Mutex::default(), progress: ConsumedOffsets::default() })
     }
 
-    pub(super) fn reader(&self, topic: Topic) -> Result<Fetcher, LogError> {
-        Ok(Fetcher::new(self.options.fetcher_options(topic, &self.reading, &self.progress)?))
+    /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
+    pub(super) fn reader(&self, topic: Topic, topic_id: Uuid) -> Result<SessionReader, LogError> {
+        let (options, limits) = self.options.fetch_options(topic, &self.reading)?;
+        let mut sessions = self.sessions.lock();
+        let session = sessions.get(&topic).cloned().map_or_else(|| Session::start(options), Ok);
+        let session = session.map_err(|error| LogError::Unavailable(format!("no thread for fetching: {error}")))?;
+        sessions.insert(topic, Arc::clone(&session));
+        Ok(SessionReader::new(session, limits, topic_id, Arc::clone(&self.progress)))
     }
 
-    /// An input reader that is already connected to the leader.
-    pub(super) fn input_reader(&self, partition: PartitionId) -> Result<Fetcher, LogError> {
-        let mut reader = self.reader(Topic::Input)?;
-        reader.connect(partition)?;
-        Ok(reader)
-    }
-
-    /// Refreshes the readers' cached leaders and topic ids for the topics that an active writes.
-    pub(super) fn refresh_metadata(&self) -> Result<(), LogError> {
-        self.reading.metadata(&WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic)))?;
-        Ok(())
-    }
-
-    pub(super) fn connections(&self, partition: PartitionId) -> ProducerConnections {
-        let topics = WRITTEN_TOPICS.map(|topic| self.options.topics.of(topic));
-        let (id, timeout) = (self.options.transactional_id(partition), self.options.transaction_timeout);
-        ProducerConnections::new(Arc::clone(&self.writing), id, &topics, partition_index(partition), timeout)
+    pub(super) fn coordinator(&self, partition: PartitionId) -> Coordinator {
+        Coordinator {
+            brokers: Arc::clone(&self.writing),
+            transactional_id: self.options.transactional_id(partition),
+            transaction_timeout: self.options.transaction_timeout,
+        }
     }
 
     /// Periodically measures round trips and commits the input offsets. Both serve monitoring only.

@@ -12,30 +12,37 @@ use std::time::Duration;
 use factory::ClientFactory;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
+use uuid::Uuid;
 
 use crate::client::options::KafkaOptions;
-use crate::client::warm::{Pool, WarmConnections};
 use crate::consumer::read_back::read_back;
 use crate::error::LogError;
-use crate::log::{Chunk, FenceResult, Log, LogIdentity, Reader, Topics};
-use crate::producer::connections::ProducerConnections;
-use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS};
+use crate::log::{Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, Reader, Topics};
+use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_complete};
 use crate::properties::{ClientKind, ignored_properties};
 use crate::record::Topic;
-use crate::wire::brokers::{CoordinatorType, OffsetSpec, topic_metadata};
+use crate::wire::brokers::CoordinatorType;
+use crate::wire::metadata::topic_metadata;
+use crate::wire::offsets::{OffsetLookup, bounds};
 use crate::wire::partition_index;
 
 /// How many times a fence tries to abort a hanging transaction before the promotion fails.
 const ABORT_ATTEMPTS: usize = 5;
+/// A promotion uses the cached id of the input topic up to this age. A node refreshes it several times a second.
+const TOPIC_ID_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The topics of one hotspare cluster on a real Kafka.
 pub struct KafkaLog {
     clients: Arc<ClientFactory>,
-    warm: Arc<Pool>,
-    /// Producer connections that [`Log::prepare`] has reserved for a fence. Unlike pooled connections, they are never evicted.
-    prepared: Mutex<BTreeMap<PartitionId, ProducerConnections>>,
-    /// Allows only one warm-up thread at a time.
-    warming: Arc<Mutex<()>>,
+    warming: Arc<Mutex<WarmUp>>,
+}
+
+/// The work of the warm-up thread. At most one runs at a time.
+#[derive(Default)]
+struct WarmUp {
+    /// The partitions of the newest request that the thread has not begun.
+    wanted: Option<Vec<PartitionId>>,
+    is_running: bool,
 }
 
 fn warn_of_ignored_properties(options: &KafkaOptions) -> Result<(), LogError> {
@@ -64,33 +71,74 @@ impl KafkaLog {
             let weak = Arc::downgrade(&clients);
             std::thread::spawn(move || ClientFactory::run_monitoring(&weak, interval));
         }
-        Ok(Self { clients, warm: Arc::default(), prepared: Mutex::default(), warming: Arc::default() })
+        Ok(Self { clients, warming: Arc::default() })
     }
 
-    /// Takes a partition's pre-opened input reader or producer connections out of the pool, if present.
-    fn take_warm<T>(&self, partition: PartitionId, take: impl FnOnce(&mut WarmConnections) -> Option<T>) -> Option<T> {
-        let mut pool = self.warm.lock();
-        pool.get_mut(&partition).and_then(take)
+    fn lookup<const N: usize>(
+        &self,
+        topic: Topic,
+        partition: PartitionId,
+        specs: [OffsetSpec; N],
+    ) -> Result<[Offset; N], LogError> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        Ok(bounds(reading, options.topics.of(topic), partition_index(partition), specs)?.map(Offset))
+    }
+
+    /// Also returns whether the topics are unchanged since `meanwhile` ran.
+    ///
+    /// A stalled broker can complete a fence without writing the abort marker of the open transaction. The successor
+    /// has the same producer id, so its first commit would also publish the dead active's records. The fence therefore
+    /// compares the last stable offset with the high watermark and aborts any open transaction.
+    fn fence_with(
+        &self,
+        partition: PartitionId,
+        meanwhile: Option<&mut dyn FnMut()>,
+    ) -> Result<(FenceResult, bool), LogError> {
+        let (options, coordinator) = (&self.clients.options, self.clients.coordinator(partition));
+        let topics = WRITTEN_TOPICS.map(|topic| options.topics.of(topic));
+        let (compressor, within) = (options.compressor()?, options.operation_timeout);
+        let (mut writer, mut ends) =
+            TransactionWriter::fence(coordinator, (&topics, partition), compressor, within, meanwhile)?;
+        for attempt in 0..ABORT_ATTEMPTS {
+            let open = WRITTEN_TOPICS.into_iter().zip(&ends).filter(|(_, end)| end.stable < end.high_watermark);
+            let open: Vec<_> = open.map(|(topic, _)| topic).collect();
+            if is_fence_complete(&open, attempt) {
+                let changelog_end = Offset(ends[0].stable);
+                return Ok((FenceResult { writer: Box::new(writer), changelog_end, method: "direct" }, attempt == 0));
+            }
+            tracing::warn!(%partition, ?open, "a transaction is still open, aborting it if it is the old active's");
+            ends = writer.abort_leftovers(&open).map_err(|error| LogError::Unavailable(error.to_string()))?;
+        }
+        let id = options.transactional_id(partition);
+        Err(LogError::Unavailable(format!(
+            "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
+             and abort it"
+        )))
+    }
+
+    fn first_reads(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<FirstReads, LogError> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let input = [(options.topics.input.as_str(), partition_index(partition))];
+        let [start, stable] = [OffsetSpec::Start, OffsetSpec::Stable].map(|it| OffsetLookup::send(reading, &input, it));
+        let chunks = self.read_back(partition, from)?;
+        Ok(FirstReads { chunks, input_bounds: (Offset(start.wait_for_all()?[0]), Offset(stable.wait_for_all()?[0])) })
     }
 }
 
 impl Topics for KafkaLog {
     fn reader(&self, topic: Topic, _name: &str) -> Result<Box<dyn Reader>, LogError> {
-        Ok(Box::new(self.clients.reader(topic)?))
+        Ok(Box::new(self.clients.reader(topic, Uuid::nil())?))
     }
 
     fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let ClientFactory { options, reading, .. } = &*self.clients;
-        let edges = [OffsetSpec::Start, OffsetSpec::Stable];
-        let [start, stable] = reading.bounds(options.topics.of(topic), partition_index(partition), edges)?;
-        Ok((Offset(start), Offset(stable)))
+        Ok(self.lookup(topic, partition, [OffsetSpec::Start, OffsetSpec::Stable])?.into())
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        let ClientFactory { options, reading, .. } = &*self.clients;
-        let edges = [OffsetSpec::Stable, OffsetSpec::Since(time_ms)];
-        let [stable, since] = reading.bounds(options.topics.of(topic), partition_index(partition), edges)?;
-        Ok(Offset(if since < 0 { stable } else { since.min(stable) }))
+        // The last stable offset comes first, or a record that arrives between the lookups could be skipped.
+        let [stable] = self.lookup(topic, partition, [OffsetSpec::Stable])?;
+        let [since] = self.lookup(topic, partition, [OffsetSpec::Since(time_ms)])?;
+        Ok(if since.0 < 0 { stable } else { since.min(stable) })
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
@@ -104,64 +152,43 @@ impl Topics for KafkaLog {
 }
 
 impl Log for KafkaLog {
-    fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+    fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let id = reading.topic_id(&options.topics.input);
-        let warm = self.take_warm(partition, |warm| warm.input.take().filter(|input| input.matches_topic(id)));
-        Ok(Box::new(warm.map_or_else(|| self.clients.input_reader(partition), Ok)?))
+        let cached = reading.cached(&options.topics.input);
+        let is_fresh = cached.error.is_none() && cached.refreshed_at.is_some_and(|at| at.elapsed() < TOPIC_ID_AGE_MAX);
+        let metadata = if is_fresh { cached } else { reading.refresh(&options.topics.input)? };
+        Ok(Box::new(self.clients.reader(Topic::Input, metadata.id)?))
     }
 
     fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let find = |(topic, partition): &(Topic, PartitionId)| {
-            Ok(Offset(reading.bounds(options.topics.of(*topic), partition_index(*partition), [spec])?[0]))
-        };
-        partitions.iter().map(find).collect()
+        let named: Vec<_> =
+            partitions.iter().map(|(topic, it)| (options.topics.of(*topic), partition_index(*it))).collect();
+        let offsets = OffsetLookup::send(reading, &named, spec).wait();
+        if offsets.iter().any(Result::is_err) {
+            // Let the next lookup find the current leaders. It reports its own errors.
+            drop(reading.metadata(&Vec::from_iter(named.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>())));
+        }
+        offsets.into_iter().map(|offset| Ok(Offset(offset?))).collect()
     }
 
     fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
-        let connections = match self.take_warm(partition, |warm| warm.connections.take()) {
-            Some(connections) => connections,
-            None => {
-                let mut connections = self.clients.connections(partition);
-                connections.warm_up()?;
-                connections
-            }
-        };
-        drop(self.prepared.lock().insert(partition, connections));
-        Ok(())
+        Ok(warm::connect(&self.clients, partition)?)
     }
 
-    /// A stalled broker can complete a fence without writing the abort marker of the open transaction. The successor
-    /// has the same producer id, so its first commit would also publish the dead active's records. The fence therefore
-    /// compares the last stable offset with the high watermark and aborts any open transaction.
     fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        let options = &self.clients.options;
-        let prepared = self.prepared.lock().remove(&partition);
-        let connections = prepared.or_else(|| self.take_warm(partition, |warm| warm.connections.take()));
-        let connections = connections.unwrap_or_else(|| self.clients.connections(partition));
-        let (timeout, within) = (options.transaction_timeout, options.operation_timeout);
-        let (mut writer, mut ends) =
-            TransactionWriter::fence(connections, partition, options.compressor()?, timeout, within)?;
-        for _ in 0..ABORT_ATTEMPTS {
-            let open: Vec<_> = WRITTEN_TOPICS
-                .iter()
-                .zip(&ends)
-                .filter(|(_, end)| end.stable < end.high_watermark)
-                .map(|(topic, _)| *topic)
-                .collect();
-            if open.is_empty() {
-                let changelog_end = Offset(ends[0].stable);
-                return Ok(FenceResult { writer: Box::new(writer), changelog_end, method: "direct" });
-            }
-            tracing::warn!(%partition, ?open, "the dead active's transaction is still open, aborting it");
-            ends = writer.abort_leftovers(&open).map_err(|error| LogError::Unavailable(error.to_string()))?;
-        }
-        let id = options.transactional_id(partition);
-        Err(LogError::Unavailable(format!(
-            "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
-             and abort it"
-        )))
+        Ok(self.fence_with(partition, None)?.0)
+    }
+
+    fn fence_and_read(
+        &self,
+        partition: PartitionId,
+        from: &[(Topic, Offset)],
+    ) -> Result<(FenceResult, Option<FirstReads>), LogError> {
+        let mut reads = None;
+        let (fenced, is_unchanged) =
+            self.fence_with(partition, Some(&mut || reads = self.first_reads(partition, from).ok()))?;
+        Ok((fenced, reads.filter(|_| is_unchanged)))
     }
 
     fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
@@ -169,35 +196,36 @@ impl Log for KafkaLog {
         let wanted: Vec<_> = from.iter().map(|(topic, offset)| (options.topics.of(*topic), *offset)).collect();
         read_back(reading, partition_index(partition), &wanted).or_else(|_| {
             // The cached leaders or topic ids may be stale.
-            self.clients.refresh_metadata()?;
+            reading.metadata(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)))?;
             read_back(reading, partition_index(partition), &wanted)
         })
     }
 
     fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let ClientFactory { options, reading, .. } = &*self.clients;
-        let [stable, all] =
-            reading.bounds(&options.topics.input, partition_index(partition), [OffsetSpec::Stable, OffsetSpec::End])?;
-        Ok((Offset(stable), Offset(all)))
+        Ok(self.lookup(Topic::Input, partition, [OffsetSpec::Stable, OffsetSpec::End])?.into())
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {
-        let (clients, pool, warming) = (Arc::clone(&self.clients), Arc::clone(&self.warm), Arc::clone(&self.warming));
-        let wanted: Vec<_> = partitions.iter().copied().take(clients.options.warm_handles_max).collect();
-        // Connecting and closing are slow, so both run in the background.
-        std::thread::spawn(move || {
-            let _one_at_a_time = warming.lock();
-            warm::maintain(&clients, &pool, &wanted);
-            // Prefetch metadata to speed up a later promotion. Errors can be ignored, because the promotion would report them.
-            let _ = clients.refresh_metadata();
-        });
+        let mut state = self.warming.lock();
+        state.wanted = Some(partitions.to_vec());
+        if std::mem::replace(&mut state.is_running, true) {
+            return;
+        }
+        let (clients, warming) = (Arc::clone(&self.clients), Arc::clone(&self.warming));
+        let next = move || {
+            let mut state = warming.lock();
+            state.is_running = state.wanted.is_some();
+            state.wanted.take()
+        };
+        std::thread::spawn(move || std::iter::from_fn(next).for_each(|wanted| warm::maintain(&clients, &wanted)));
     }
 
     fn check_access(&self) -> Result<(), LogError> {
         let ClientFactory { options, reading, writing, .. } = &*self.clients;
         reading.check_access(&[Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic)), false)?;
         writing.check_access(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)), true)?;
-        let _first = writing.coordinator(CoordinatorType::Transactions, &options.transactional_id(PartitionId(0)))?;
+        let _first =
+            writing.find_coordinator(CoordinatorType::Transactions, &options.transactional_id(PartitionId(0)))?;
         Ok(())
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use hotspare_types::PartitionId;
 
 use crate::auth::access::first_set;
-use crate::consumer::fetcher::{ConsumedOffsets, FetcherOptions};
+use crate::consumer::reader::ReaderLimits;
+use crate::consumer::session::SessionOptions;
 use crate::error::LogError;
 use crate::properties::{ClientKind, PropertySource};
 use crate::record::{Topic, TopicNames};
@@ -15,10 +16,15 @@ use crate::wire::batch_builder::BatchCompressor;
 use crate::wire::brokers::Brokers;
 
 /// The default size limits of a fetch response and of each partition in it.
-const RESPONSE_BYTES_MAX: u64 = 32 << 20;
+const RESPONSE_BYTES: u64 = 8 << 20;
 const PARTITION_BYTES: u64 = 1 << 20;
 /// The default `fetch.wait.max.ms`. It delays only empty responses.
-const WAIT_MS: u64 = 100;
+const WAIT_MS: u64 = 500;
+/// The largest `fetch.max.bytes` that takes effect.
+const RESPONSE_BYTES_MAX: u64 = 32 << 20;
+/// A lane gets one connection for this many input partitions, within the following range.
+const PARTITIONS_PER_CONNECTION: u32 = 16;
+const CONNECTIONS_PER_LANE: (u32, u32) = (2, 8);
 
 #[derive(Clone)]
 pub struct KafkaOptions {
@@ -32,7 +38,7 @@ pub struct KafkaOptions {
     pub transaction_timeout: Duration,
     /// The timeout of metadata requests.
     pub operation_timeout: Duration,
-    /// The maximum number of partitions for which connections are kept open for a fast promotion.
+    /// The maximum number of spare connections to a broker for each kind of request. With 0, connections are opened on first use.
     pub warm_handles_max: usize,
     /// How often to measure round trips and commit offsets. Zero disables both.
     pub statistics_interval: Duration,
@@ -49,37 +55,45 @@ impl KafkaOptions {
         format!("{}-{partition}", self.cluster)
     }
 
-    pub(crate) fn fetcher_options(
+    pub(crate) fn connections_per_lane(&self) -> usize {
+        let (min, max) = CONNECTIONS_PER_LANE;
+        let count = (self.input_partitions.load(Ordering::Relaxed) / PARTITIONS_PER_CONNECTION).clamp(min, max);
+        self.warm_handles_max.min(count as usize)
+    }
+
+    /// The options of a topic's session, and the limits of each of its readers.
+    pub(crate) fn fetch_options(
         &self,
         topic: Topic,
         brokers: &Arc<Brokers>,
-        progress: &ConsumedOffsets,
-    ) -> Result<FetcherOptions, LogError> {
+    ) -> Result<(SessionOptions, ReaderLimits), LogError> {
         let properties = (self.clients)(ClientKind::Consumer).map_err(LogError::Configuration)?;
         let number = |names: &[&str], default| {
             first_set(&properties, names).and_then(|text| text.parse().ok()).unwrap_or(default)
         };
-        let buffer_bytes = if topic == Topic::Input {
-            self.input_bytes_max / u64::from(self.input_partitions.load(Ordering::Relaxed).max(1))
-        } else {
-            self.changelog_bytes_max
+        let (total_bytes, readers) = match topic {
+            Topic::Input => (self.input_bytes_max, self.input_partitions.load(Ordering::Relaxed).max(1)),
+            _ => (self.changelog_bytes_max, 1),
         };
-        let buffer_bytes = number(&["queued.max.messages.kbytes"], (buffer_bytes / 1024).max(1)).saturating_mul(1024);
-        // Two fetch responses are in memory at once: one is processed while the next arrives.
-        let bytes =
-            (buffer_bytes / 2).min(number(&["fetch.max.bytes"], RESPONSE_BYTES_MAX)).clamp(1, RESPONSE_BYTES_MAX);
-        let partition_bytes =
-            number(&["max.partition.fetch.bytes", "fetch.message.max.bytes"], PARTITION_BYTES).min(bytes);
+        let kbytes = number(&["queued.max.messages.kbytes"], total_bytes / u64::from(readers) / 1024);
+        // Two responses are in memory at once: one is processed while the next arrives.
+        let reader_bytes = kbytes.max(1).saturating_mul(1024) / 2;
+        let response_bytes = number(&["fetch.max.bytes"], RESPONSE_BYTES).clamp(1, RESPONSE_BYTES_MAX);
+        let response_bytes = response_bytes.min(reader_bytes.saturating_mul(readers.into()));
+        let partition_bytes = number(&["max.partition.fetch.bytes", "fetch.message.max.bytes"], PARTITION_BYTES);
+        let partition_bytes = partition_bytes.min(reader_bytes).min(response_bytes);
+        let queued_bytes = if topic == Topic::Input { partition_bytes } else { response_bytes }.div_ceil(2).max(1);
         let small = |bytes| i32::try_from(bytes).unwrap_or(i32::MAX);
-        Ok(FetcherOptions {
+        let session = SessionOptions {
             brokers: Arc::clone(brokers),
-            topic: self.topics.of(topic).to_owned(),
+            topic,
+            name: self.topics.of(topic).to_owned(),
             wait: Duration::from_millis(number(&["fetch.wait.max.ms"], WAIT_MS)),
-            bytes: (small(bytes), small(partition_bytes)),
-            timeout: self.operation_timeout,
+            bytes_max: small(response_bytes),
             rack: first_set(&properties, &["client.rack"]).unwrap_or_default().to_owned(),
-            progress: Arc::clone(progress),
-        })
+        };
+        let queued_bytes = usize::try_from(queued_bytes).unwrap_or(usize::MAX);
+        Ok((session, ReaderLimits { queued_bytes, partition_bytes: small(partition_bytes) }))
     }
 
     pub(crate) fn compressor(&self) -> Result<BatchCompressor, LogError> {
@@ -117,14 +131,14 @@ mod tests {
         };
         let of = |options: &KafkaOptions, topic| {
             let brokers = Brokers::new(Access::new(Arc::clone(&options.clients), ClientKind::Consumer), Duration::ZERO);
-            let source = options.fetcher_options(topic, &brokers, &ConsumedOffsets::default()).unwrap();
-            (source.wait.as_millis(), source.bytes, source.rack)
+            let (session, reader) = options.fetch_options(topic, &brokers).unwrap();
+            (session.wait.as_millis(), (session.bytes_max, reader.partition_bytes), session.rack)
         };
         let options = given(&[]);
         options.input_partitions.store(4, Ordering::Relaxed);
-        assert_eq!(of(&options, Topic::Changelog), (100, (3 << 19, 1 << 20), String::new()));
-        assert_eq!(of(&options, Topic::Input), (100, (1 << 20, 1 << 20), String::new()));
+        assert_eq!(of(&options, Topic::Changelog), (500, (3 << 19, 1 << 20), String::new()));
+        assert_eq!(of(&options, Topic::Input), (500, (4 << 20, 1 << 20), String::new()));
         let options = given(&[("fetch.wait.max.ms", "9"), ("queued.max.messages.kbytes", "10"), ("client.rack", "b")]);
-        assert_eq!(of(&options, Topic::Input), (9, (5120, 5120), "b".to_owned()));
+        assert_eq!(of(&options, Topic::Input), (9, (4 * 5120, 5120), "b".to_owned()));
     }
 }

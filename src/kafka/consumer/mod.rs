@@ -1,6 +1,8 @@
-//! Reads partitions at explicit offsets, without consumer group membership.
+//! The `read_committed` consumer. All readers of a topic share one session, which fetches for them.
 
-mod connection;
-pub(crate) mod fetcher;
 pub(crate) mod leader_epochs;
 pub(crate) mod read_back;
+pub(crate) mod reader;
+mod request;
+pub(crate) mod session;
+mod subscription;

@@ -10,9 +10,10 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use crate::error::{LogError, RequestError, check};
-use crate::log::Chunk;
+use crate::log::{Chunk, OffsetSpec};
 use crate::wire::batch_reader::Batches;
-use crate::wire::brokers::{Brokers, OffsetSpec, topic_name};
+use crate::wire::brokers::{Brokers, topic_name};
+use crate::wire::offsets::bounds;
 
 /// Max bytes of one partition in a response. The broker always returns the first batch of the first partition whole.
 const CHUNK_BYTES: i32 = 1 << 20;
@@ -27,7 +28,7 @@ pub(crate) fn read_back(
     for (index, (topic, _)) in wanted.iter().enumerate() {
         by_leader.entry(brokers.leader(topic, partition)?).or_default().push(index);
     }
-    let mut chunks = vec![Chunk::default(); wanted.len()];
+    let mut requests = Vec::new();
     for (leader, indexes) in by_leader {
         let topics = indexes.iter().map(|index| {
             let (topic, from) = wanted[*index];
@@ -37,13 +38,17 @@ pub(crate) fn read_back(
                 .with_partition_max_bytes(CHUNK_BYTES);
             FetchTopic::default()
                 .with_topic(topic_name(topic))
-                .with_topic_id(brokers.topic_id(topic))
+                .with_topic_id(brokers.cached(topic).id)
                 .with_partitions(vec![fetch])
         });
         // A default `FetchRequest` is `read_uncommitted`, uses no fetch session and does not wait for records.
         let request = FetchRequest::default().with_topics(topics.collect());
-        let mut response = brokers.call(&leader, &request)?;
-        check("Fetch", &leader, response.error_code)?;
+        requests.push((brokers.send(&leader, &request)?, request, indexes));
+    }
+    let mut chunks = vec![Chunk::default(); wanted.len()];
+    for (pending, request, indexes) in requests {
+        let mut response = brokers.wait(&pending)?;
+        check("Fetch", pending.connection.address(), response.error_code)?;
         for (index, requested) in indexes.into_iter().zip(&request.topics) {
             let ((topic, from), id) = (wanted[index], requested.topic_id);
             let data = (response.responses.iter_mut())
@@ -59,9 +64,9 @@ pub(crate) fn read_back(
 
 fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: PartitionData) -> Result<Chunk, LogError> {
     let is_denied = data.error_code == ResponseError::TopicAuthorizationFailed.code();
-    let (bounds, next, entries) = if is_denied || data.error_code == ResponseError::OffsetOutOfRange.code() {
+    let (offsets, next, entries) = if is_denied || data.error_code == ResponseError::OffsetOutOfRange.code() {
         let [start, stable, end] =
-            brokers.bounds(topic, data.partition_index, [OffsetSpec::Start, OffsetSpec::Stable, OffsetSpec::End])?;
+            bounds(brokers, topic, data.partition_index, [OffsetSpec::Start, OffsetSpec::Stable, OffsetSpec::End])?;
         ([start, stable, end], if is_denied { end } else { from.0.max(start).min(end) }, Vec::new())
     } else {
         check("Fetch", topic, data.error_code)?;
@@ -69,6 +74,6 @@ fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: PartitionData
             .map_err(|error| LogError::Unavailable(format!("reading \"{topic}\": {error}")))?;
         ([data.log_start_offset, data.last_stable_offset, data.high_watermark], next, entries)
     };
-    let [start, stable, end] = bounds.map(Offset);
+    let [start, stable, end] = offsets.map(Offset);
     Ok(Chunk { topic_id: String::new(), start, stable, end, next: Offset(next), is_denied, entries })
 }

@@ -9,7 +9,7 @@ use super::link::{Failure, Link};
 use super::{Bounds, Code, ModelOptions, NewRecord, Producer};
 use crate::error::{CommitError, LogError};
 use crate::log::{CommitResult, Writer};
-use crate::producer::transaction::WRITTEN_TOPICS;
+use crate::producer::transaction::{WRITTEN_TOPICS, is_fence_complete};
 use crate::record::{Message, Topic};
 
 /// How many times a fence tries to abort a hanging transaction of an earlier writer.
@@ -42,13 +42,14 @@ impl ModelWriter {
         let (sequences, ends, broken) = Default::default();
         let mut writer = Self { link, options, partition, transactional_id, producer, sequences, ends, broken };
         writer.producer = writer.init_producer()?;
-        for _ in 0..ABORTS_MAX {
+        for aborts in 0..ABORTS_MAX {
             let open =
                 WRITTEN_TOPICS.into_iter().zip(writer.refresh_ends()?).filter(|(_, bounds)| bounds.stable < bounds.end);
-            let messages: Vec<_> = open.map(|(topic, _)| Message::to_abort(topic)).collect();
-            if messages.is_empty() {
+            let open: Vec<_> = open.map(|(topic, _)| topic).collect();
+            if is_fence_complete(&open, aborts) {
                 return Ok(writer);
             }
+            let messages: Vec<_> = open.into_iter().map(Message::to_abort).collect();
             let sent = writer.send(&messages);
             writer.abort().map_err(classify).and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
         }

@@ -1,4 +1,5 @@
-//! Fences earlier producers and writes transactions.
+//! The transactional producer.
 
-pub(crate) mod connections;
+pub(crate) mod coordinator;
+mod leaders;
 pub(crate) mod transaction;

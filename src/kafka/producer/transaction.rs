@@ -9,14 +9,20 @@ use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 
-use super::connections::{EndOffsets, ProducerConnections};
+use super::coordinator::{Coordinator, EarlyTransaction};
+use super::leaders::{EndOffsets, Leaders};
 use crate::error::{CommitError, RequestError};
 use crate::log::{CommitResult, Writer};
 use crate::record::{Message, Producer, Topic};
 use crate::wire::batch_builder::{BatchBuilder, BatchCompressor};
+use crate::wire::partition_index;
+use crate::wire::pool::jittered;
 
 /// The topics that a writer produces to. A topic index refers to this array.
 pub(crate) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
+
+/// How many of the [`WRITTEN_TOPICS`] an early transaction includes. Dead letters are rare.
+const EARLY_TOPICS: usize = 2;
 
 /// The size limit of a record batch, below Kafka's default `max.message.bytes` of 1 MB.
 const BATCH_BYTES_MAX: usize = 900_000;
@@ -25,11 +31,13 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 pub(crate) struct TransactionWriter {
-    connections: ProducerConnections,
+    coordinator: Coordinator,
+    leaders: Leaders,
     producer: Producer,
+    /// The first transaction, if the fence has begun it.
+    early: Option<EarlyTransaction>,
     partition: PartitionId,
     compressor: BatchCompressor,
-    transaction_timeout: Duration,
     /// The open batch of each topic.
     batches: [BatchBuilder; WRITTEN_TOPICS.len()],
     /// The next sequence number of each topic. The broker rejects gaps and ignores duplicates.
@@ -86,27 +94,48 @@ fn topic_index(topic: Topic) -> usize {
     WRITTEN_TOPICS.iter().position(|ours| *ours == topic).unwrap_or(0)
 }
 
+/// Whether a writer may begin after this many aborts, although these topics have an open transaction.
+///
+/// Other applications may share the output and dead-letter topics. What stays open there after an abort is theirs, which the replica
+/// confirms when it reads the topics back.
+pub(crate) fn is_fence_complete(open: &[Topic], aborts: usize) -> bool {
+    open.is_empty() || (aborts > 0 && !open.contains(&Topic::Changelog))
+}
+
+/// The pause before the next retry of something that began at this time.
+fn backoff(begin: Instant) -> Duration {
+    jittered((begin.elapsed() / 4).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX))
+}
+
 impl TransactionWriter {
     /// Fences every earlier writer of the partition. Also returns the end offsets, which only this writer can now
-    /// advance.
+    /// advance. With `meanwhile`, that function and the begin of the first transaction share the round trip for the offsets.
     pub(crate) fn fence(
-        mut connections: ProducerConnections,
-        partition: PartitionId,
+        coordinator: Coordinator,
+        (topics, partition): (&[&str], PartitionId),
         compressor: BatchCompressor,
-        transaction_timeout: Duration,
         within: Duration,
+        meanwhile: Option<&mut dyn FnMut()>,
     ) -> Result<(Self, Vec<EndOffsets>), RequestError> {
         let begin = Instant::now();
-        let producer = connections.fence(None, transaction_timeout, within)?;
+        let producer = coordinator.fence(None, within)?;
         let request_us = begin.elapsed().as_micros();
-        let ends = connections.ends()?;
+        let mut leaders = Leaders::new(coordinator.clone(), topics, partition_index(partition));
+        let begin_early =
+            || coordinator.begin_early(producer, leaders.topics[..EARLY_TOPICS].to_vec(), leaders.partition);
+        let early = meanwhile.is_some().then(begin_early);
+        let ends = match meanwhile {
+            Some(meanwhile) => leaders.ends(meanwhile),
+            None => leaders.ends(&mut || {}),
+        }?;
         tracing::debug!(%partition, request_us, ends_us = begin.elapsed().as_micros() - request_us, "fenced");
         let writer = Self {
-            connections,
+            coordinator,
+            leaders,
             producer,
+            early,
             partition,
             compressor,
-            transaction_timeout,
             batches: std::array::from_fn(|_| BatchBuilder::new()),
             sequences: [0; WRITTEN_TOPICS.len()],
             in_flight: VecDeque::new(),
@@ -149,30 +178,30 @@ impl TransactionWriter {
             }
             self.lost_response = false;
         }
-        let ends = self.connections.ends()?;
+        let ends = self.leaders.ends(&mut || {})?;
         self.ends = std::array::from_fn(|topic| ends[topic].high_watermark);
         Ok(ends)
     }
 
-    /// Waits for the responses to all produce requests in flight, and closes their connections.
+    /// Waits for the responses to all produce requests in flight.
     fn await_responses(&mut self) {
         while let Some(request) = self.in_flight.pop_front() {
             let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-            self.lost_response |= self.connections.await_produce(&topics).is_err();
+            self.lost_response |= self.leaders.await_produce(&topics).is_err();
         }
-        self.connections.forget_leaders();
+        self.leaders.forget();
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
     fn end_aborted(&mut self) -> Result<(), CommitError> {
-        let (producer, timeout) = (self.producer, self.transaction_timeout);
-        self.retry_until_resolved("abort", |connections| match connections.end(producer, false, timeout) {
+        let (producer, timeout) = (self.producer, self.coordinator.transaction_timeout);
+        self.retry_until_resolved("abort", |coordinator| match coordinator.end(producer, false) {
             // The coordinator never saw the transaction.
             Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
             ended => ended,
         })?;
         self.producer =
-            self.retry_until_resolved("new epoch", |connections| connections.fence(Some(producer), timeout, timeout))?;
+            self.retry_until_resolved("new epoch", |coordinator| coordinator.fence(Some(producer), timeout))?;
         self.sequences = [0; WRITTEN_TOPICS.len()];
         Ok(())
     }
@@ -180,13 +209,13 @@ impl TransactionWriter {
     /// Retries until the coordinator responds, because only a response settles the outcome. After twice the transaction
     /// timeout, the coordinator has ended the transaction itself, and the log shows the outcome.
     fn retry_until_resolved<T>(
-        &mut self,
+        &self,
         what: &'static str,
-        mut ask: impl FnMut(&mut ProducerConnections) -> Result<T, RequestError>,
+        request: impl Fn(&Coordinator) -> Result<T, RequestError>,
     ) -> Result<T, CommitError> {
         let (begin, mut said) = (Instant::now(), false);
         loop {
-            let error = match ask(&mut self.connections) {
+            let error = match request(&self.coordinator) {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
@@ -198,50 +227,57 @@ impl TransactionWriter {
                     fenced => fenced,
                 });
             }
-            if begin.elapsed() > 2 * self.transaction_timeout {
+            if begin.elapsed() > 2 * self.coordinator.transaction_timeout {
                 return Err(CommitError::Fatal(format!("{what} not answered: {error}")));
             }
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(partition = %self.partition, %error, "{what} not answered, asking again");
             }
-            std::thread::sleep(RETRY_BACKOFF);
+            std::thread::sleep(backoff(begin));
         }
     }
 
     /// Begins a transaction. An expired transactional id (`transactional.id.expiration.ms`) causes the same error as
     /// fencing. If no other writer has written since, this writer registers the id again.
     fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
-        let timeout = self.transaction_timeout;
-        let begun = self.connections.begin(self.producer, topics.iter().copied(), timeout);
+        if self.early.take().is_some_and(EarlyTransaction::claim) && topics.iter().all(|topic| *topic < EARLY_TOPICS) {
+            return Ok(());
+        }
+        let begun = self.add_partitions(topics);
         let is_forgotten = |error: &RequestError| {
             matches!(error, RequestError::Refused { error: ResponseError::InvalidProducerIdMapping, .. })
         };
         match begun {
             Err(error) if is_forgotten(&error) => {
                 let end = self.ends[topic_index(Topic::Changelog)];
-                let has_moved = |connections: &mut ProducerConnections| {
-                    Ok::<_, RequestError>(connections.ends()?.first().is_none_or(|now| now.high_watermark != end))
+                let has_moved = |leaders: &mut Leaders| {
+                    Ok::<_, RequestError>(leaders.ends(&mut || {})?.first().is_none_or(|now| now.high_watermark != end))
                 };
                 // Check for other writers before the fence, to avoid disturbing a successor, and again after it, to
                 // close the race.
-                if has_moved(&mut self.connections)? {
+                if has_moved(&mut self.leaders)? {
                     return Err(error.into());
                 }
-                let producer = self.connections.fence(None, timeout, timeout)?;
-                if has_moved(&mut self.connections)? {
+                let producer = self.coordinator.fence(None, self.coordinator.transaction_timeout)?;
+                if has_moved(&mut self.leaders)? {
                     return Err(error.into());
                 }
                 tracing::info!(partition = %self.partition, "the transactional id had expired and was registered again");
                 (self.producer, self.sequences) = (producer, [0; WRITTEN_TOPICS.len()]);
-                Ok(self.connections.begin(producer, topics.iter().copied(), timeout)?)
+                Ok(self.add_partitions(topics)?)
             }
             begun => Ok(begun?),
         }
     }
 
+    fn add_partitions(&self, topics: &[usize]) -> Result<(), RequestError> {
+        let names: Vec<_> = topics.iter().map(|topic| self.leaders.topics[*topic].as_str()).collect();
+        self.coordinator.begin(self.producer, &names, self.leaders.partition)
+    }
+
     /// Writes all messages into a transaction that stays open; returns the offset after the last one in each topic.
     fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; WRITTEN_TOPICS.len()], SendError> {
-        self.connections.drop_if_idle();
+        self.leaders.reset();
         let topics = (0..WRITTEN_TOPICS.len())
             .filter(|topic| messages.iter().any(|message| topic_index(message.topic) == *topic));
         self.begin(&topics.collect::<Vec<_>>())?;
@@ -305,7 +341,7 @@ impl TransactionWriter {
         if sent.is_empty() {
             return Ok(());
         }
-        let requests = self.connections.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect())?;
+        let requests = self.leaders.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect())?;
         for together in requests {
             let request = sent.extract_if(.., |sent| together.contains(&sent.topic)).collect();
             self.in_flight.push_back(request);
@@ -319,16 +355,15 @@ impl TransactionWriter {
     /// expires.
     fn resend(&mut self, sending: &SendState, mut error: RequestError) -> Result<(), SendError> {
         let mut lost = Vec::new();
-        while error.is_retriable() && sending.begin.elapsed() < self.transaction_timeout / 2 {
+        while error.is_retriable() && sending.begin.elapsed() < self.coordinator.transaction_timeout / 2 {
             tracing::debug!(partition = %self.partition, %error, "sending again");
             lost.extend(self.in_flight.drain(..).flatten());
             // The original requests may still reach the broker.
             self.lost_response = true;
-            self.connections.forget_leaders();
-            std::thread::sleep((sending.begin.elapsed() / 4).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX));
-            let sent: Result<(), _> = lost
-                .iter()
-                .try_for_each(|sent| self.connections.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
+            self.leaders.forget();
+            std::thread::sleep(backoff(sending.begin));
+            let sent: Result<(), _> =
+                lost.iter().try_for_each(|sent| self.leaders.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
             match sent {
                 Ok(()) => {
                     self.in_flight.extend(lost.into_iter().map(|sent| vec![sent]));
@@ -344,7 +379,7 @@ impl TransactionWriter {
     fn await_response(&mut self, sending: &mut SendState, messages: &[Message<'_>]) -> Result<(), SendError> {
         let Some(request) = self.in_flight.pop_front() else { return Ok(()) };
         let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-        let results = match self.connections.await_produce(&topics) {
+        let results = match self.leaders.await_produce(&topics) {
             Ok(results) => results,
             Err(error) => {
                 self.in_flight.push_front(request);
@@ -357,7 +392,7 @@ impl TransactionWriter {
             let expected = sending.next[topic].unwrap_or(self.ends[topic]);
             match result {
                 Ok(base) if base < expected => {
-                    let name = self.connections.topic(topic);
+                    let name = &self.leaders.topics[topic];
                     let error = format!("topic \"{name}\" appended at offset {base}, but it had reached {expected}");
                     return Err(CommitError::Aborted(error).into());
                 }
@@ -387,8 +422,7 @@ impl TransactionWriter {
     fn write(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, SendError> {
         let next = self.send_all(messages)?;
         fail_point!("before_commit");
-        let (producer, timeout) = (self.producer, self.transaction_timeout);
-        self.retry_until_resolved("commit", |connections| connections.end(producer, true, timeout))?;
+        self.retry_until_resolved("commit", |coordinator| coordinator.end(self.producer, true))?;
         // The commit marker follows the last record.
         self.ends = std::array::from_fn(|topic| next[topic].map_or(self.ends[topic], |next| next + 1));
         fail_point!("after_commit");
@@ -413,7 +447,7 @@ impl Writer for TransactionWriter {
                         |ends: Vec<EndOffsets>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
                     (
                         CommitError::Aborted("a batch is too large".to_owned()),
-                        self.connections.ends().is_ok_and(is_stable),
+                        self.leaders.ends(&mut || {}).is_ok_and(is_stable),
                     )
                 }
                 Err(SendError::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
@@ -431,6 +465,10 @@ impl Writer for TransactionWriter {
 
     fn end(&self, topic: Topic) -> Offset {
         Offset(self.ends[topic_index(topic)])
+    }
+
+    fn throttle(&self) -> Duration {
+        self.leaders.throttle
     }
 
     fn producer_id(&self) -> i64 {

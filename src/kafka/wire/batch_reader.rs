@@ -1,18 +1,16 @@
 //! Decodes fetched record batches without copying. A record borrows from the response, or from its decompressed batch.
 
 use std::cell::Cell;
-use std::io::Read as _;
 
 use bytes::{Buf, Bytes};
 use hotspare_types::Offset;
 use hotspare_types::bytes::Reader;
-use kafka_protocol::compression::{Decompressor, Gzip, Snappy};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
 use super::batch_builder::{
-    CHECKSUM_END, COMPRESSION, CONTROL, GZIP, HEADER_BYTES, IS_TRANSACTIONAL, LENGTH_END, LOG_APPEND_TIME, LZ4, MAGIC,
-    MAGIC_AT, SNAPPY, ZSTD,
+    CHECKSUM_END, COMPRESSION, CONTROL, HEADER_BYTES, IS_TRANSACTIONAL, LENGTH_END, LOG_APPEND_TIME, MAGIC, MAGIC_AT,
 };
+use super::decompress::decompress;
 use super::legacy_messages;
 use crate::log::LogEntry;
 use crate::record::{Headers, OwnedRecord, PREFETCH_DISTANCE, Producer, Record, read_field};
@@ -134,6 +132,11 @@ impl Batches {
 
     pub(crate) fn next(&self) -> i64 {
         self.next
+    }
+
+    /// The size of the batches that are not opened yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.rest.len()
     }
 
     /// The offset after the last complete batch.
@@ -297,24 +300,6 @@ fn read_record<'a>(reader: &mut Reader<'a>, batch: &OpenBatch, later_key: Option
     let headers = Headers::Encoded { bytes: record.rest(), count };
     let timestamp_ms = batch.appended_ms.unwrap_or(timestamp_ms);
     Some(Record { offset, timestamp_ms, key, value, later_key, producer: batch.producer, headers })
-}
-
-fn decompress(compression: i16, mut compressed: Bytes) -> anyhow::Result<Bytes> {
-    fn whole(decompressed: &mut impl Buf) -> anyhow::Result<Bytes> {
-        Ok(decompressed.copy_to_bytes(decompressed.remaining()))
-    }
-    match compression {
-        0 => Ok(compressed),
-        GZIP => Gzip::decompress(&mut compressed, whole),
-        SNAPPY => Snappy::decompress(&mut compressed, whole),
-        LZ4 => {
-            let mut decompressed = Vec::with_capacity(compressed.len() * 4);
-            lz4_flex::frame::FrameDecoder::new(&compressed[..]).read_to_end(&mut decompressed)?;
-            Ok(decompressed.into())
-        }
-        ZSTD => Ok(zstd::stream::decode_all(&compressed[..])?.into()),
-        other => anyhow::bail!("compression {other} is not known"),
-    }
 }
 
 #[cfg(test)]

@@ -1,45 +1,40 @@
-//! Cluster metadata and a connection pool: broker addresses, partition leaders, coordinators and offset lookups.
+//! The cluster as one client sees it: broker addresses, partition leaders and coordinators.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, TopicName,
+    FindCoordinatorRequest, MetadataRequest, MetadataResponse, OffsetCommitRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
+use rand::seq::SliceRandom as _;
 
-use super::connection::Connection;
+use super::connection::{Pending, ping_request};
+use super::metadata::{TopicMetadata, topic_metadata};
+use super::pool::{Lane, Pool};
 use super::versions::SupportedRequest;
 use crate::auth::access::Access;
 use crate::error::{RequestError, check};
-pub(crate) use crate::log::OffsetSpec;
 
-/// How long to wait for a connection before trying the next broker in parallel.
-const CONNECT_STAGGER: Duration = Duration::from_millis(250);
+/// How long to wait for one broker before sending the same request to the next one too.
+const HEDGE_AFTER: Duration = Duration::from_millis(250);
 /// The shorter response timeout that applies when the request can be retried at another broker.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A broker may have closed a connection that has been idle for this long.
-const IDLE_MAX: Duration = Duration::from_secs(60);
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
-
-pub(crate) const READ_COMMITTED: i8 = 1;
-const READ_UNCOMMITTED: i8 = 0;
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Offsets are committed only for monitoring, so it does no harm to notice a new group coordinator this late.
+const GROUP_COORDINATOR_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Bits of `topic_authorized_operations`, and its value if the broker does not report permissions.
 const MAY_READ: i32 = 1 << 3;
 const MAY_WRITE: i32 = 1 << 4;
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CoordinatorType {
     Group = 0,
     Transactions = 1,
@@ -47,21 +42,26 @@ pub(crate) enum CoordinatorType {
 
 pub(crate) struct Brokers {
     pub(crate) access: Arc<Access>,
-    timeout: Duration,
-    cache: Mutex<MetadataCache>,
-    idle: Mutex<VecDeque<(Instant, Connection)>>,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) timeout: Duration,
+    cache: Mutex<Cache>,
+    /// The last metadata request for each list of topics. Its lock is held while the next one is in flight.
+    lookups: Mutex<BTreeMap<String, Arc<Mutex<Option<Lookup>>>>>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
 }
 
 #[derive(Default)]
-struct MetadataCache {
+struct Cache {
     by_id: BTreeMap<i32, String>,
-    /// The time of the last failure, by address.
-    failed: BTreeMap<String, Instant>,
-    /// The addresses that have ever accepted a connection.
-    reached: BTreeSet<String>,
-    leaders: BTreeMap<(String, i32), String>,
-    topic_ids: BTreeMap<String, Uuid>,
+    topics: BTreeMap<String, Arc<TopicMetadata>>,
+    /// The address of each coordinator, and when it was looked up.
+    coordinators: BTreeMap<(CoordinatorType, String), (String, Instant)>,
+}
+
+struct Lookup {
+    /// Callers that arrived before this time share the result.
+    valid_for: Instant,
+    result: Result<Arc<MetadataResponse>, RequestError>,
 }
 
 pub(crate) fn topic_name(topic: &str) -> TopicName {
@@ -70,143 +70,123 @@ pub(crate) fn topic_name(topic: &str) -> TopicName {
 
 impl Brokers {
     pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        let (cache, idle, round_trips) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(Self { access, timeout, cache, idle, round_trips })
+        let (pool, (cache, lookups, round_trips)) = (Pool::new(Arc::clone(&access), timeout), Default::default());
+        Arc::new(Self { access, pool, timeout, cache, lookups, round_trips })
     }
 
-    /// Opens a connection with the given response timeout.
-    pub(crate) fn open(&self, address: &str, timeout: Duration) -> Result<Connection, RequestError> {
-        let settings = self.access.settings()?;
-        let opened = Connection::open(address, &settings, self.timeout, timeout);
-        let mut cache = self.cache.lock();
-        match opened {
-            Ok(connection) => {
-                cache.failed.remove(address);
-                cache.reached.insert(address.to_owned());
-                Ok(connection)
-            }
-            Err(error) => {
-                cache.failed.insert(address.to_owned(), Instant::now());
-                // An address that worked before, or that fails along with all bootstrap servers, belongs to a stopped broker.
-                let bootstrap = settings.bootstrap()?;
-                let is_misadvertised = !cache.reached.contains(address)
-                    && !bootstrap.iter().any(|server| server == address)
-                    && bootstrap.iter().any(|server| !cache.failed.contains_key(server));
-                Err(if is_misadvertised { error.advertised() } else { error })
-            }
-        }
-    }
-
-    /// All known addresses: healthy brokers first, then failed brokers, the oldest failure first.
+    /// All known addresses: the brokers in random order, then the bootstrap servers, then those that fail.
     fn candidates(&self) -> Result<Vec<String>, RequestError> {
-        let mut all = self.access.settings()?.bootstrap()?;
-        let cache = self.cache.lock();
-        all.extend(cache.by_id.values().cloned());
-        all.sort_by_key(|address| cache.failed.get(address).copied());
+        let mut all: Vec<_> = self.cache.lock().by_id.values().cloned().collect();
+        all.shuffle(&mut rand::rng());
+        all.extend(self.access.settings()?.bootstrap()?);
         let mut seen = BTreeSet::new();
         all.retain(|address| seen.insert(address.clone()));
+        all.sort_by_cached_key(|address| self.pool.is_failing(address));
         Ok(all)
     }
 
-    /// Connects to any broker. Attempts are staggered, so an unresponsive broker causes little delay.
-    fn open_any(self: &Arc<Self>) -> Result<Connection, RequestError> {
-        let (sender, receiver) = channel();
-        let mut first_error = None;
-        let mut keep = |error: RequestError| {
-            // Prefer to report a configuration error, which tells the operator more than an unreachable broker does.
-            if first_error.is_none() || matches!(error, RequestError::Access(_)) {
-                first_error = Some(error);
-            }
-        };
-        for address in self.candidates()? {
-            let (this, sender) = (Arc::clone(self), sender.clone());
-            // Sending on the channel fails if another connection attempt has already won.
-            std::thread::spawn(move || drop(sender.send(this.open(&address, this.timeout))));
-            match receiver.recv_timeout(CONNECT_STAGGER) {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(error)) => keep(error),
-                Err(_) => {}
-            }
-        }
-        drop(sender);
-        for opened in receiver {
-            match opened {
-                Ok(connection) => return Ok(connection),
-                Err(error) => keep(error),
-            }
-        }
-        Err(first_error.unwrap_or_else(|| RequestError::Access("no broker is known".to_owned())))
-    }
-
-    fn take_idle(&self, address: Option<&str>) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        while idle.front().is_some_and(|(since, _)| since.elapsed() > IDLE_MAX) {
-            idle.pop_front();
-        }
-        let entry =
-            idle.iter().rposition(|(_, connection)| address.is_none_or(|address| connection.address() == address));
-        idle.remove(entry?).map(|(_, connection)| connection)
-    }
-
-    fn call_on<R: SupportedRequest>(
+    /// Sends a request that the broker answers at once.
+    pub(crate) fn send<R: SupportedRequest>(
         &self,
-        mut connection: Connection,
+        address: &str,
         request: &R,
-    ) -> Result<R::Response, RequestError> {
-        let begin = Instant::now();
-        let has_others = self.cache.lock().by_id.len() > 1;
-        let response = connection.call_while(request, &mut || !has_others || begin.elapsed() < SHORT_TIMEOUT);
-        match &response {
-            Ok(_) => self.idle.lock().push_back((Instant::now(), connection)),
-            Err(_) => drop(self.cache.lock().failed.insert(connection.address().to_owned(), begin)),
-        }
-        response
+    ) -> Result<Pending<R::Response>, RequestError> {
+        self.pool.connection(address, Lane::Control)?.send(request)
+    }
+
+    /// Waits for the response to a request of [`Self::send`].
+    pub(crate) fn wait<T>(&self, pending: &Pending<T>) -> Result<T, RequestError> {
+        pending.wait_while(self.timeout, &mut || {
+            self.pool.probe(pending.connection.address());
+            pending.connection.silent_for() < SHORT_TIMEOUT || self.cache.lock().by_id.len() <= 1
+        })
     }
 
     /// Sends a request to one broker and waits for the response.
     pub(crate) fn call<R: SupportedRequest>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
-        if let Some(response) = self.take_idle(Some(address)).and_then(|idle| self.call_on(idle, request).ok()) {
-            return Ok(response);
+        let connection = self.pool.connection(address, Lane::Control)?;
+        match connection.send(request).and_then(|pending| self.wait(&pending)) {
+            // A new connection may work.
+            Err(_) if !connection.is_open() => self.wait(&self.send(address, request)?),
+            response => response,
         }
-        self.call_on(self.open(address, self.timeout)?, request)
     }
 
+    /// Sends a request to any broker. An unresponsive broker causes little delay.
     pub(crate) fn call_any<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<R::Response, RequestError> {
-        if let Some(response) = self.take_idle(None).and_then(|idle| self.call_on(idle, request).ok()) {
-            return Ok(response);
-        }
-        // Retry once, because a broker may accept the connection and then hang.
-        let response = self.call_on(self.open_any()?, request);
-        if response.is_ok() { response } else { self.call_on(self.open_any()?, request) }
+        self.call_hedged(request).map(|(_, response)| response)
     }
 
-    /// Fetches the metadata of the topics and updates the cached brokers, leaders and topic ids.
-    pub(crate) fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
+    /// Returns the first response and the address that it came from.
+    fn call_hedged<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<(String, R::Response), RequestError> {
+        let (sender, receiver) = channel();
+        let mut errors = Vec::new();
+        for address in self.candidates()? {
+            let (this, sender, request) = (Arc::clone(self), sender.clone(), request.clone());
+            // Sending on the channel fails if another broker has already responded.
+            std::thread::spawn(move || drop(sender.send(this.call(&address, &request).map(|it| (address, it)))));
+            match receiver.recv_timeout(HEDGE_AFTER) {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) => errors.push(error),
+                Err(_) => {}
+            }
+        }
+        drop(sender);
+        for result in receiver {
+            match result {
+                Ok(response) => return Ok(response),
+                Err(error) => errors.push(error),
+            }
+        }
+        // Prefer to report a configuration error, which tells the operator more than an unreachable broker does.
+        let error = errors.into_iter().min_by_key(|error| !matches!(error, RequestError::Access(_)));
+        Err(error.unwrap_or_else(|| RequestError::Access("no broker is known".to_owned())))
+    }
+
+    /// Fetches the metadata of the topics and updates the cache. Concurrent callers share a request that was sent after their call.
+    pub(crate) fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<Arc<MetadataResponse>, RequestError> {
+        let called_at = Instant::now();
+        let lookup = Arc::clone(self.lookups.lock().entry(topics.join(" ")).or_default());
+        let mut lookup = lookup.lock();
+        if let Some(last) = lookup.as_ref().filter(|last| last.valid_for >= called_at) {
+            return last.result.clone();
+        }
+        let sent_at = Instant::now();
+        let result = self.fetch_metadata(topics).map(Arc::new);
+        // A failure also serves those who arrived meanwhile, or each would wait out a timeout of its own.
+        let valid_for = if result.is_ok() { sent_at } else { Instant::now() };
+        lookup.insert(Lookup { valid_for, result }).result.clone()
+    }
+
+    fn fetch_metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
         let requested = |topic: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default()
             .with_topics(Some(topics.iter().map(requested).collect()))
             .with_include_topic_authorized_operations(true)
             .with_allow_auto_topic_creation(false);
-        let response = self.call_any(&request)?;
-        let brokers = response.brokers.iter().map(|broker| (broker.node_id.0, address(&broker.host, broker.port)));
+        let (from, response) = self.call_hedged(&request)?;
         let mut cache = self.cache.lock();
-        cache.by_id = brokers.collect();
-        for topic in topics {
-            cache.leaders.retain(|(name, _), _| name != topic);
-            if let Some(found) = topic_metadata(&response, topic).filter(|found| found.error_code == 0) {
-                cache.topic_ids.insert((*topic).to_owned(), found.topic_id);
-            }
-            let partitions = topic_metadata(&response, topic).into_iter().flat_map(|found| &found.partitions);
-            let led: Vec<_> = partitions
-                .filter_map(|partition| {
-                    let leader = cache.by_id.get(&partition.leader_id.0)?.clone();
-                    Some((((*topic).to_owned(), partition.partition_index), leader))
-                })
-                .collect();
-            cache.leaders.extend(led);
+        cache.by_id = response.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
+        let Cache { by_id, topics: cached, .. } = &mut *cache;
+        for (topic, found) in topics.iter().filter_map(|topic| Some((*topic, topic_metadata(&response, topic)?))) {
+            let cached = cached.entry(topic.to_owned()).or_default();
+            *cached = Arc::new(cached.merged(found, by_id, |leader| leader == from || self.pool.is_failing(leader)));
         }
         drop(cache);
         Ok(response)
+    }
+
+    /// The cached metadata of a topic. It is empty before the first lookup.
+    pub(crate) fn cached(&self, topic: &str) -> Arc<TopicMetadata> {
+        self.cache.lock().topics.get(topic).cloned().unwrap_or_default()
+    }
+
+    /// Fetches the metadata of a topic. Fails if the topic does not exist or may not be described.
+    pub(crate) fn refresh(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicMetadata>, RequestError> {
+        self.metadata(&[topic])?;
+        let metadata = self.cached(topic);
+        check("Metadata", topic, metadata.error.map_or(0, |error| error.code()))?;
+        Ok(metadata)
     }
 
     /// The partition count, or `None` if the topic does not exist.
@@ -235,54 +215,33 @@ impl Brokers {
                 check(what, name, ResponseError::TopicAuthorizationFailed.code())?;
             }
         }
-        let leaders: BTreeSet<_> = self.cache.lock().leaders.values().cloned().collect();
+        let cached: Vec<_> = topics.iter().map(|topic| self.cached(topic)).collect();
+        let leaders: BTreeSet<_> = cached.iter().flat_map(|topic| topic.leaders()).collect();
         leaders.iter().try_for_each(|leader| self.call(leader, &ping_request()).map(drop))
     }
 
-    /// Looks up the current leader addresses. Partitions without a leader are left out.
-    pub(crate) fn leaders(
-        self: &Arc<Self>,
-        topic: &str,
-        partitions: &[i32],
-    ) -> Result<BTreeMap<i32, String>, RequestError> {
-        let response = self.metadata(&[topic])?;
-        if let Some(found) = topic_metadata(&response, topic) {
-            check("Metadata", topic, found.error_code)?;
-        }
-        let cache = self.cache.lock();
-        let leader = |partition: &i32| Some((*partition, cache.leaders.get(&(topic.to_owned(), *partition))?.clone()));
-        Ok(partitions.iter().filter_map(leader).collect())
-    }
-
-    pub(crate) fn cached_leader(&self, topic: &str, partition: i32) -> Option<String> {
-        self.cache.lock().leaders.get(&(topic.to_owned(), partition)).cloned()
-    }
-
-    /// The cached leader address. Fetches metadata on a cache miss.
+    /// The address of a partition's leader. Fetches metadata unless the cached leader is connected and responsive.
     pub(crate) fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
-        if let Some(leader) = self.cached_leader(topic, partition) {
-            return Ok(leader);
+        if let Some(leader) = self.cached(topic).leader(partition).filter(|it| self.pool.is_ready(it, Lane::Control)) {
+            return Ok(leader.to_owned());
         }
-        let leader = self.leaders(topic, &[partition])?.remove(&partition);
+        let leader = self.refresh(topic)?.leader(partition).map(str::to_owned);
         leader.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
-    }
-
-    /// The cached topic id; nil if it is unknown or the broker has no topic ids.
-    pub(crate) fn topic_id(&self, topic: &str) -> Uuid {
-        self.cache.lock().topic_ids.get(topic).copied().unwrap_or_default()
-    }
-
-    pub(crate) fn forget_leaders(&self) {
-        self.cache.lock().leaders.clear();
     }
 
     pub(crate) fn address_of(&self, id: i32) -> Option<String> {
         self.cache.lock().by_id.get(&id).cloned()
     }
 
+    /// The coordinator that [`Self::find_coordinator`] found at most `age_max` ago.
+    pub(crate) fn cached_coordinator(&self, of: CoordinatorType, key: &str, age_max: Duration) -> Option<String> {
+        let cached = self.cache.lock().coordinators.get(&(of, key.to_owned())).cloned();
+        cached.filter(|(_, at)| at.elapsed() <= age_max).map(|(address, _)| address)
+    }
+
     /// Finds the coordinator of a group or transactional id. The inner error means that the coordinator is not ready
     /// yet.
-    pub(crate) fn coordinator(
+    pub(crate) fn find_coordinator(
         self: &Arc<Self>,
         of: CoordinatorType,
         key: &str,
@@ -290,42 +249,15 @@ impl Brokers {
         let request =
             FindCoordinatorRequest::default().with_key(StrBytes::from_string(key.to_owned())).with_key_type(of as i8);
         let response = self.call_any(&request)?;
-        match ResponseError::try_from_code(response.error_code) {
-            Some(error @ (ResponseError::CoordinatorLoadInProgress | ResponseError::CoordinatorNotAvailable)) => {
-                Ok(Err(error))
-            }
-            _ => {
-                check("FindCoordinator", key, response.error_code).map(|()| Ok(address(&response.host, response.port)))
-            }
+        if let Some(error @ (ResponseError::CoordinatorLoadInProgress | ResponseError::CoordinatorNotAvailable)) =
+            ResponseError::try_from_code(response.error_code)
+        {
+            return Ok(Err(error));
         }
-    }
-
-    /// Looks up offsets at the partition leader, and retries until the timeout.
-    pub(crate) fn bounds<const N: usize>(
-        self: &Arc<Self>,
-        topic: &str,
-        partition: i32,
-        wanted: [OffsetSpec; N],
-    ) -> Result<[i64; N], RequestError> {
-        let until = Instant::now() + self.timeout;
-        loop {
-            let spec = |spec| {
-                let leader = self.leader(topic, partition)?;
-                let response = self.call(&leader, &list_offsets_request(&[topic], partition, spec))?;
-                let found = offsets_by_topic(response, partition)?.remove(topic);
-                found.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
-            };
-            let mut bounds = [0; N];
-            let error = match (0..N).try_for_each(|index| spec(wanted[index]).map(|offset| bounds[index] = offset)) {
-                Ok(()) => return Ok(bounds),
-                Err(error) => error,
-            };
-            self.forget_leaders();
-            if !error.is_retriable() || Instant::now() > until {
-                return Err(error);
-            }
-            std::thread::sleep(RETRY_BACKOFF);
-        }
+        check("FindCoordinator", key, response.error_code)?;
+        let address = address(&response.host, response.port);
+        self.cache.lock().coordinators.insert((of, key.to_owned()), (address.clone(), Instant::now()));
+        Ok(Ok(address))
     }
 
     pub(crate) fn commit_offsets(
@@ -334,7 +266,9 @@ impl Brokers {
         topic: &str,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<(), RequestError> {
-        let Ok(coordinator) = self.coordinator(CoordinatorType::Group, group)? else { return Ok(()) };
+        let cached = self.cached_coordinator(CoordinatorType::Group, group, GROUP_COORDINATOR_AGE_MAX);
+        let found = cached.map_or_else(|| self.find_coordinator(CoordinatorType::Group, group), |it| Ok(Ok(it)))?;
+        let Ok(coordinator) = found else { return Ok(()) };
         let entry = |(partition, offset): (&i32, &i64)| {
             OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
         };
@@ -354,22 +288,16 @@ impl Brokers {
         let brokers = self.cache.lock().by_id.clone();
         self.round_trips.lock().retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
         for (id, address) in brokers {
-            let mut connection =
-                match self.take_idle(Some(&address)).map_or_else(|| self.open(&address, SHORT_TIMEOUT), Ok) {
-                    Ok(connection) => connection,
-                    Err(_) => {
-                        self.round_trips.lock().remove(&id.to_string());
-                        continue;
-                    }
-                };
-            let begin = Instant::now();
-            if connection.call_while(&ping_request(), &mut || begin.elapsed() < SHORT_TIMEOUT).is_ok() {
-                self.round_trips.lock().insert(id.to_string(), begin.elapsed());
-                self.idle.lock().push_back((Instant::now(), connection));
-            } else {
-                self.round_trips.lock().remove(&id.to_string());
-                self.cache.lock().failed.insert(address, begin);
-            }
+            let measure = || {
+                let (connection, begin) = (self.pool.connection(&address, Lane::Control)?, Instant::now());
+                self.pool.probe(&address);
+                connection.send(&ping_request())?.wait_while(self.timeout, &mut || begin.elapsed() < SHORT_TIMEOUT)?;
+                Ok::<_, RequestError>(begin.elapsed())
+            };
+            match measure() {
+                Ok(time) => self.round_trips.lock().insert(id.to_string(), time),
+                Err(_) => self.round_trips.lock().remove(&id.to_string()),
+            };
         }
     }
 
@@ -379,46 +307,6 @@ impl Brokers {
     }
 }
 
-/// The cheapest request that a broker accepts.
-fn ping_request() -> MetadataRequest {
-    MetadataRequest::default().with_topics(Some(Vec::new())).with_allow_auto_topic_creation(false)
-}
-
 fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-pub(crate) fn topic_metadata<'a>(response: &'a MetadataResponse, topic: &str) -> Option<&'a MetadataResponseTopic> {
-    response.topics.iter().find(|found| found.name.as_ref().is_some_and(|name| &**name == topic))
-}
-
-pub(crate) fn list_offsets_request(topics: &[&str], partition: i32, spec: OffsetSpec) -> ListOffsetsRequest {
-    const EARLIEST: i64 = -2;
-    const LATEST: i64 = -1;
-    let timestamp = match spec {
-        OffsetSpec::Start => EARLIEST,
-        OffsetSpec::Stable | OffsetSpec::End => LATEST,
-        OffsetSpec::Since(time_ms) => time_ms.max(0),
-    };
-    let entry = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
-    let requested =
-        |topic: &&str| ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![entry.clone()]);
-    ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_isolation_level(if spec == OffsetSpec::Stable { READ_COMMITTED } else { READ_UNCOMMITTED })
-        .with_topics(topics.iter().map(requested).collect())
-}
-
-pub(crate) fn offsets_by_topic(
-    response: <ListOffsetsRequest as kafka_protocol::protocol::Request>::Response,
-    partition: i32,
-) -> Result<BTreeMap<String, i64>, RequestError> {
-    let mut offsets = BTreeMap::new();
-    for topic in response.topics {
-        for found in topic.partitions.iter().filter(|found| found.partition_index == partition) {
-            check("ListOffsets", &topic.name, found.error_code)?;
-            offsets.insert(topic.name.to_string(), found.offset);
-        }
-    }
-    Ok(offsets)
 }

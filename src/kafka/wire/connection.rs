@@ -1,13 +1,17 @@
-//! A connection to one broker, with version negotiation, TLS and SASL.
+//! A connection to one broker, with version negotiation, TLS and SASL. Any number of threads can send requests on it.
+//!
+//! The broker handles the requests of a connection one after the other. A thread of the connection reads the responses.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use hotspare_system::sync::Mutex;
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
+    ApiKey, ApiVersionsRequest, MetadataRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
     SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange};
@@ -25,298 +29,368 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// The space to reserve for the length prefix and the request header.
 const HEADER_BYTES: usize = 64;
-/// Request and response buffers above this size are freed instead of reused.
-const REUSED_BUFFER_BYTES_MAX: usize = 4 << 20;
+/// Buffers of these sizes are reused, because the kernel maps them page by page.
+const REUSED_BYTES: std::ops::Range<usize> = 64 << 10..9 << 20;
+const REUSED_RESPONSES_MAX: usize = 4;
 /// How often a caller that waits for a response checks whether to give up.
-pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Requests can be pipelined: responses arrive in request order.
 pub(crate) struct Connection {
-    address: String,
-    stream: Stream,
+    shared: Arc<Shared>,
     client_id: StrBytes,
     versions: BTreeMap<i16, VersionRange>,
-    /// The correlation id of the last response, and the versions of the requests in flight.
-    last_correlation_id: i32,
-    in_flight: VecDeque<i16>,
+    /// The timeout of the requests of a login.
     timeout: Duration,
+    sender: Arc<Mutex<Sender>>,
+}
+
+/// The state that the reading thread needs.
+struct Shared {
+    address: String,
+    stream: Stream,
+    settings: Settings,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Default)]
+struct Sender {
+    correlation_id: i32,
+    /// When to re-authenticate (KIP-368).
+    login_until: Option<Instant>,
+    buffer: BytesMut,
+    /// Bytes held back while a drill simulates a network partition. They are sent when it ends, like a TCP retransmission.
+    held: Vec<u8>,
+}
+
+type Callback = Box<dyn FnOnce(Result<Bytes, RequestError>, &Shared) + Send>;
+
+struct Queue {
+    /// The requests that await a response, oldest first.
+    in_flight: VecDeque<Callback>,
     /// When the last byte arrived, or the only request in flight was sent.
     active_at: Instant,
     throttled_until: Option<Instant>,
-    settings: Settings,
-    /// When to re-authenticate (KIP-368).
-    login_until: Option<Instant>,
-    send_buffer: BytesMut,
-    /// Bytes held back while a drill simulates a network partition. They are sent when it ends, like a TCP retransmission.
-    held: Vec<u8>,
-    receive_buffer: BytesMut,
-    received_bytes: usize,
-    /// The previous response. Its buffer is reused once no record borrows from it.
-    last: Bytes,
+    /// Why the connection was closed.
+    error: Option<RequestError>,
 }
 
-pub(crate) enum ReadOutcome<T> {
-    Response(T),
-    Partial,
-    /// No bytes arrived within [`READ_TIMEOUT`].
-    TimedOut,
+/// A request that was sent. Dropping it discards the response.
+pub(crate) struct Pending<T> {
+    pub(crate) connection: Arc<Connection>,
+    response: Receiver<Result<T, RequestError>>,
+}
+
+impl<T> Pending<T> {
+    /// Waits while `keep_waiting` returns true. Closes the connection if the broker sends no byte for `timeout`.
+    pub(crate) fn wait_while(
+        &self,
+        timeout: Duration,
+        keep_waiting: &mut dyn FnMut() -> bool,
+    ) -> Result<T, RequestError> {
+        self.connection.wait(&self.response, timeout, keep_waiting)
+    }
 }
 
 impl Connection {
-    /// Connects and authenticates, taking at most `within`. `timeout` applies to later responses.
-    pub(crate) fn open(
-        address: &str,
-        settings: &Settings,
-        within: Duration,
-        timeout: Duration,
-    ) -> Result<Self, RequestError> {
-        let stream = Stream::connect(address, settings, within)?;
+    /// Connects and authenticates. `timeout` applies to each step.
+    pub(super) fn open(address: &str, settings: &Settings, timeout: Duration) -> Result<Self, RequestError> {
+        let stream = Stream::connect(address, settings, timeout)?;
+        let queue = Queue { in_flight: VecDeque::new(), active_at: Instant::now(), throttled_until: None, error: None };
+        let shared = Shared { address: address.to_owned(), stream, settings: settings.clone(), queue: queue.into() };
         let client_id = text(&settings.properties, "client.id").unwrap_or("hotspare").to_owned();
-        let mut connection = Self {
-            address: address.to_owned(),
-            stream,
-            client_id: StrBytes::from_string(client_id),
-            versions: BTreeMap::new(),
-            last_correlation_id: 0,
-            in_flight: VecDeque::new(),
-            timeout: within,
-            active_at: Instant::now(),
-            throttled_until: None,
-            settings: settings.clone(),
-            login_until: None,
-            send_buffer: BytesMut::new(),
-            held: Vec::new(),
-            receive_buffer: BytesMut::new(),
-            received_bytes: 0,
-            last: Bytes::new(),
-        };
-        connection.fetch_api_versions().map_err(|error| settings.explain_first_response_error(address, error))?;
-        connection.log_in()?;
-        connection.stream.set_timeouts(READ_TIMEOUT, timeout).map_err(|error| connection.io_error(error))?;
-        connection.timeout = timeout;
+        let (shared, client_id) = (Arc::new(shared), StrBytes::from_string(client_id));
+        let reading = Arc::clone(&shared);
+        let read = move || reading.close(reading.read_responses());
+        std::thread::Builder::new().name("kafka-read".to_owned()).spawn(read).map_err(|it| shared.io_error(it))?;
+        let mut connection = Self { shared, client_id, versions: BTreeMap::new(), timeout, sender: Arc::default() };
+        let response = connection.call_version(&mut connection.sender.lock(), 0, &ApiVersionsRequest::default());
+        let response = response.map_err(|error| settings.explain_first_response_error(address, error))?;
+        check("ApiVersions", address, response.error_code)?;
+        let ranges = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
+        connection.versions = ranges.map(|(key, (min, max))| (key, VersionRange { min, max })).collect();
+        if settings.has_login() {
+            connection.log_in(&mut connection.sender.lock(), settings)?;
+        } else {
+            // A listener that wants a login closes the connection at this request.
+            let version = connection.version::<MetadataRequest>()?;
+            let response = connection.call_version(&mut connection.sender.lock(), version, &ping_request());
+            response.map_err(|error| settings.explain_early_close(address, error))?;
+        }
         Ok(connection)
     }
 
     pub(crate) fn address(&self) -> &str {
-        &self.address
+        &self.shared.address
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.shared.queue.lock().error.is_none()
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.shared.queue.lock().in_flight.len()
     }
 
     pub(crate) fn throttled_until(&self) -> Option<Instant> {
-        self.throttled_until.filter(|until| *until > Instant::now())
+        self.shared.queue.lock().throttled_until.filter(|until| *until > Instant::now())
     }
 
-    /// How long the broker has sent nothing. The time during which it throttles this connection does not count.
+    pub(super) fn idle_for(&self) -> Duration {
+        self.shared.queue.lock().active_at.elapsed()
+    }
+
+    /// How long the broker has owed a response and sent nothing. The time during which it throttles this connection does not count.
     pub(crate) fn silent_for(&self) -> Duration {
-        self.active_at.max(self.throttled_until.unwrap_or(self.active_at)).elapsed()
+        let queue = self.shared.queue.lock();
+        let since = queue.active_at.max(queue.throttled_until.unwrap_or(queue.active_at));
+        if queue.in_flight.is_empty() { Duration::ZERO } else { since.elapsed() }
     }
 
-    fn fetch_api_versions(&mut self) -> Result<(), RequestError> {
-        let response: ApiVersionsResponse = self.call_version(0, &ApiVersionsRequest::default())?;
-        check("ApiVersions", &self.address, response.error_code)?;
-        let known = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
-            (api.api_key, VersionRange { min: api.min_version, max: api.max_version })
-        };
-        self.versions = response.api_keys.iter().map(known).collect();
-        Ok(())
+    /// Closes the connection if the broker has been silent for this long. All requests in flight then fail.
+    pub(crate) fn close_if_silent(&self, timeout: Duration) {
+        if self.silent_for() >= timeout {
+            self.shared.close(RequestError::TimedOut(self.address().to_owned()));
+        }
     }
 
-    fn log_in(&mut self) -> Result<(), RequestError> {
-        let Some(mut login) = self.settings.login()? else { return Ok(()) };
-        let wanted = login.mechanism().to_owned();
+    fn log_in(&self, sender: &mut Sender, settings: &Settings) -> Result<(), RequestError> {
+        let Some(mut login) = settings.login()? else { return Ok(()) };
+        let (address, wanted) = (self.address(), login.mechanism().to_owned());
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_string(wanted.clone()));
-        let response = self.call_version(1, &request)?;
+        let response = self.call_version(sender, 1, &request)?;
         let offered: Vec<_> = response.mechanisms.iter().map(|mechanism| &**mechanism).collect();
-        self.settings.check_mechanism(&self.address, &wanted, response.error_code, &offered)?;
+        settings.check_mechanism(address, &wanted, response.error_code, &offered)?;
         let (mut challenge, begin) = (None, Instant::now());
-        while let Some(message) = login
-            .step(challenge.as_deref())
-            .map_err(|error| self.settings.login_error(&self.address, &error.to_string()))?
+        sender.login_until = None;
+        while let Some(message) =
+            login.step(challenge.as_deref()).map_err(|error| settings.login_error(address, &error.to_string()))?
         {
-            let response = self.call_version(1, &SaslAuthenticateRequest::default().with_auth_bytes(message.into()))?;
+            let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+            let response = self.call_version(sender, 1, &request)?;
             if response.error_code != 0 {
                 let text = login.refusal().or(response.error_message.as_deref()).unwrap_or_default();
-                return Err(self.settings.login_error(&self.address, text));
+                return Err(settings.login_error(address, text));
             }
             if let Ok(lifetime @ 1..) = u64::try_from(response.session_lifetime_ms) {
                 // Re-authenticate at 80 % of the session lifetime, so that a slow request still completes.
-                self.login_until = Some(begin + Duration::from_millis(lifetime) * 8 / 10);
+                sender.login_until = Some(begin + Duration::from_millis(lifetime) * 8 / 10);
             }
             challenge = Some(response.auth_bytes);
         }
         Ok(())
     }
 
-    /// Sends a request and waits for the response while `keep_waiting` returns true.
-    pub(crate) fn call_while<R: SupportedRequest>(
-        &mut self,
+    fn call_version<R: Request<Response: Send + 'static>>(
+        &self,
+        sender: &mut Sender,
+        version: i16,
         request: &R,
-        keep_waiting: &mut dyn FnMut() -> bool,
     ) -> Result<R::Response, RequestError> {
-        self.send(request)?;
-        self.receive_while::<R>(keep_waiting)
+        let (done, response) = channel();
+        self.send_version(sender, version, request, move |result, _| drop(done.send(result)))?;
+        self.wait(&response, self.timeout, &mut || true)
     }
 
-    fn call_version<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, RequestError> {
-        self.send_version(version, request)?;
-        let until = Instant::now() + self.timeout;
+    fn wait<T>(
+        &self,
+        response: &Receiver<Result<T, RequestError>>,
+        timeout: Duration,
+        keep_waiting: &mut dyn FnMut() -> bool,
+    ) -> Result<T, RequestError> {
         loop {
-            match self.receive_any::<R>()? {
-                ReadOutcome::Response(response) => return Ok(response),
-                ReadOutcome::Partial | ReadOutcome::TimedOut if Instant::now() < until => {}
-                _ => return Err(RequestError::TimedOut(self.address.clone())),
+            match response.recv_timeout(CHECK_INTERVAL.min(timeout)) {
+                Ok(result) => return result,
+                Err(RecvTimeoutError::Timeout) if keep_waiting() => self.close_if_silent(timeout),
+                Err(_) => return Err(RequestError::TimedOut(self.address().to_owned())),
             }
         }
     }
 
     /// Sends a request in the newest version that both sides support.
-    pub(crate) fn send<R: SupportedRequest>(&mut self, request: &R) -> Result<(), RequestError> {
-        self.send_up_to(i16::MAX, request)
+    pub(crate) fn send<R: SupportedRequest>(
+        self: &Arc<Self>,
+        request: &R,
+    ) -> Result<Pending<R::Response>, RequestError> {
+        let (done, response) = channel();
+        self.send_up_to(i16::MAX, request, move |result| drop(done.send(result)))?;
+        Ok(Pending { connection: Arc::clone(self), response })
     }
 
-    /// Caps the request version, for callers that lack a field that newer versions require.
-    pub(crate) fn send_up_to<R: SupportedRequest>(&mut self, newest: i16, request: &R) -> Result<(), RequestError> {
-        if let Some(until) = self.throttled_until() {
-            std::thread::sleep(until.saturating_duration_since(Instant::now()));
+    /// Caps the request version, for callers that lack a field that newer versions require. `done` must not block. It may also be
+    /// called if this function fails.
+    pub(crate) fn send_up_to<R: SupportedRequest>(
+        &self,
+        newest: i16,
+        request: &R,
+        done: impl FnOnce(Result<R::Response, RequestError>) + Send + 'static,
+    ) -> Result<(), RequestError> {
+        let mut sender = self.sender.lock();
+        if sender.login_until.is_some_and(|until| Instant::now() > until) {
+            let logged_in = self.shared.settings.reload().and_then(|settings| self.log_in(&mut sender, &settings));
+            logged_in.inspect_err(|error| self.shared.close(error.clone()))?;
         }
-        if self.in_flight.is_empty() && self.login_until.is_some_and(|until| Instant::now() > until) {
-            self.settings = self.settings.reload()?;
-            self.log_in()?;
-        }
-        self.send_version(self.version::<R>()?.min(newest), request)
+        self.send_version(&mut sender, self.version::<R>()?.min(newest), request, |result, shared| {
+            if let Ok(Ok(pause @ 1..)) = result.as_ref().map(|response| u64::try_from(R::throttle_ms(response))) {
+                let pause = Duration::from_millis(pause);
+                shared.queue.lock().throttled_until = Some(Instant::now() + pause);
+                shared.settings.record_throttle(&shared.address, pause);
+            }
+            done(result);
+        })
     }
 
     /// The newest version of a request that both sides support.
     pub(crate) fn version<R: SupportedRequest>(&self) -> Result<i16, RequestError> {
-        R::version(&self.address, self.versions.get(&R::KEY))
+        R::version(self.address(), self.versions.get(&R::KEY))
     }
 
-    fn send_version<R: Request>(&mut self, version: i16, request: &R) -> Result<(), RequestError> {
-        let api = ApiKey::try_from(R::KEY).map_err(|()| self.protocol_error(format!("unknown api key {}", R::KEY)))?;
-        let correlation_id =
-            self.last_correlation_id.wrapping_add(i32::try_from(self.in_flight.len() + 1).unwrap_or(i32::MAX));
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(correlation_id)
-            .with_client_id(Some(self.client_id.clone()));
-        let mut frame = std::mem::take(&mut self.send_buffer);
-        frame.clear();
-        let bytes = request.compute_size(version).map_err(|error| self.protocol_error(error))?;
-        frame.reserve(HEADER_BYTES + self.client_id.len() + bytes);
-        frame.put_u32(0);
-        header.encode(&mut frame, api.request_header_version(version)).map_err(|error| self.protocol_error(error))?;
-        request.encode(&mut frame, version).map_err(|error| self.protocol_error(error))?;
-        let length = u32::try_from(frame.len() - LENGTH_BYTES).map_err(|error| self.protocol_error(error))?;
-        frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
-        self.write(&frame).map_err(|error| self.io_error(error))?;
-        if self.in_flight.is_empty() {
-            self.active_at = Instant::now();
+    fn send_version<R: Request>(
+        &self,
+        sender: &mut Sender,
+        version: i16,
+        request: &R,
+        done: impl FnOnce(Result<R::Response, RequestError>, &Shared) + Send + 'static,
+    ) -> Result<(), RequestError> {
+        let id = sender.correlation_id.wrapping_add(1);
+        let mut frame = std::mem::take(&mut sender.buffer);
+        self.encode(&mut frame, id, version, request).map_err(|error| self.shared.protocol_error(error))?;
+        sender.correlation_id = id;
+        let decode = move |mut bytes: Bytes| {
+            let header = ResponseHeader::decode(&mut bytes, R::Response::header_version(version))?;
+            anyhow::ensure!(header.correlation_id == id, "the correlation id does not match");
+            R::Response::decode(&mut bytes, version)
+        };
+        let mut queue = self.shared.queue.lock();
+        queue.error.clone().map_or(Ok(()), Err)?;
+        if queue.in_flight.is_empty() {
+            queue.active_at = Instant::now();
         }
-        self.in_flight.push_back(version);
-        if frame.capacity() <= REUSED_BUFFER_BYTES_MAX {
-            self.send_buffer = frame;
+        queue.in_flight.push_back(Box::new(move |bytes, shared| {
+            let response = bytes.and_then(|bytes| decode(bytes).map_err(|error| shared.protocol_error(error)));
+            done(response.inspect_err(|error| shared.close(error.clone())), shared);
+        }));
+        let is_alone = queue.in_flight.len() == 1;
+        drop(queue);
+        self.write(sender, &frame)?;
+        if is_alone {
+            // The write may have taken long.
+            self.shared.queue.lock().active_at = Instant::now();
+        }
+        if frame.capacity() < REUSED_BYTES.end {
+            sender.buffer = frame;
         }
         Ok(())
     }
 
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if cut::is_cut() {
-            self.held.extend_from_slice(bytes);
-            return Ok(());
-        }
-        if !self.held.is_empty() {
-            self.stream.write_all(&std::mem::take(&mut self.held))?;
-        }
-        self.stream.write_all(bytes)
+    fn encode<R: Request>(&self, frame: &mut BytesMut, id: i32, version: i16, request: &R) -> anyhow::Result<()> {
+        let api = ApiKey::try_from(R::KEY).map_err(|()| anyhow::anyhow!("unknown api key {}", R::KEY))?;
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(version)
+            .with_correlation_id(id)
+            .with_client_id(Some(self.client_id.clone()));
+        frame.clear();
+        frame.reserve(HEADER_BYTES + self.client_id.len() + request.compute_size(version)?);
+        frame.put_u32(0);
+        header.encode(frame, api.request_header_version(version))?;
+        request.encode(frame, version)?;
+        let length = u32::try_from(frame.len() - LENGTH_BYTES)?;
+        frame[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+        Ok(())
     }
 
-    /// Waits for the response to the oldest request in flight while `keep_waiting` returns true.
-    pub(crate) fn receive_while<R: SupportedRequest>(
-        &mut self,
-        keep_waiting: &mut dyn FnMut() -> bool,
-    ) -> Result<R::Response, RequestError> {
+    fn write(&self, sender: &mut Sender, bytes: &[u8]) -> Result<(), RequestError> {
+        if sender.held.is_empty() {
+            if !cut::is_cut() {
+                return self.shared.write(bytes);
+            }
+            let (shared, sender) = (Arc::clone(&self.shared), Arc::clone(&self.sender));
+            std::thread::spawn(move || {
+                let _ = cut::wait(Duration::MAX);
+                let mut sender = sender.lock();
+                // A failed write closes the connection, which fails its requests.
+                let _ = shared.write(&std::mem::take(&mut sender.held));
+            });
+        }
+        sender.held.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.shared.stream.close();
+    }
+}
+
+impl Shared {
+    fn write(&self, bytes: &[u8]) -> Result<(), RequestError> {
+        self.stream.write_all(bytes).map_err(|it| self.io_error(it)).inspect_err(|error| self.close(error.clone()))
+    }
+
+    /// Passes each response to its request until the connection fails.
+    fn read_responses(&self) -> RequestError {
+        let (mut reader, mut earlier) = (self.stream.reader(), VecDeque::new());
         loop {
-            match self.poll_response::<R>()? {
-                ReadOutcome::Response(response) => return Ok(response),
-                ReadOutcome::Partial => {}
-                ReadOutcome::TimedOut if self.silent_for() >= self.timeout || !keep_waiting() => {
-                    return Err(RequestError::TimedOut(self.address.clone()));
-                }
-                ReadOutcome::TimedOut => {}
-            }
+            let response = match self.read_response(&mut reader, &mut earlier) {
+                Ok(response) => response,
+                Err(error) => return error,
+            };
+            let Some(done) = self.queue.lock().in_flight.pop_front() else {
+                return self.protocol_error("no request is in flight");
+            };
+            done(Ok(response), self);
         }
     }
 
-    /// Reads the available bytes of the next response. Blocks only if no bytes are available.
-    pub(crate) fn poll_response<R: SupportedRequest>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
-        let outcome = self.receive_any::<R>()?;
-        if let ReadOutcome::Response(response) = &outcome
-            && let Ok(pause @ 1..) = u64::try_from(R::throttle_ms(response))
-        {
-            self.throttled_until = Some(Instant::now() + Duration::from_millis(pause));
-            self.settings.record_throttle(&self.address, Duration::from_millis(pause));
+    /// `earlier` holds the last large responses. The buffer of one is reused once no record borrows from it.
+    fn read_response(&self, reader: &mut impl Read, earlier: &mut VecDeque<Bytes>) -> Result<Bytes, RequestError> {
+        let mut length = [0; LENGTH_BYTES];
+        self.read_exact(reader, &mut length)?;
+        let length = u32::from_be_bytes(length) as usize;
+        if length == 0 || length > FRAME_BYTES_MAX {
+            return Err(self.protocol_error(format!("a length of {length} bytes")));
         }
-        Ok(outcome)
+        let is_reused = REUSED_BYTES.contains(&length);
+        let free = earlier.iter().position(Bytes::is_unique).and_then(|index| earlier.remove(index));
+        let mut buffer = free.filter(|_| is_reused).map(BytesMut::from).unwrap_or_default();
+        buffer.resize(length, 0);
+        self.read_exact(reader, &mut buffer)?;
+        let response = buffer.freeze();
+        if is_reused && earlier.len() < REUSED_RESPONSES_MAX {
+            earlier.push_back(response.clone());
+        }
+        Ok(response)
     }
 
-    fn receive_any<R: Request>(&mut self) -> Result<ReadOutcome<R::Response>, RequestError> {
-        let mut may_wait = true;
-        if cut::wait(READ_TIMEOUT / 5).is_err() {
-            return Ok(ReadOutcome::TimedOut);
+    fn read_exact(&self, reader: &mut impl Read, mut into: &mut [u8]) -> Result<(), RequestError> {
+        while !into.is_empty() {
+            let read = reader.read(into);
+            let _ = cut::wait(Duration::MAX);
+            match read {
+                Ok(0) => return Err(self.io_error(io::ErrorKind::UnexpectedEof.into())),
+                Ok(read) => into = &mut into[read..],
+                // SIGSTOP followed by SIGCONT interrupts a blocking read.
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(self.io_error(error)),
+            }
+            self.queue.lock().active_at = Instant::now();
         }
-        if !self.held.is_empty() {
-            self.write(&[]).map_err(|error| self.io_error(error))?;
-        }
-        loop {
-            if self.receive_buffer.is_empty() {
-                self.receive_buffer = std::mem::take(&mut self.last).try_into_mut().unwrap_or_default();
-                self.receive_buffer.resize(LENGTH_BYTES, 0);
-                self.received_bytes = 0;
-            }
-            match self.stream.read(&mut self.receive_buffer[self.received_bytes..], may_wait) {
-                Ok(Some(0)) => return Err(self.closed_error(io::ErrorKind::UnexpectedEof.into())),
-                Ok(Some(read)) => self.received_bytes += read,
-                Ok(None) => return Ok(ReadOutcome::Partial),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(ReadOutcome::TimedOut),
-                Err(error) => return Err(self.closed_error(error)),
-            }
-            (may_wait, self.active_at) = (false, Instant::now());
-            if self.received_bytes < self.receive_buffer.len() {
-                continue;
-            }
-            if self.received_bytes == LENGTH_BYTES {
-                let length = u32::from_be_bytes(self.receive_buffer[..].try_into().unwrap_or_default()) as usize;
-                if length == 0 || length > FRAME_BYTES_MAX {
-                    return Err(self.protocol_error(format!("a length of {length} bytes")));
-                }
-                self.receive_buffer.resize(LENGTH_BYTES + length, 0);
-                continue;
-            }
-            let response = std::mem::take(&mut self.receive_buffer).freeze();
-            if response.len() <= REUSED_BUFFER_BYTES_MAX {
-                self.last = response.clone();
-            }
-            return self.decode_response::<R>(response.slice(LENGTH_BYTES..)).map(ReadOutcome::Response);
-        }
+        Ok(())
     }
 
-    fn decode_response<R: Request>(&mut self, mut response: Bytes) -> Result<R::Response, RequestError> {
-        let version = self.in_flight.pop_front().ok_or_else(|| self.protocol_error("no request is in flight"))?;
-        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version));
-        self.last_correlation_id = self.last_correlation_id.wrapping_add(1);
-        if header.map_err(|error| self.protocol_error(error))?.correlation_id != self.last_correlation_id {
-            return Err(self.protocol_error("the correlation id does not match"));
-        }
-        R::Response::decode(&mut response, version).map_err(|error| self.protocol_error(error))
-    }
-
-    fn closed_error(&self, source: io::Error) -> RequestError {
-        let error = self.io_error(source);
-        if self.last_correlation_id == 1 { self.settings.explain_early_close(&self.address, error) } else { error }
+    /// Fails all requests in flight and all later ones.
+    fn close(&self, error: RequestError) {
+        let mut queue = self.queue.lock();
+        let error = queue.error.get_or_insert(error).clone();
+        let failed = std::mem::take(&mut queue.in_flight);
+        drop(queue);
+        self.stream.close();
+        failed.into_iter().for_each(|done| done(Err(error.clone()), self));
     }
 
     fn io_error(&self, source: io::Error) -> RequestError {
-        RequestError::Broken { address: self.address.clone(), source }
+        RequestError::Broken { address: self.address.clone(), source: Arc::new(source) }
     }
 
     fn protocol_error(&self, what: impl std::fmt::Display) -> RequestError {
@@ -324,8 +398,7 @@ impl Connection {
     }
 }
 
-impl AsFd for Connection {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
-    }
+/// The cheapest request that a broker accepts.
+pub(crate) fn ping_request() -> MetadataRequest {
+    MetadataRequest::default().with_topics(Some(Vec::new())).with_allow_auto_topic_creation(false)
 }

@@ -5,7 +5,11 @@ pub(crate) mod batch_reader;
 pub(crate) mod brokers;
 pub(crate) mod connection;
 pub(crate) mod cut;
+mod decompress;
 mod legacy_messages;
+pub(crate) mod metadata;
+pub(crate) mod offsets;
+pub(crate) mod pool;
 mod stream;
 pub(crate) mod versions;
 

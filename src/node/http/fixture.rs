@@ -65,6 +65,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         caught_up_at: Some(ago(250)),
         end_seen: None,
         commit_at: Some(ago(12)),
+        progress_offset: None,
         progress: Some(Progress {
             format: 1,
             epoch: Epoch(42),

@@ -46,11 +46,11 @@ pub fn create(
     if new.is_empty() {
         return Ok(Vec::new());
     }
-    let results = admin(config)?.create(&new, dry_run).map_err(|error| TopicsError::new(config, error))?;
+    let admin = admin(config)?;
     let mut created = Vec::new();
     let mut first_error = None;
-    for ((wanted, new), result) in missing.into_iter().zip(new).zip(results) {
-        match result {
+    for (wanted, mut new) in missing.into_iter().zip(new) {
+        match create_one(&admin, wanted, &mut new, dry_run).map_err(|error| TopicsError::new(config, error))? {
             Ok(true) => created.push(CreatedTopic { role: wanted.role, name: new.name, partitions: new.partitions }),
             Ok(false) => {}
             Err(error) => {
@@ -59,6 +59,35 @@ pub fn create(
         }
     }
     first_error.map_or(Ok(created), Err)
+}
+
+/// Creates a topic, and leaves out the recommended settings that the broker's policy refuses. The inner error is the broker's first
+/// refusal.
+fn create_one(
+    admin: &Admin,
+    wanted: &TopicSpec,
+    new: &mut NewTopic,
+    dry_run: bool,
+) -> Result<Result<bool, LogError>, LogError> {
+    let mut first_refusal = None;
+    loop {
+        let refusal = match admin.create(std::slice::from_ref(new), dry_run)?.pop().unwrap_or(Ok(false)) {
+            Err(LogError::Configuration(refusal)) => refusal,
+            result => return Ok(result),
+        };
+        let is_reduced = drop_refused_settings(wanted, new, &refusal);
+        let refusal = first_refusal.get_or_insert(refusal);
+        if !is_reduced {
+            return Ok(Err(LogError::Configuration(refusal.clone())));
+        }
+    }
+}
+
+/// Removes the recommended settings that a refusal names, or all of them if it names none. Returns false if none were left.
+pub(super) fn drop_refused_settings(wanted: &TopicSpec, new: &mut NewTopic, refusal: &str) -> bool {
+    let is_optional = |name: &str| wanted.settings.iter().any(|it| it.name == name && it.severity == Severity::Warning);
+    let names_any = new.settings.iter().any(|(name, _)| is_optional(name) && refusal.contains(name));
+    new.settings.extract_if(.., |(name, _)| is_optional(name) && (!names_any || refusal.contains(*name))).count() > 0
 }
 
 /// Converts a topic creation error, adding advice if there are fewer brokers than the replication factor.

@@ -130,7 +130,11 @@ impl fmt::Display for TopicProblem {
             "exists" => write!(f, "{role} \"{topic}\" does not exist. Repair: {repair}"),
             "owner" => write!(f, "{role} \"{topic}\" belongs to {value}. Repair: {repair}"),
             "partitions" => {
-                write!(f, "{role} \"{topic}\" has {value} partitions; it must have {wanted}. Repair: {repair}")
+                let at_least = if *rule == Comparison::AtLeast { "at least " } else { "" };
+                write!(
+                    f,
+                    "{role} \"{topic}\" has {value} partitions; it must have {at_least}{wanted}. Repair: {repair}"
+                )
             }
             _ => write!(
                 f,
@@ -294,29 +298,33 @@ fn check_timestamps(config: &Config, wanted: &TopicSpec, topic: &TopicDescriptio
     })
 }
 
-/// Only the changelog must have as many partitions as the input, because changelog partition p holds the state of input
-/// partition p.
+/// Input partition p writes to partition p of each other topic. Only the changelog must not have more.
 fn check_partitions(
     config: &Config,
     wanted: &TopicSpec,
     topic: &TopicDescription,
     repair: &str,
 ) -> Option<TopicProblem> {
-    let partitions = wanted.partitions.filter(|_| wanted.role == Role::Changelog)?;
-    if partitions == topic.partitions {
+    let partitions = wanted.partitions?;
+    let rule = if wanted.role == Role::Changelog { Comparison::Equal } else { Comparison::AtLeast };
+    if partitions == topic.partitions || (rule == Comparison::AtLeast && topic.partitions > partitions) {
         return None;
     }
     let too_many = "choose another topic with topics.changelog; its state is rebuilt from the input's retained records";
     // Growing a changelog that is in use would only hide that the new input partitions are not consumed.
-    let too_few =
-        format!("{repair}, if nothing was written to it yet; else hotspare adopt-partitions{}", config.flag());
+    let too_few = match wanted.role {
+        Role::Changelog => {
+            format!("{repair}, if nothing was written to it yet; else hotspare adopt-partitions{}", config.flag())
+        }
+        _ => repair.to_owned(),
+    };
     Some(TopicProblem {
         role: wanted.role,
         topic: wanted.name.clone(),
         setting: "partitions",
         value: topic.partitions.to_string(),
         wanted: partitions.to_string(),
-        rule: Comparison::Equal,
+        rule,
         severity: Severity::Fatal,
         repair: if topic.partitions < partitions { too_few } else { too_many.to_owned() },
     })

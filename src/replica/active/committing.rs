@@ -6,8 +6,9 @@ use std::sync::mpsc::TryRecvError;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{CommitError, CommitResult, Log, Topic, Writer};
-use hotspare_system::mpsc::{Receiver, channel};
+use hotspare_system::mpsc::{Receiver, Sender, channel};
 use hotspare_system::{thread, wall_clock_ms};
+use hotspare_types::batch::BatchSize;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{PartitionId, Problem};
@@ -16,14 +17,36 @@ use super::recovery::check;
 use super::{ActiveLoop, RETRY_AFTER, TenureEnd};
 use crate::audit::{Auditor, Expectation};
 use crate::control::TenureControl;
+use crate::pacer::CommitSample;
 use crate::status::Statuses;
 use crate::transaction::Transaction;
 
-/// Receives the result of a commit that runs on another thread.
-pub(super) type InFlightCommit = Receiver<CommitOutcome>;
+/// A quota's pause endangers transactions if it is longer than the transaction timeout divided by this.
+const THROTTLE_DIVISOR: u32 = 20;
+
+/// The thread that commits while the active reads the next batch. It ends with the tenure.
+pub(super) struct Committer<M: StateMachine> {
+    jobs: Sender<CommitJob<M>>,
+    outcomes: Receiver<CommitOutcome>,
+}
+
+impl<M: StateMachine> Committer<M> {
+    fn start(partition: PartitionId) -> Result<Self, TenureEnd> {
+        let ((jobs, queue), (done, outcomes)) = (channel::<CommitJob<M>>(), channel());
+        let run = move || {
+            while let Ok(job) = queue.recv() {
+                // The send cannot fail, because the active always waits for the result.
+                drop(done.send(job.run()));
+            }
+        };
+        let spawned = thread::Builder::new().name(format!("commit-{partition}")).spawn(run);
+        spawned.map_err(|error| TenureEnd::Failed(format!("no thread for commits: {error}")))?;
+        Ok(Self { jobs, outcomes })
+    }
+}
 
 /// The result of a commit, which also returns the writer to the active.
-pub(super) struct CommitOutcome {
+struct CommitOutcome {
     writer: Box<dyn Writer>,
     transaction: Transaction,
     result: Result<CommitResult, TenureEnd>,
@@ -37,7 +60,7 @@ struct CommitJob<M: StateMachine> {
     log: Arc<dyn Log>,
     /// What the topics must contain if Kafka has kept the previous commit.
     expected: Expectation,
-    entries: usize,
+    size: BatchSize,
     /// The timestamp of the oldest input record in the batch.
     oldest_ms: Option<i64>,
     begin: Instant,
@@ -90,9 +113,13 @@ impl<M: StateMachine> CommitJob<M> {
             }
             check(Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer }, &self.expected)?;
         };
+        let throttle = Some(self.writer.throttle()).filter(|pause| !pause.is_zero());
+        let is_throttled_hard = throttle.map(|pause| pause > self.transaction_timeout / THROTTLE_DIVISOR);
+        let sample = CommitSample { duration: self.begin.elapsed(), bytes: self.size.bytes, is_throttled_hard };
+        self.statuses.pacer().record(sample, Instant::now());
         meters.count(&COMMITS, &["committed"]);
         meters.time(&COMMIT_SECONDS, &[], self.begin.elapsed());
-        meters.observe(&COMMIT_ENTRIES, &[], f64::from(u32::try_from(self.entries).unwrap_or(u32::MAX)));
+        meters.observe(&COMMIT_ENTRIES, &[], f64::from(u32::try_from(self.size.entries).unwrap_or(u32::MAX)));
         if let Some(oldest_ms) = self.oldest_ms {
             let age_ms = u64::try_from(wall_clock_ms().saturating_sub(oldest_ms)).unwrap_or(0);
             meters.time(&END_TO_END, &[], Duration::from_millis(age_ms));
@@ -125,7 +152,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             writer,
             log: Arc::clone(&self.tenure.log),
             expected: self.replica().expectation(),
-            entries: self.replica().pending().entries,
+            size: self.replica().pending(),
             transaction: self.replica().transaction(epoch, next_input),
             oldest_ms: self.oldest_ms.take(),
             begin: self.committed_at,
@@ -139,29 +166,28 @@ impl<M: StateMachine> ActiveLoop<M> {
         if at_once || takes_checkpoint || self.idle_clock.is_at_end() {
             return self.complete_commit(commit.run());
         }
-        let (sender, in_flight) = channel();
-        // The send cannot fail, because the active always waits for the result.
-        let run = move || drop(sender.send(commit.run()));
-        let spawned = thread::Builder::new().name(format!("commit-{partition}")).spawn(run);
-        spawned.map_err(|error| TenureEnd::Failed(format!("no thread for a commit: {error}")))?;
-        self.in_flight = Some(in_flight);
+        let committer = self.committer.take().map_or_else(|| Committer::start(partition), Ok)?;
+        self.committer.insert(committer).jobs.send(commit).map_err(|_| commit_thread_died())?;
+        self.is_committing = true;
         Ok(())
     }
 
     /// Waits for the in-flight commit, if any.
     pub(super) fn await_commit(&mut self) -> Result<(), TenureEnd> {
-        let Some(in_flight) = self.in_flight.take() else { return Ok(()) };
-        self.complete_commit(in_flight.recv().map_err(|_| commit_thread_died())?)
+        let Some(committer) = self.committer.as_ref().filter(|_| self.is_committing) else { return Ok(()) };
+        let outcome = committer.outcomes.recv();
+        self.is_committing = false;
+        self.complete_commit(outcome.map_err(|_| commit_thread_died())?)
     }
 
     /// Handles the result of the in-flight commit if it has finished. Does not block.
     pub(super) fn poll_commit(&mut self) -> Result<(), TenureEnd> {
-        let Some(in_flight) = &self.in_flight else { return Ok(()) };
-        match in_flight.try_recv() {
+        let Some(committer) = self.committer.as_ref().filter(|_| self.is_committing) else { return Ok(()) };
+        match committer.outcomes.try_recv() {
             Err(TryRecvError::Empty) => Ok(()),
             Err(TryRecvError::Disconnected) => Err(commit_thread_died()),
             Ok(done) => {
-                self.in_flight = None;
+                self.is_committing = false;
                 self.complete_commit(done)
             }
         }
@@ -196,7 +222,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Takes a checkpoint if one is due, no standby takes checkpoints, and all changes are committed.
     pub(super) fn take_checkpoint(&self) {
         let (replica, checkpoints) = &self.owned;
-        let is_committed = self.in_flight.is_none() && !replica.state().summary().has_changes;
+        let is_committed = !self.is_committing && !replica.state().summary().has_changes;
         if is_committed && self.tenure.control.takes_checkpoints() {
             checkpoints.take_if_due(replica);
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{FenceResult, LogError, Reader, Topic};
+use hotspare_kafka::{FenceResult, FirstReads, LogError, Reader, Topic};
 use hotspare_system::mpsc::Receiver;
 use hotspare_system::thread;
 use hotspare_types::changelog::Origin;
@@ -15,7 +15,7 @@ use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, RecentMax, Ro
 
 use super::handover::Handover;
 use super::idle_clock::IdleClock;
-use super::recovery::EndWatch;
+use super::recovery::{EarlyRead, EndWatch};
 use super::{ActiveLoop, POLL, RETRY_AFTER, StartPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
 use crate::drill_hook;
@@ -25,6 +25,10 @@ use crate::status::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
 
 /// How often to check whether a restoring replica has caught up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+const RETRY_AFTER_MAX: Duration = Duration::from_millis(250);
+
+/// The log start offset and the last stable offset.
+type Bounds = (Offset, Offset);
 
 /// The timings and results of a promotion.
 pub(super) struct PromotionResult {
@@ -57,8 +61,7 @@ impl<M: StateMachine> Tenure<M> {
         self.statuses.update(self.partition, |status| status.role = Role::Promoting);
         let applied_before = self.statuses.get(self.partition).map_or(Offset(0), |status| status.applied);
         self.read_ahead(&mut *input)?;
-        let FenceResult { mut writer, changelog_end: lso, method } =
-            self.retry_until_deadline(begin, || self.log.fence(self.partition))?;
+        let (FenceResult { mut writer, changelog_end: lso, method }, early_read, input_bounds) = self.fence(begin)?;
         fail_point!("after_fence");
         drill_hook::trigger(PromotionPoint::Fenced, self.partition, self.epoch);
         let fenced_at = Instant::now();
@@ -77,12 +80,12 @@ impl<M: StateMachine> Tenure<M> {
         }
         let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
         let started = self.check_origin(owned.0.origin(), owned.0.next_input(), &*input).and_then(|()| {
-            self.recover(&mut owned, &mut *writer)?;
+            self.recover(&mut owned, &mut *writer, early_read)?;
             if restarts(status.origin.as_ref()) != restarts(owned.0.origin()) {
                 // Discard the prefetched input, because an input restart or a reseed may have moved the input offset.
                 input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
             }
-            self.begin_input(&mut owned.0, &mut *input, begin)
+            self.begin_input(&mut owned.0, &mut *input, input_bounds, begin)
         });
         let (next_input, restarted) = match started {
             Ok((next, restarted)) => {
@@ -125,7 +128,10 @@ impl<M: StateMachine> Tenure<M> {
         let running = ActiveLoop {
             owned,
             writer: Some(writer),
-            in_flight: None,
+            committer: None,
+            is_committing: false,
+            commit_bytes_max: self.rules.commit_bytes_max,
+            linger: Duration::ZERO,
             input,
             next_input,
             batch_begin: next_input,
@@ -140,6 +146,26 @@ impl<M: StateMachine> Tenure<M> {
             tenure: self,
         };
         Ok((running, promoted))
+    }
+
+    /// Fences. The replica has usually applied the last commit already, so that commit is read back in the same round trips.
+    fn fence(&self, begin: Instant) -> Result<(FenceResult, Option<EarlyRead>, Option<Bounds>), TenureEnd> {
+        self.statuses.pacer().begin_promotion(self.partition, begin);
+        let offsets = self.statuses.get(self.partition).and_then(|status| {
+            let receipts = &status.origin.as_ref()?.receipts;
+            let (output, letters) = (receipts.output.as_ref()?.from, receipts.dead_letters.as_ref()?.from);
+            Some(vec![
+                (Topic::Output, output),
+                (Topic::DeadLetters, letters),
+                (Topic::Changelog, status.progress_offset?),
+            ])
+        });
+        let (fenced, reads) = self.retry_until_deadline(begin, || match &offsets {
+            Some(offsets) => self.log.fence_and_read(self.partition, offsets),
+            None => Ok((self.log.fence(self.partition)?, None)),
+        })?;
+        let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
+        Ok((fenced, offsets.zip(chunks), input_bounds))
     }
 
     /// Starts fetching the input at the last offset that the replica knows. Records that turn out to be consumed are skipped later.
@@ -189,10 +215,12 @@ impl<M: StateMachine> Tenure<M> {
         &self,
         replica: &mut Replica<M>,
         input: &mut dyn Reader,
+        bounds: Option<Bounds>,
         begin: Instant,
     ) -> Result<(Offset, Option<(OperationId, InputRestart)>), TenureEnd> {
         let failed = |error: LogError| TenureEnd::Failed(error.to_string());
-        let (first, end) = self.retry_until_deadline(begin, || self.log.bounds(Topic::Input, self.partition))?;
+        let look_up = || self.retry_until_deadline(begin, || self.log.bounds(Topic::Input, self.partition));
+        let (first, end) = bounds.map_or_else(look_up, Ok)?;
         replica.publisher.replay_end = end;
         let Some(next) = replica.next_input() else {
             let start = match self.rules.input_start {
@@ -267,7 +295,7 @@ impl<M: StateMachine> Tenure<M> {
                         tracing::warn!(partition = %self.partition, epoch = %self.epoch, error, "promotion waits for kafka");
                         last_error = error;
                     }
-                    thread::sleep(RETRY_AFTER);
+                    thread::sleep((begin.elapsed() / 4).clamp(RETRY_AFTER, RETRY_AFTER_MAX));
                 }
                 Err(error) => return Err(TenureEnd::Failed(error.to_string())),
             }

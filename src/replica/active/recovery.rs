@@ -4,10 +4,10 @@
 //! promotes it again in the same epoch.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{Chunk, Event, Log, LogError, Topic, Writer};
+use hotspare_kafka::{Chunk, Event, LogError, Topic, Writer};
 use hotspare_system::thread;
 use hotspare_types::changelog::Origin;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
@@ -17,6 +17,7 @@ use super::{ActiveLoop, Tenure, TenureEnd};
 use crate::audit::{Auditor, Expectation};
 use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
+use crate::offset_watch::{CheckRequest, Watched, request_check};
 use crate::publisher::IdentifyOutput;
 use crate::reseed::{Limits, RewriteError, reseed};
 use crate::standby::OwnedReplica;
@@ -25,15 +26,18 @@ use crate::status::PromotionBar;
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 
-/// The state of the periodic check of topic offsets, which detects data loss even in topics that get no further writes.
+/// An active's side of the periodic check of topic offsets.
 #[derive(Default)]
 pub(super) struct EndWatch {
     /// The end offset of each topic after the writer's last commit.
     pub(super) ends: Vec<(Topic, Offset)>,
     /// The end offsets at the previous check. Their transaction markers have had time to arrive since.
     earlier: Vec<(Topic, Offset)>,
-    is_suspicious: Arc<AtomicBool>,
+    pub(super) shared: Arc<Watched>,
 }
+
+/// The offsets of a read that came with the fence, and its result.
+pub(super) type EarlyRead = (Vec<(Topic, Offset)>, Vec<Chunk>);
 
 /// Ends the tenure unless Kafka has kept the last commit.
 pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), TenureEnd> {
@@ -49,7 +53,12 @@ pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), 
 impl<M: StateMachine> Tenure<M> {
     /// Checks after the fence that Kafka has kept the last commit. Reseeds the changelog if it lacks the state, and plans the
     /// repair of the output and dead-letter topics.
-    pub(super) fn recover(&self, owned: &mut OwnedReplica<M>, writer: &mut dyn Writer) -> Result<(), TenureEnd> {
+    pub(super) fn recover(
+        &self,
+        owned: &mut OwnedReplica<M>,
+        writer: &mut dyn Writer,
+        early: Option<EarlyRead>,
+    ) -> Result<(), TenureEnd> {
         let (replica, checkpoints) = &mut *owned;
         if replica.progress().is_none() && (self.had_state || checkpoints.had_state()) {
             let why = "the changelog is empty, but this partition had state: its open windows would be lost. Repair: hotspare state \
@@ -67,7 +76,11 @@ impl<M: StateMachine> Tenure<M> {
         replica.publisher.start(receipts, writer);
         let expected = replica.expectation();
         let auditor = Auditor { log: &*self.log, partition: self.partition, writer };
-        let (changelog, chunks) = auditor.first_chunks(&expected).map_err(interrupted)?;
+        let mut chunks = match early {
+            Some((offsets, chunks)) if offsets == expected.offsets() => chunks,
+            _ => self.log.read_back(self.partition, &expected.offsets()).map_err(interrupted)?,
+        };
+        let changelog = chunks.pop().unwrap_or_default();
         let (is_trimmed, topic_id) = (expected.is_trimmed(&changelog), changelog.topic_id.clone());
         if !replica.is_detached() && !auditor.has_last_commit(&expected, changelog).map_err(interrupted)? {
             // Return the replica to the standby thread, which rereads the changelog to see whether it holds a newer state.
@@ -93,7 +106,7 @@ impl<M: StateMachine> Tenure<M> {
             self.statuses.report_incident(self.partition, IncidentKind::OutputsRewritten, detail);
             let newer = std::mem::replace(replica, older);
             replica.replace(*newer);
-            return self.recover(owned, writer);
+            return self.recover(owned, writer, None);
         }
         if is_trimmed || is_detached {
             self.statuses.update(self.partition, |status| (status.role, status.reseeding) = (Role::Promoting, true));
@@ -183,23 +196,20 @@ impl<M: StateMachine> Tenure<M> {
 }
 
 impl<M: StateMachine> ActiveLoop<M> {
-    /// Returns a background job that checks whether the topics' offset ranges still cover what the writer has committed.
-    pub(super) fn watch_ends(&mut self) -> impl FnOnce(&dyn Log) + Send + use<M> {
-        let (partition, is_suspicious) = (self.tenure.partition, Arc::clone(&self.watch.is_suspicious));
-        let (ends, expected) = (self.watch.ends.clone(), self.owned.0.expectation());
-        let earlier = std::mem::replace(&mut self.watch.earlier, ends.clone());
-        move |log| {
-            let Ok(chunks) = log.read_back(partition, &ends) else { return };
-            let differs = |(chunk, (topic, end)): (&Chunk, (Topic, Offset))| {
-                chunk.stable < end || (topic == Topic::Changelog && expected.is_trimmed(chunk))
-            };
-            is_suspicious.fetch_or(chunks.iter().zip(earlier).any(differs), Ordering::Relaxed);
-        }
+    /// Requests a check of whether the topics' offset ranges still cover what the writer has committed.
+    pub(super) fn watch_ends(&mut self) {
+        let expected = self.owned.0.expectation();
+        let request = CheckRequest {
+            watched: Arc::downgrade(&self.watch.shared),
+            ends: std::mem::replace(&mut self.watch.earlier, self.watch.ends.clone()),
+            changelog_start: expected.progress.and(Some(expected.changelog_start)),
+        };
+        request_check(&self.tenure.log, &self.tenure.statuses, self.tenure.partition, request);
     }
 
-    /// Reads the last commit back from Kafka if the job from `watch_ends` found an unexpected offset.
+    /// Reads the last commit back from Kafka if the check of `watch_ends` found an unexpected offset.
     pub(super) fn check_if_suspicious(&mut self) -> Result<(), TenureEnd> {
-        if !self.watch.is_suspicious.swap(false, Ordering::Relaxed) {
+        if !self.watch.shared.is_suspicious.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
         self.await_commit()?;

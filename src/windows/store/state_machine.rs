@@ -77,6 +77,12 @@ impl StateMachine for Store {
         self.pending()
     }
 
+    fn has_outputs(&self) -> bool {
+        let open = &self.engine.open;
+        let is_quiet = open.outputs.outputs().len() == 0 && open.revised.is_empty() && open.dead_letters.is_empty();
+        !is_quiet || self.semantics.emit() == crate::settings::Emit::Changes
+    }
+
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
         let batch = self.batch(epoch, next_input);
         self.committed();

@@ -1,0 +1,257 @@
+//! Decodes what the session has fetched. Records borrow from the fetch response, and the next fetch is in flight while the caller
+//! processes them.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
+
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Offset, PartitionId};
+use uuid::Uuid;
+
+use super::leader_epochs::LeaderEpochs;
+use super::request::Records;
+use super::session::{Input, Session, SessionOptions};
+use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
+use crate::error::LogError;
+use crate::log::{Event, OffsetSpec, Reader};
+use crate::wire::offsets::bounds;
+use crate::wire::partition_index;
+
+/// The maximum number of events in one poll.
+const EVENTS_MAX: usize = 1024;
+
+/// The input offsets to commit for lag monitoring, by partition.
+pub(crate) type ConsumedOffsets = Arc<Mutex<BTreeMap<i32, i64>>>;
+
+/// The memory limits of one reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ReaderLimits {
+    /// Fetching pauses while this many bytes wait for the reader.
+    pub(crate) queued_bytes: usize,
+    /// The size limit of one partition in a response.
+    pub(crate) partition_bytes: i32,
+}
+
+#[derive(Default)]
+struct Position {
+    assignment: AssignmentId,
+    /// The offset after the last fetched batch.
+    next: i64,
+    epochs: LeaderEpochs,
+    /// Whether a poll has seen a result of this assignment.
+    was_polled: bool,
+    /// The offset of the last [`Event::End`], which is reported only once.
+    reported_end: Option<i64>,
+    /// The offset of the last [`Event::Undecided`].
+    reported_undecided: Option<i64>,
+}
+
+pub(crate) struct SessionReader {
+    session: Arc<Session>,
+    inbox: Arc<Inbox>,
+    deliveries: Receiver<Delivery>,
+    progress: ConsumedOffsets,
+    positions: BTreeMap<PartitionId, Position>,
+    /// The records that a poll has begun to pass on.
+    current: Option<(PartitionId, AssignmentId, Records)>,
+    /// The id of the topic being read. Nil until it is known, or if the broker has no topic ids.
+    topic_id: Uuid,
+    /// The id of the recreated topic, once the recreation has been reported.
+    next_topic_id: Option<Uuid>,
+}
+
+impl SessionReader {
+    /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
+    pub(crate) fn new(session: Arc<Session>, limits: ReaderLimits, topic_id: Uuid, progress: ConsumedOffsets) -> Self {
+        let (sender, deliveries) = channel();
+        let inbox = Arc::new(Inbox {
+            deliveries: sender,
+            queued_bytes: AtomicUsize::new(0),
+            queued_bytes_max: limits.queued_bytes,
+            partition_bytes_max: limits.partition_bytes,
+            linger_us: AtomicU64::new(0),
+        });
+        let (positions, current, next_topic_id) = Default::default();
+        Self { session, inbox, deliveries, progress, positions, current, topic_id, next_topic_id }
+    }
+
+    /// Makes the session fetch a partition from its position, and ignores all that it has fetched before.
+    fn subscribe(&mut self, partition: PartitionId, after: Duration) {
+        let assignment = self.unsubscribe(partition);
+        let Some(position) = self.positions.get(&partition) else { return };
+        let (inbox, from) = (Arc::clone(&self.inbox), (position.next, position.epochs.before(position.next)));
+        let mut subscription = Subscription::new(assignment, inbox, self.topic_id, partition_index(partition), from);
+        subscription.paused = (!after.is_zero()).then(|| (Instant::now() + after, None));
+        self.session.send(Input::Assign(assignment, Box::new(subscription)));
+    }
+
+    /// Stops fetching a partition. Returns the new assignment id of its position, which no fetch has.
+    fn unsubscribe(&mut self, partition: PartitionId) -> AssignmentId {
+        let assignment = self.session.new_assignment();
+        if let Some(position) = self.positions.get_mut(&partition) {
+            self.session.send(Input::Unassign(std::mem::replace(&mut position.assignment, assignment)));
+        }
+        assignment
+    }
+
+    /// Checks a delivery against the position. Records become `current`, and an error is returned.
+    fn accept(&mut self, delivery: Delivery) -> Option<Event<'static>> {
+        let Delivery { assignment, partition, topic_id, result } = delivery;
+        if let Fetched::Records(records) = &result
+            && self.inbox.queued_bytes.fetch_sub(records.batches.bytes(), Ordering::AcqRel)
+                >= self.inbox.queued_bytes_max
+        {
+            self.session.send(Input::Wake);
+        }
+        let partition = PartitionId(partition.unsigned_abs());
+        let position = self.positions.get_mut(&partition).filter(|position| position.assignment == assignment)?;
+        position.was_polled = true;
+        let truncated_at = match result {
+            Fetched::Records(records) => {
+                self.topic_id = if self.topic_id.is_nil() { topic_id } else { self.topic_id };
+                let replaced = records.batches.leader_epochs().find(|(at, epoch)| !position.epochs.push(*at, *epoch));
+                if replaced.is_none() {
+                    position.next = records.batches.end();
+                    self.current = Some((partition, assignment, records));
+                }
+                replaced?.0
+            }
+            Fetched::Diverged(epoch, end) => {
+                let offset = position.epochs.divergence(epoch, end);
+                if offset >= position.next {
+                    position.epochs = LeaderEpochs::default();
+                    self.subscribe(partition, Duration::ZERO);
+                    return None;
+                }
+                offset
+            }
+            Fetched::Error(error) => {
+                if matches!(error, LogError::TopicRecreated { .. }) {
+                    self.next_topic_id = Some(topic_id);
+                }
+                return Some(Event::Error(partition, error));
+            }
+        };
+        self.unsubscribe(partition);
+        Some(Event::Error(partition, LogError::Truncated { offset: truncated_at }))
+    }
+
+    /// Passes up to `max` of the current records to the sink, and then their end. Returns the number of events.
+    fn deliver(&mut self, max: usize, pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) -> usize {
+        let Some((partition, assignment, mut records)) = self.current.take() else { return 0 };
+        let Some(position) = self.positions.get_mut(&partition).filter(|it| it.assignment == assignment) else {
+            return 0;
+        };
+        let mut given = match records.batches.deliver_until(max, pause, &mut |it| sink(Event::Record(partition, it))) {
+            Ok(given) if given == max || pause.get() => {
+                self.current = Some((partition, assignment, records));
+                return given;
+            }
+            Ok(given) => given,
+            Err(error) => {
+                position.next = records.batches.next();
+                let SessionOptions { name, brokers, .. } = &*self.session.options;
+                sink(Event::Error(partition, LogError::Unavailable(format!("reading \"{name}\": {error}"))));
+                self.subscribe(partition, brokers.timeout);
+                return max;
+            }
+        };
+        let Records { batches, stable, has_undecided } = records;
+        if batches.next() == stable && position.reported_end.replace(stable) != Some(stable) {
+            given += 1;
+            sink(Event::End(partition, Offset(stable)));
+        }
+        if has_undecided
+            && position.reported_end == Some(stable)
+            && position.reported_undecided.replace(stable) != Some(stable)
+        {
+            given += 1;
+            sink(Event::Undecided(partition, Offset(stable)));
+        }
+        given
+    }
+}
+
+impl Drop for SessionReader {
+    fn drop(&mut self) {
+        self.positions.values().for_each(|position| self.session.send(Input::Unassign(position.assignment)));
+    }
+}
+
+impl Reader for SessionReader {
+    fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
+        self.unassign(partition)?;
+        self.resume(partition, offset, None)
+    }
+
+    fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
+        if let Some(ahead) = self.positions.get_mut(&partition).filter(|it| !it.was_polled && it.next <= next.0) {
+            ahead.epochs.resume(next.0, leader_epoch);
+            return Ok(());
+        }
+        self.unassign(partition)?;
+        // Until the caller has been told of a recreated topic, its offsets belong to the old one.
+        self.topic_id = self.next_topic_id.take().unwrap_or(self.topic_id);
+        let mut position = Position { assignment: self.session.new_assignment(), next: next.0, ..Position::default() };
+        position.epochs.resume(next.0, leader_epoch);
+        self.positions.insert(partition, position);
+        self.subscribe(partition, Duration::ZERO);
+        Ok(())
+    }
+
+    fn leader_epoch(&self, partition: PartitionId, next: Offset) -> Option<i32> {
+        self.positions.get(&partition)?.epochs.before(next.0)
+    }
+
+    fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {
+        self.unsubscribe(partition);
+        self.positions.remove(&partition);
+        Ok(())
+    }
+
+    fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
+        self.poll_until(timeout, &Cell::new(false), sink);
+    }
+
+    fn poll_until(&mut self, timeout: Duration, pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) {
+        let (until, mut events) = (Instant::now() + timeout, 0);
+        loop {
+            events += self.deliver(EVENTS_MAX - events, pause, sink);
+            if events >= EVENTS_MAX || pause.get() {
+                return;
+            }
+            let wait = if events == 0 { until.saturating_duration_since(Instant::now()) } else { Duration::ZERO };
+            let Ok(delivery) = self.deliveries.recv_timeout(wait) else { return };
+            if let Some(error) = self.accept(delivery) {
+                events += 1;
+                sink(error);
+            }
+        }
+    }
+
+    fn set_linger(&mut self, linger: Duration) {
+        let linger_us = u64::try_from(linger.as_micros()).unwrap_or(u64::MAX);
+        if self.inbox.linger_us.swap(linger_us, Ordering::Relaxed) > linger_us {
+            self.session.send(Input::Wake);
+        }
+    }
+
+    fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        let SessionOptions { brokers, name, .. } = &*self.session.options;
+        let [start, stable] =
+            bounds(brokers, name, partition_index(partition), [OffsetSpec::Start, OffsetSpec::Stable])?;
+        Ok((Offset(start), Offset(stable)))
+    }
+
+    fn note_progress(&mut self, partition: PartitionId, next: Offset) {
+        self.progress.lock().insert(partition_index(partition), next.0);
+    }
+
+    fn topic_id(&self) -> String {
+        if self.topic_id.is_nil() { String::new() } else { self.topic_id.to_string() }
+    }
+}

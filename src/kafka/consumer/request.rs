@@ -1,0 +1,101 @@
+//! Builds fetch requests and takes their responses apart.
+
+use std::time::Duration;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::error::{RequestError, check};
+use crate::wire::batch_reader::Batches;
+use crate::wire::brokers::topic_name;
+use crate::wire::connection::Connection;
+use crate::wire::offsets::READ_COMMITTED;
+
+/// The newest fetch version that identifies topics by name.
+const BY_NAME: i16 = 12;
+/// The oldest fetch version that carries the last fetched epoch.
+const WITH_LAST_EPOCH: i16 = 12;
+
+pub(super) struct Fetch<'a> {
+    pub(super) topic: &'a str,
+    /// The expected topic id, which prevents reading from a recreated topic. Nil if the broker has no topic ids.
+    pub(super) topic_id: Uuid,
+    /// How long the broker may wait for records.
+    pub(super) wait: Duration,
+    pub(super) bytes_max: i32,
+    /// `client.rack`, or empty to fetch from the leader.
+    pub(super) rack: &'a str,
+    pub(super) partitions: Vec<FetchPartition>,
+}
+
+impl Fetch<'_> {
+    /// Sends the request. `done` receives the response, and may also be called if this function fails.
+    pub(super) fn send(
+        mut self,
+        connection: &Connection,
+        done: impl FnOnce(Result<Vec<PartitionData>, RequestError>) + Send + 'static,
+    ) -> Result<(), RequestError> {
+        if connection.version::<FetchRequest>()? < WITH_LAST_EPOCH {
+            self.partitions.iter_mut().for_each(|partition| partition.last_fetched_epoch = -1);
+        }
+        let topic = FetchTopic::default()
+            .with_topic(topic_name(self.topic))
+            .with_topic_id(self.topic_id)
+            .with_partitions(self.partitions);
+        let request = FetchRequest::default()
+            .with_max_wait_ms(i32::try_from(self.wait.as_millis()).unwrap_or(i32::MAX))
+            .with_min_bytes(1)
+            .with_max_bytes(self.bytes_max)
+            .with_isolation_level(READ_COMMITTED)
+            .with_session_epoch(-1)
+            .with_rack_id(StrBytes::from_string(self.rack.to_owned()))
+            .with_topics(vec![topic]);
+        let address = connection.address().to_owned();
+        connection.send_up_to(if self.topic_id.is_nil() { BY_NAME } else { i16::MAX }, &request, move |response| {
+            done(response.and_then(|response| {
+                check("Fetch", &address, response.error_code)?;
+                Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
+            }));
+        })
+    }
+}
+
+/// The committed records of one partition in a response.
+pub(super) struct Records {
+    pub(super) batches: Batches,
+    /// The last stable offset.
+    pub(super) stable: i64,
+    /// Whether an open transaction has records after the last stable offset.
+    pub(super) has_undecided: bool,
+}
+
+pub(super) enum PartitionResponse {
+    Records(Records),
+    /// The id of the broker to fetch from instead (KIP-392).
+    PreferredReplica(i32),
+    /// The log has diverged: the last leader epoch in common, and its end offset on the broker.
+    Diverged(i32, i64),
+    Error(ResponseError),
+}
+
+impl PartitionResponse {
+    /// `from` is the requested offset.
+    pub(super) fn of(found: PartitionData, from: i64) -> Self {
+        match ResponseError::try_from_code(found.error_code) {
+            Some(error) => Self::Error(error),
+            None if found.preferred_read_replica.0 >= 0 => Self::PreferredReplica(found.preferred_read_replica.0),
+            None if found.diverging_epoch.end_offset >= 0 => {
+                Self::Diverged(found.diverging_epoch.epoch, found.diverging_epoch.end_offset)
+            }
+            None => {
+                let (aborted, stable) = (found.aborted_transactions.unwrap_or_default(), found.last_stable_offset);
+                let batches = Batches::new(found.records.unwrap_or_default(), from, aborted);
+                Self::Records(Records { batches, stable, has_undecided: found.high_watermark > stable })
+            }
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! One partition that the session fetches for one reader.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::fetch_request::FetchPartition;
+use uuid::Uuid;
+
+use super::request::{PartitionResponse, Records};
+use crate::error::{LogError, RequestError, is_stale_metadata};
+use crate::wire::brokers::Brokers;
+use crate::wire::metadata::TopicMetadata;
+
+/// How long to fetch from the leader after fetching from a follower has failed.
+const LEADER_ONLY: Duration = Duration::from_secs(10);
+/// After this time the leader chooses the follower again, because a follower that falls behind does not say so.
+const FOLLOWER_AGE_MAX: Duration = Duration::from_secs(60);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Identifies one call of `Reader::assign`, so that results for earlier ones are ignored.
+pub(super) type AssignmentId = u64;
+
+/// What the session passes to a reader.
+pub(super) struct Delivery {
+    pub(super) assignment: AssignmentId,
+    pub(super) partition: i32,
+    /// The id of the topic at the time of the result.
+    pub(super) topic_id: Uuid,
+    pub(super) result: Fetched,
+}
+
+pub(super) enum Fetched {
+    Records(Records),
+    /// See [`PartitionResponse::Diverged`].
+    Diverged(i32, i64),
+    Error(LogError),
+}
+
+/// The queue of one reader.
+pub(super) struct Inbox {
+    pub(super) deliveries: Sender<Delivery>,
+    pub(super) queued_bytes: AtomicUsize,
+    /// Fetching pauses while this many bytes are queued.
+    pub(super) queued_bytes_max: usize,
+    pub(super) partition_bytes_max: i32,
+    /// See `Reader::set_linger`.
+    pub(super) linger_us: AtomicU64,
+}
+
+pub(super) struct Subscription {
+    id: AssignmentId,
+    inbox: Arc<Inbox>,
+    pub(super) partition: i32,
+    next: i64,
+    /// The leader epoch of the batch before `next`, which the broker compares with its log.
+    last_epoch: Option<i32>,
+    /// The topic that the offsets belong to. Nil until the first response, or if the broker has no topic ids.
+    topic_id: Uuid,
+    /// The last stable offset, and whether an open transaction follows it, as last passed to the reader.
+    end: Option<(i64, bool)>,
+    /// The number and the broker of the request in flight.
+    pub(super) in_flight: Option<(u64, String)>,
+    pub(super) responded_at: Option<Instant>,
+    /// No request goes out before this time, unless it goes to another broker than the named one.
+    pub(super) paused: Option<(Instant, Option<String>)>,
+    /// The follower to fetch from, the leader that has named it, and when.
+    follower: Option<(String, String, Instant)>,
+    leader_only_until: Option<Instant>,
+    reported_error: Option<ResponseError>,
+    /// Set after a result that the reader can only answer with a new assignment.
+    is_stopped: bool,
+}
+
+impl Subscription {
+    pub(super) fn new(
+        id: AssignmentId,
+        inbox: Arc<Inbox>,
+        topic_id: Uuid,
+        partition: i32,
+        (next, last_epoch): (i64, Option<i32>),
+    ) -> Self {
+        let (end, in_flight, responded_at, paused, follower, leader_only_until, reported_error) = Default::default();
+        Self {
+            id,
+            inbox,
+            partition,
+            next,
+            last_epoch,
+            topic_id,
+            end,
+            in_flight,
+            responded_at,
+            paused,
+            follower,
+            leader_only_until,
+            reported_error,
+            is_stopped: false,
+        }
+    }
+
+    pub(super) fn is_at_end(&self) -> bool {
+        self.end.is_some_and(|(stable, _)| self.next >= stable)
+    }
+
+    /// Whether the broker is known to have records for the next request.
+    pub(super) fn is_behind(&self) -> bool {
+        self.end.is_some_and(|(stable, _)| self.next < stable)
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.inbox.queued_bytes.load(Ordering::Acquire) < self.inbox.queued_bytes_max
+    }
+
+    pub(super) fn linger(&self) -> Duration {
+        Duration::from_micros(self.inbox.linger_us.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn may_use_follower(&self, now: Instant) -> bool {
+        self.leader_only_until.is_none_or(|until| until <= now)
+    }
+
+    /// Whether fetching may continue. Tells the reader if the topic was recreated, which invalidates its offsets.
+    pub(super) fn is_running(&mut self, topic: &str, topic_id: Uuid) -> bool {
+        if !self.is_stopped && !self.topic_id.is_nil() && !topic_id.is_nil() && self.topic_id != topic_id {
+            self.topic_id = topic_id;
+            self.stop(Fetched::Error(LogError::TopicRecreated { topic: topic.to_owned() }));
+        }
+        !self.is_stopped
+    }
+
+    /// The broker to fetch from, or `None` if the partition has no leader.
+    pub(super) fn broker<'a>(&'a self, metadata: &'a TopicMetadata) -> Option<&'a str> {
+        let leader = metadata.leader(self.partition)?;
+        let follower = self.follower.as_ref().filter(|(_, by, at)| by == leader && at.elapsed() < FOLLOWER_AGE_MAX);
+        Some(follower.map_or(leader, |(follower, ..)| follower))
+    }
+
+    pub(super) fn request(&self) -> FetchPartition {
+        FetchPartition::default()
+            .with_partition(self.partition)
+            .with_fetch_offset(self.next)
+            .with_last_fetched_epoch(self.last_epoch.unwrap_or(-1))
+            .with_log_start_offset(-1)
+            .with_partition_max_bytes(self.inbox.partition_bytes_max)
+    }
+
+    /// Handles the response of the broker at `address`. Returns false if the metadata may be stale.
+    pub(super) fn on_response(
+        &mut self,
+        brokers: &Brokers,
+        (topic, topic_id): (&str, Uuid),
+        address: &str,
+        response: impl FnOnce(i64) -> PartitionResponse,
+    ) -> bool {
+        if !self.is_running(topic, topic_id) {
+            return true;
+        }
+        match response(self.next) {
+            PartitionResponse::Records(records) => self.on_records(topic_id, records),
+            PartitionResponse::PreferredReplica(id) => match brokers.address_of(id) {
+                Some(follower) => self.follower = Some((follower, address.to_owned(), Instant::now())),
+                None => self.leader_only_until = Some(Instant::now() + LEADER_ONLY),
+            },
+            // A follower may just be lagging, so repeat the fetch at the leader.
+            PartitionResponse::Diverged(..) | PartitionResponse::Error(_) if self.leave_follower(address) => {}
+            PartitionResponse::Diverged(epoch, end) => self.stop(Fetched::Diverged(epoch, end)),
+            PartitionResponse::Error(ResponseError::OffsetOutOfRange) => {
+                self.stop(Fetched::Error(LogError::OffsetOutOfRange { offset: self.next }));
+            }
+            PartitionResponse::Error(error) => {
+                self.report(topic, error);
+                self.pause(address);
+                return false;
+            }
+        }
+        true
+    }
+
+    fn on_records(&mut self, topic_id: Uuid, records: Records) {
+        let (next, end) = (records.batches.end(), Some((records.stable, records.has_undecided)));
+        (self.topic_id, self.reported_error) = (topic_id, None);
+        if let Some((_, epoch)) = records.batches.leader_epochs().last() {
+            self.last_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
+        }
+        if (next, end) != (self.next, self.end) {
+            (self.next, self.end) = (next, end);
+            self.inbox.queued_bytes.fetch_add(records.batches.bytes(), Ordering::AcqRel);
+            self.deliver(Fetched::Records(records));
+        }
+    }
+
+    /// Returns to the leader if this broker is the follower in use.
+    pub(super) fn leave_follower(&mut self, address: &str) -> bool {
+        let was_follower = self.follower.take_if(|(follower, ..)| follower == address).is_some();
+        if was_follower {
+            self.leader_only_until = Some(Instant::now() + LEADER_ONLY);
+        }
+        was_follower
+    }
+
+    /// Delays the next request to a broker that has failed.
+    pub(super) fn pause(&mut self, address: &str) {
+        self.paused = Some((Instant::now() + RETRY_BACKOFF, Some(address.to_owned())));
+    }
+
+    /// Passes an error to the reader once, unless new metadata will resolve it.
+    pub(super) fn report(&mut self, topic: &str, error: ResponseError) {
+        if !self.is_stopped && !is_stale_metadata(error) && self.reported_error.replace(error) != Some(error) {
+            self.deliver(Fetched::Error(RequestError::Refused { what: "Fetch", of: topic.to_owned(), error }.into()));
+        }
+    }
+
+    fn stop(&mut self, result: Fetched) {
+        self.is_stopped = true;
+        self.deliver(result);
+    }
+
+    fn deliver(&self, result: Fetched) {
+        let delivery = Delivery { assignment: self.id, partition: self.partition, topic_id: self.topic_id, result };
+        // The reader may have been dropped.
+        drop(self.inbox.deliveries.send(delivery));
+    }
+}

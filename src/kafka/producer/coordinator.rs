@@ -1,0 +1,175 @@
+//! The requests of one transactional id to its coordinator.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TransactionalId};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::error::{RequestError, check};
+use crate::record::Producer;
+use crate::wire::brokers::{Brokers, CoordinatorType, topic_name};
+use crate::wire::pool::{Lane, jittered};
+use crate::wire::versions::SupportedRequest;
+
+/// The initial and the maximum backoff while the coordinator is busy.
+const RETRY_BACKOFF: Duration = Duration::from_millis(3);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
+
+#[derive(Clone)]
+pub(crate) struct Coordinator {
+    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) transactional_id: String,
+    /// Also the timeout of each request.
+    pub(crate) transaction_timeout: Duration,
+}
+
+impl Coordinator {
+    pub(super) fn id(&self) -> TransactionalId {
+        TransactionalId(StrBytes::from_string(self.transactional_id.clone()))
+    }
+
+    /// Fences every earlier producer of the transactional id and waits until its open transaction is aborted. Only one
+    /// request is in flight, so that retries cannot fence each other. With `before`, only bumps that producer's epoch,
+    /// and fails if a newer producer exists.
+    pub(super) fn fence(&self, before: Option<Producer>, within: Duration) -> Result<Producer, RequestError> {
+        let Producer { id, epoch } = before.unwrap_or(Producer { id: -1, epoch: -1 });
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(self.id()))
+            .with_transaction_timeout_ms(i32::try_from(self.transaction_timeout.as_millis()).unwrap_or(i32::MAX))
+            .with_producer_id(id.into())
+            .with_producer_epoch(epoch);
+        let response = self.call(within, &request, |response| response.error_code)?;
+        Ok(Producer { id: response.producer_id.0, epoch: response.producer_epoch })
+    }
+
+    /// Adds one partition of these topics to the transaction.
+    pub(super) fn begin(&self, producer: Producer, topics: &[&str], partition: i32) -> Result<(), RequestError> {
+        let topic = |topic: &&str| {
+            AddPartitionsToTxnTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition])
+        };
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(self.id())
+            .with_v3_and_below_producer_id(producer.id.into())
+            .with_v3_and_below_producer_epoch(producer.epoch)
+            .with_v3_and_below_topics(topics.iter().map(topic).collect());
+        let response = self.call(self.transaction_timeout, &request, |response| {
+            let results = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+            // Authorization errors are reported below, with the topic name.
+            let of_topics =
+                [0, ResponseError::OperationNotAttempted.code(), ResponseError::TopicAuthorizationFailed.code()];
+            results.map(|result| result.partition_error_code).find(|code| !of_topics.contains(code)).unwrap_or(0)
+        })?;
+        for topic in &response.results_by_topic_v3_and_below {
+            for result in &topic.results_by_partition {
+                if result.partition_error_code == ResponseError::TopicAuthorizationFailed.code() {
+                    check("AddPartitionsToTxn", &topic.name, result.partition_error_code)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Commits or aborts the transaction. The request is idempotent.
+    pub(super) fn end(&self, producer: Producer, committed: bool) -> Result<(), RequestError> {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.id())
+            .with_producer_id(producer.id.into())
+            .with_producer_epoch(producer.epoch)
+            .with_committed(committed);
+        self.call(self.transaction_timeout, &request, |response| response.error_code).map(drop)
+    }
+
+    /// Begins a transaction in the background, before its messages are known.
+    pub(super) fn begin_early(&self, producer: Producer, topics: Vec<String>, partition: i32) -> EarlyTransaction {
+        let (this, (claim, claimed)) = (self.clone(), channel());
+        let thread = std::thread::spawn(move || {
+            let is_begun =
+                this.begin(producer, &topics.iter().map(String::as_str).collect::<Vec<_>>(), partition).is_ok();
+            // Abort in time if the messages are slow to come, because the coordinator fences a producer whose transaction expires.
+            let is_claimed = claimed.recv_timeout(this.transaction_timeout / 4).is_ok();
+            if is_begun && !is_claimed {
+                // After a failure, the next transaction or fence takes over the open one.
+                let _ = this.end(producer, false);
+            }
+            is_begun && is_claimed
+        });
+        EarlyTransaction { claim, thread }
+    }
+
+    fn find(&self) -> Result<Result<String, ResponseError>, RequestError> {
+        self.brokers.find_coordinator(CoordinatorType::Transactions, &self.transactional_id)
+    }
+
+    /// Retries while the coordinator is moving, loading or completing another transaction.
+    fn call<R: SupportedRequest>(
+        &self,
+        within: Duration,
+        request: &R,
+        code: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, RequestError> {
+        let (begin, id, pool) = (Instant::now(), &self.transactional_id, &self.brokers.pool);
+        let mut known = self.brokers.cached_coordinator(CoordinatorType::Transactions, id, Duration::MAX);
+        loop {
+            let ready = known.take().filter(|address| pool.is_ready(address, Lane::Coordinator));
+            let was_ready = ready.is_some();
+            let error = match ready.map_or_else(|| self.find(), |address| Ok(Ok(address)))? {
+                Err(error) => error,
+                Ok(address) => {
+                    // Stop waiting if another broker has become the coordinator: this one may be dead.
+                    let mut is_coordinator = || !matches!(self.find(), Ok(Ok(now)) if now != address);
+                    let sent = pool.connection(&address, Lane::Coordinator)?.send(request);
+                    let response =
+                        match sent.and_then(|it| it.wait_while(self.transaction_timeout, &mut is_coordinator)) {
+                            Ok(response) => response,
+                            Err(error)
+                                if was_ready
+                                    || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within) =>
+                            {
+                                tracing::debug!(%error, "looking up the coordinator again");
+                                continue;
+                            }
+                            Err(error) => return Err(error),
+                        };
+                    match ResponseError::try_from_code(code(&response)) {
+                        None => return Ok(response),
+                        Some(error @ (ResponseError::NotCoordinator | ResponseError::CoordinatorNotAvailable)) => error,
+                        Some(
+                            error @ (ResponseError::ConcurrentTransactions | ResponseError::CoordinatorLoadInProgress),
+                        ) => {
+                            known = Some(address);
+                            error
+                        }
+                        Some(error) => return Err(RequestError::Refused { what: R::NAME, of: id.clone(), error }),
+                    }
+                }
+            };
+            let waited = begin.elapsed();
+            if waited > within {
+                let (of, waited_ms) = (id.clone(), waited.as_millis());
+                return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
+            }
+            // Back off, because frequent retries slow a busy coordinator down further.
+            std::thread::sleep(jittered((waited / 3).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX)));
+        }
+    }
+}
+
+/// A transaction without records. Dropping it aborts it.
+pub(super) struct EarlyTransaction {
+    claim: Sender<()>,
+    thread: JoinHandle<bool>,
+}
+
+impl EarlyTransaction {
+    /// Waits for the coordinator, and returns whether the transaction is open.
+    pub(super) fn claim(self) -> bool {
+        // The send fails if the thread has stopped waiting.
+        let _ = self.claim.send(());
+        self.thread.join().unwrap_or(false)
+    }
+}

@@ -1,0 +1,162 @@
+//! The requests of one writer to the leaders of its partition in each written topic.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+
+use super::coordinator::Coordinator;
+use crate::error::{RequestError, check};
+use crate::log::OffsetSpec;
+use crate::wire::brokers::topic_name;
+use crate::wire::connection::{Connection, Pending};
+use crate::wire::offsets::OffsetLookup;
+use crate::wire::pool::Lane;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EndOffsets {
+    /// The last stable offset.
+    pub(crate) stable: i64,
+    pub(crate) high_watermark: i64,
+}
+
+pub(super) struct Leaders {
+    coordinator: Coordinator,
+    pub(super) topics: Vec<String>,
+    pub(super) partition: i32,
+    /// The connection for each topic in this transaction. Batches must not overtake each other on different connections.
+    connections: Vec<Option<Arc<Connection>>>,
+    /// The produce requests in flight, oldest first.
+    in_flight: VecDeque<Pending<ProduceResponse>>,
+    /// Whether a request has failed since the last metadata lookup.
+    may_be_stale: bool,
+    /// The longest pause that a quota has asked for in this transaction.
+    pub(super) throttle: Duration,
+}
+
+impl Leaders {
+    pub(super) fn new(coordinator: Coordinator, topics: &[&str], partition: i32) -> Self {
+        let (connections, topics) = (vec![None; topics.len()], topics.iter().map(|it| (*it).to_owned()).collect());
+        let (in_flight, may_be_stale, throttle) = Default::default();
+        Self { coordinator, topics, partition, connections, in_flight, may_be_stale, throttle }
+    }
+
+    /// Discards the responses in flight. The next request looks the leaders up again.
+    pub(super) fn forget(&mut self) {
+        self.in_flight.clear();
+        self.connections.fill(None);
+        self.may_be_stale = true;
+    }
+
+    /// Prepares for a new transaction. Waits out a quota's pause now, because an open transaction would expire meanwhile.
+    pub(super) fn reset(&mut self) {
+        self.in_flight.clear();
+        self.connections.fill(None);
+        self.throttle = Duration::ZERO;
+        let brokers = &self.coordinator.brokers;
+        let until =
+            |topic: &String| brokers.pool.throttled_until(brokers.cached(topic).leader(self.partition)?, Lane::Produce);
+        if let Some(until) = self.topics.iter().filter_map(until).max() {
+            std::thread::sleep(until.saturating_duration_since(Instant::now()));
+        }
+    }
+
+    fn refresh(&self) -> Result<(), RequestError> {
+        self.coordinator.brokers.metadata(&self.topics.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
+    }
+
+    fn cached_leader(&self, topic: usize) -> Option<String> {
+        self.coordinator.brokers.cached(&self.topics[topic]).leader(self.partition).map(str::to_owned)
+    }
+
+    /// The address of a leader. Fetches metadata unless the cached leader is connected and responsive.
+    fn leader(&mut self, topic: usize, lane: Lane) -> Result<String, RequestError> {
+        let is_ready = |leader: &String| !self.may_be_stale && self.coordinator.brokers.pool.is_ready(leader, lane);
+        if let Some(leader) = self.cached_leader(topic).filter(is_ready) {
+            return Ok(leader);
+        }
+        self.refresh()?;
+        self.may_be_stale = false;
+        let (name, brokers) = (&self.topics[topic], &self.coordinator.brokers);
+        check("Metadata", name, brokers.cached(name).error.map_or(0, |error| error.code()))?;
+        self.cached_leader(topic).ok_or_else(|| self.no_leader(topic))
+    }
+
+    /// Fetches the end offsets of each topic, and calls `meanwhile` while the requests are in flight.
+    pub(super) fn ends(&mut self, meanwhile: &mut dyn FnMut()) -> Result<Vec<EndOffsets>, RequestError> {
+        self.ends_once(meanwhile).or_else(|error| {
+            tracing::debug!(%error, "looking up the leaders again");
+            self.may_be_stale = true;
+            self.ends_once(&mut || {})
+        })
+    }
+
+    fn ends_once(&mut self, meanwhile: &mut dyn FnMut()) -> Result<Vec<EndOffsets>, RequestError> {
+        (0..self.topics.len()).try_for_each(|topic| self.leader(topic, Lane::Control).map(drop))?;
+        let partitions: Vec<_> = self.topics.iter().map(|topic| (topic.as_str(), self.partition)).collect();
+        let send = |spec| OffsetLookup::send(&self.coordinator.brokers, &partitions, spec);
+        let (all, stable) = (send(OffsetSpec::End), send(OffsetSpec::Stable));
+        meanwhile();
+        let ends = all.wait_for_all()?.into_iter().zip(stable.wait_for_all()?);
+        Ok(ends.map(|(high_watermark, stable)| EndOffsets { stable, high_watermark }).collect())
+    }
+
+    fn connection(&mut self, topic: usize) -> Result<Arc<Connection>, RequestError> {
+        if let Some(connection) = &self.connections[topic] {
+            return Ok(Arc::clone(connection));
+        }
+        let leader = self.leader(topic, Lane::Produce)?;
+        let in_use = self.connections.iter().flatten().find(|connection| connection.address() == leader).cloned();
+        let connection = in_use.map_or_else(|| self.coordinator.brokers.pool.connection(&leader, Lane::Produce), Ok)?;
+        Ok(Arc::clone(self.connections[topic].insert(connection)))
+    }
+
+    /// Sends one batch for each topic index, with one request for each leader. Returns the topic indexes of each
+    /// request.
+    pub(super) fn send(&mut self, batches: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
+        let routed = batches.into_iter().map(|(topic, batch)| Ok((self.connection(topic)?, topic, batch)));
+        let (mut batches, mut requests) = (routed.collect::<Result<Vec<_>, RequestError>>()?, Vec::new());
+        while let Some(connection) = batches.first().map(|(connection, ..)| Arc::clone(connection)) {
+            let together: Vec<_> = batches.extract_if(.., |(to, ..)| Arc::ptr_eq(to, &connection)).collect();
+            requests.push(together.iter().map(|(_, topic, _)| *topic).collect());
+            let data = |(_, topic, records): (_, usize, Bytes)| {
+                let data = PartitionProduceData::default().with_index(self.partition).with_records(Some(records));
+                TopicProduceData::default().with_name(topic_name(&self.topics[topic])).with_partition_data(vec![data])
+            };
+            let request = ProduceRequest::default()
+                .with_transactional_id(Some(self.coordinator.id()))
+                .with_acks(-1)
+                .with_timeout_ms(i32::try_from(self.coordinator.transaction_timeout.as_millis()).unwrap_or(i32::MAX))
+                .with_topic_data(together.into_iter().map(data).collect());
+            self.in_flight.push_back(connection.send(&request)?);
+        }
+        Ok(requests)
+    }
+
+    /// Waits for the response to the oldest produce request, as long as its broker remains the leader of these topics. Returns the
+    /// base offset of each batch.
+    pub(super) fn await_produce(&mut self, topics: &[usize]) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
+        let Some(&first) = topics.first() else { return Ok(Vec::new()) };
+        let pending = self.in_flight.pop_front().ok_or_else(|| self.no_leader(first))?;
+        let response = pending.wait_while(self.coordinator.transaction_timeout, &mut || {
+            self.refresh().is_err() || self.cached_leader(first).is_none_or(|it| it == pending.connection.address())
+        })?;
+        self.throttle = self.throttle.max(Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)));
+        let base = |topic: &usize| {
+            let name = &self.topics[*topic];
+            let result = response.responses.iter().find(|found| **found.name == **name);
+            let result = result.and_then(|found| found.partition_responses.first());
+            let result = result.ok_or_else(|| self.no_leader(*topic))?;
+            check("Produce", name, result.error_code)?;
+            Ok(result.base_offset)
+        };
+        Ok(topics.iter().map(base).collect())
+    }
+
+    fn no_leader(&self, topic: usize) -> RequestError {
+        RequestError::NoLeader { topic: self.topics[topic].clone(), partition: self.partition }
+    }
+}

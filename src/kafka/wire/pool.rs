@@ -1,0 +1,267 @@
+//! The connections of one client. All partitions share them, so their number follows the number of brokers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use hotspare_system::sync::Mutex;
+
+use super::connection::{Connection, ping_request};
+use crate::auth::access::Access;
+use crate::error::RequestError;
+use crate::record::Topic;
+
+/// The first and the longest pause before connecting again to a broker.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The longest pause after a refused login or certificate, which only an operator can fix.
+const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
+/// Idle connections get a request at this interval, so that brokers, firewalls and load balancers keep them.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(45);
+/// A broker that leaves a quick request unanswered for this long is avoided where any broker will do.
+const SLOW_AFTER: Duration = Duration::from_millis(250);
+/// After this much silence, a new connection shows whether the broker or the old connection is at fault.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
+
+/// A class of requests with connections of its own. A slow request delays those behind it, so the classes do not mix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// Lookups that a broker answers at once.
+    Control,
+    /// Requests to a transaction coordinator.
+    Coordinator,
+    /// Produce requests, which wait for replication and for quotas.
+    Produce,
+    /// Fetch requests that do not wait for new records.
+    Fetch(Topic),
+    /// Fetch requests that wait for new records.
+    LongPoll(Topic),
+}
+
+pub(crate) struct Pool {
+    access: Arc<Access>,
+    timeout: Duration,
+    brokers: Mutex<BTreeMap<String, Arc<Broker>>>,
+    /// The number of requests that wait for a connection. Spare connections give way to them.
+    waiting: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Broker {
+    lanes: Mutex<BTreeMap<Lane, Vec<Arc<Connection>>>>,
+    /// Held while connecting, so that a broker sees one attempt at a time.
+    connecting: Mutex<()>,
+    failure: Mutex<Option<Failure>>,
+    was_reached: AtomicBool,
+    is_probed: AtomicBool,
+}
+
+/// The last attempt to connect has failed.
+#[derive(Clone)]
+struct Failure {
+    at: Instant,
+    backoff: Duration,
+    error: RequestError,
+}
+
+fn next_backoff(last: Duration, error: &RequestError) -> Duration {
+    let max = if matches!(error, RequestError::Access(_)) { REFUSED_BACKOFF_MAX } else { BACKOFF_MAX };
+    (last * 2).clamp(BACKOFF_MIN, max)
+}
+
+/// A random duration from half of `pause` to all of it, so that clients that failed together do not retry together.
+pub(crate) fn jittered(pause: Duration) -> Duration {
+    pause.mul_f64(rand::random_range(0.5..=1.0))
+}
+
+impl Broker {
+    fn connections(&self, lane: Lane) -> Vec<Arc<Connection>> {
+        let mut lanes = self.lanes.lock();
+        let Some(connections) = lanes.get_mut(&lane) else { return Vec::new() };
+        connections.retain(|connection| connection.is_open());
+        connections.clone()
+    }
+
+    fn all_connections(&self) -> Vec<Arc<Connection>> {
+        self.lanes.lock().values().flatten().cloned().collect()
+    }
+
+    fn least_busy(&self, lane: Lane) -> Option<Arc<Connection>> {
+        self.connections(lane).into_iter().min_by_key(|it| (it.throttled_until(), it.in_flight()))
+    }
+
+    fn add(&self, lane: Lane, connection: Connection) -> Arc<Connection> {
+        let connection = Arc::new(connection);
+        self.lanes.lock().entry(lane).or_default().push(Arc::clone(&connection));
+        connection
+    }
+
+    fn is_silent(&self, time: Duration) -> bool {
+        self.connections(Lane::Control).iter().any(|connection| connection.silent_for() >= time)
+    }
+}
+
+impl Pool {
+    pub(super) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
+        Arc::new(Self { access, timeout, brokers: Mutex::default(), waiting: AtomicUsize::new(0) })
+    }
+
+    fn broker(&self, address: &str) -> Arc<Broker> {
+        let mut brokers = self.brokers.lock();
+        brokers.get(address).cloned().unwrap_or_else(|| Arc::clone(brokers.entry(address.to_owned()).or_default()))
+    }
+
+    /// The least busy open connection of a lane. Does not block.
+    pub(crate) fn open_connection(&self, address: &str, lane: Lane) -> Option<Arc<Connection>> {
+        self.broker(address).least_busy(lane)
+    }
+
+    /// The least busy connection of a lane. If there is none, waits out the backoff and connects.
+    pub(crate) fn connection(&self, address: &str, lane: Lane) -> Result<Arc<Connection>, RequestError> {
+        let (broker, begin) = (self.broker(address), Instant::now());
+        if let Some(connection) = broker.least_busy(lane) {
+            return Ok(connection);
+        }
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let connecting = broker.connecting.lock();
+        let failure = broker.failure.lock().clone().filter(|failure| failure.at >= begin);
+        // Share the result of an attempt that ended while this thread waited.
+        let result = match (broker.least_busy(lane), failure) {
+            (Some(connection), _) => Ok(connection),
+            (None, Some(failure)) => Err(failure.error),
+            (None, None) => self.connect(address, &broker).map(|connection| broker.add(lane, connection)),
+        };
+        drop(connecting);
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        result
+    }
+
+    /// The caller holds `broker.connecting`.
+    fn connect(&self, address: &str, broker: &Broker) -> Result<Connection, RequestError> {
+        let (at, backoff) =
+            broker.failure.lock().as_ref().map_or((Instant::now(), Duration::ZERO), |it| (it.at, it.backoff));
+        std::thread::sleep(jittered(backoff).saturating_sub(at.elapsed()));
+        let settings = self.access.settings()?;
+        let opened = Connection::open(address, &settings, self.timeout).map_err(|error| {
+            // An address that worked before, or that fails along with all bootstrap servers, belongs to a stopped broker.
+            let bootstrap = settings.bootstrap().unwrap_or_default();
+            let is_misadvertised = !broker.was_reached.load(Ordering::Relaxed)
+                && !bootstrap.iter().any(|server| server == address)
+                && bootstrap.iter().any(|server| self.broker(server).failure.lock().is_none());
+            if is_misadvertised { error.advertised() } else { error }
+        });
+        let failure = |error| Failure { at: Instant::now(), backoff: next_backoff(backoff, &error), error };
+        *broker.failure.lock() = opened.as_ref().err().cloned().map(failure);
+        broker.was_reached.fetch_or(opened.is_ok(), Ordering::Relaxed);
+        opened
+    }
+
+    /// Whether the last attempt to connect failed, or a quick request is overdue.
+    pub(crate) fn is_failing(&self, address: &str) -> bool {
+        let broker = self.broker(address);
+        broker.failure.lock().is_some() || broker.is_silent(SLOW_AFTER)
+    }
+
+    /// Whether a request to this broker can be sent at once, with a good chance of a response.
+    pub(crate) fn is_ready(&self, address: &str, lane: Lane) -> bool {
+        self.open_connection(address, lane).is_some() && !self.is_failing(address)
+    }
+
+    /// When the broker's quota lets this client send again on every connection of a lane.
+    pub(crate) fn throttled_until(&self, address: &str, lane: Lane) -> Option<Instant> {
+        self.broker(address).connections(lane).iter().filter_map(|connection| connection.throttled_until()).max()
+    }
+
+    /// If a quick request is long overdue, opens a new connection in the background. If the broker answers there first, the silent
+    /// connections are closed. After a network partition they could wait many seconds for their next TCP retransmission.
+    pub(super) fn probe(self: &Arc<Self>, address: &str) {
+        let broker = self.broker(address);
+        if !broker.is_silent(PROBE_AFTER) || broker.is_probed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (this, address, begin) = (Arc::clone(self), address.to_owned(), Instant::now());
+        std::thread::spawn(move || {
+            let connecting = broker.connecting.lock();
+            if let Ok(connection) = this.connect(&address, &broker)
+                && broker.is_silent(PROBE_AFTER + begin.elapsed())
+            {
+                broker.add(Lane::Control, connection);
+                broker.all_connections().iter().for_each(|old| old.close_if_silent(PROBE_AFTER));
+            }
+            drop(connecting);
+            broker.is_probed.store(false, Ordering::Release);
+        });
+    }
+
+    /// The lanes that have an open connection.
+    pub(crate) fn lanes_in_use(&self) -> Vec<(String, Lane)> {
+        let mut used = Vec::new();
+        for (address, broker) in &*self.brokers.lock() {
+            let lanes = broker.lanes.lock();
+            let open = lanes.iter().filter(|(_, connections)| connections.iter().any(|it| it.is_open()));
+            used.extend(open.map(|(lane, _)| (address.clone(), *lane)));
+        }
+        used
+    }
+
+    /// Opens a spare connection if the lane has fewer than `count` and no request waits for a connection. Blocks.
+    pub(crate) fn open_spare(&self, address: &str, lane: Lane, count: usize) -> Result<(), RequestError> {
+        let broker = self.broker(address);
+        let Some(_connecting) = broker.connecting.try_lock() else { return Ok(()) };
+        if broker.connections(lane).len() < count && self.waiting.load(Ordering::Relaxed) == 0 {
+            broker.add(lane, self.connect(address, &broker)?);
+        }
+        Ok(())
+    }
+
+    /// Sends a request on each idle connection, and closes the connections that have been silent for `timeout`.
+    pub(crate) fn keep_alive(&self, timeout: Duration) {
+        let brokers: Vec<_> = self.brokers.lock().values().cloned().collect();
+        for connection in brokers.iter().flat_map(|broker| broker.all_connections()) {
+            connection.close_if_silent(timeout);
+            if connection.in_flight() == 0 && connection.idle_for() > KEEPALIVE_INTERVAL {
+                // A failure closes the connection.
+                drop(connection.send(&ping_request()));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::properties::{ClientKind, Properties};
+
+    #[test]
+    fn a_refused_login_is_retried_less_often_than_a_stopped_broker() {
+        let pauses_ms = |error: RequestError| -> Vec<u128> {
+            let pauses = std::iter::successors(Some(Duration::ZERO), |last| Some(next_backoff(*last, &error)));
+            pauses.skip(1).take(9).map(|pause| pause.as_millis()).collect()
+        };
+        assert_eq!(pauses_ms(RequestError::TimedOut(String::new())), [20, 40, 80, 160, 320, 500, 500, 500, 500]);
+        assert_eq!(pauses_ms(RequestError::Access(String::new())), [20, 40, 80, 160, 320, 640, 1280, 2560, 3000]);
+    }
+
+    #[test]
+    fn waiting_requests_share_one_attempt_to_connect() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let access = Access::new(Arc::new(|_| Ok(Properties::new())), ClientKind::Consumer);
+        let pool = Pool::new(access, Duration::from_secs(600));
+        std::thread::scope(|scope| {
+            for _ in 0..20 {
+                scope.spawn(|| assert!(pool.connection(&address, Lane::Control).is_err()));
+            }
+            let accepted = listener.accept().unwrap();
+            while pool.waiting.load(Ordering::Relaxed) < 20 {
+                std::thread::yield_now();
+            }
+            drop(accepted);
+        });
+        listener.set_nonblocking(true).unwrap();
+        assert!(listener.accept().is_err() && pool.is_failing(&address));
+    }
+}

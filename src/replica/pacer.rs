@@ -1,0 +1,165 @@
+//! Decides when the actives of a node commit, and how much. They share their brokers, so they share what they learn about them.
+//! Pure: the caller passes the time.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use hotspare_types::PartitionId;
+
+/// How long a batch without outputs stays open. A successor reads its input again, so [`REPLAY_RECORDS_MAX`] limits it too.
+pub const QUIET_INTERVAL: Duration = Duration::from_secs(3);
+pub const REPLAY_RECORDS_MAX: u64 = 10_000;
+/// The interval grows to this multiple of the time that commits spend in the queues of a busy broker, up to the maximum.
+const SLOWDOWN_FACTOR: u32 = 20;
+const SLOW_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// One slow commit adds at most this to the samples, so that a broker restart is soon forgotten.
+const QUEUEING_MAX: Duration = Duration::from_millis(100);
+/// The fastest commit is remembered for one to two of these periods.
+const FASTEST_PERIOD: Duration = Duration::from_secs(30);
+/// Commits wait for a promotion only while it is younger than this.
+const GIVE_WAY_MAX: Duration = Duration::from_millis(500);
+
+/// The bytes that all actives together may put into their transactions at first, and at least. A quota shows only after a write, and
+/// the pause that it then imposes must be shorter than the transaction timeout. The budget therefore starts small.
+const BUDGET_START: usize = 512 << 10;
+const BUDGET_MIN: usize = 32 << 10;
+const SHARE_MIN: usize = 4 << 10;
+/// The budget starts again after it has not been needed for this long.
+const BUDGET_KEPT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(crate) struct Pacer {
+    /// The partitions with a tenure, and when each began to fence if it has not committed yet.
+    actives: BTreeMap<PartitionId, Option<Instant>>,
+    /// When the newest of the unfinished promotions began to fence.
+    promoting_since: Option<Instant>,
+    /// The fastest commit of the current and of the previous period, and when the current one began.
+    fastest: Option<([Duration; 2], Instant)>,
+    /// The moving average of the time that commits take beyond twice the fastest.
+    queueing: Duration,
+    /// The budget, and when it was last needed.
+    budget: Option<(usize, Instant)>,
+    /// A drill times the commits of planned moves, so no batch waits for outputs while one runs.
+    pub(crate) is_drill_running: bool,
+}
+
+/// What one commit showed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CommitSample {
+    pub(crate) duration: Duration,
+    pub(crate) bytes: usize,
+    /// Whether the quota's pause was so long that transactions are in danger of expiring. `None` if there was no pause.
+    pub(crate) is_throttled_hard: Option<bool>,
+}
+
+impl Pacer {
+    pub(crate) fn begin_promotion(&mut self, partition: PartitionId, now: Instant) {
+        self.actives.insert(partition, Some(now));
+        self.promoting_since = Some(now);
+    }
+
+    pub(crate) fn end_promotion(&mut self, partition: PartitionId) {
+        self.actives.insert(partition, None);
+        self.promoting_since = self.actives.values().copied().max().flatten();
+    }
+
+    pub(crate) fn end_tenure(&mut self, partition: PartitionId) {
+        self.end_promotion(partition);
+        self.actives.remove(&partition);
+    }
+
+    pub(crate) fn actives(&self) -> usize {
+        self.actives.len().max(1)
+    }
+
+    /// The time between two commits of an active. `is_quiet` means that the open batch is small and has nothing for a consumer.
+    pub(crate) fn interval(&self, base: Duration, is_quiet: bool, now: Instant) -> Duration {
+        let usual = if is_quiet && !self.is_drill_running { QUIET_INTERVAL } else { base };
+        let interval = usual.max((self.queueing * SLOWDOWN_FACTOR).min(SLOW_INTERVAL_MAX));
+        let gives_way = self.promoting_since.is_some_and(|since| now.saturating_duration_since(since) < GIVE_WAY_MAX);
+        if gives_way { interval + GIVE_WAY_MAX } else { interval }
+    }
+
+    fn budget(&self, now: Instant) -> usize {
+        let Some((budget, needed_at)) = self.budget else { return BUDGET_START };
+        if now.saturating_duration_since(needed_at) < BUDGET_KEPT { budget } else { budget.min(BUDGET_START) }
+    }
+
+    /// The size limit of one transaction.
+    pub(crate) fn bytes_max(&self, now: Instant) -> usize {
+        (self.budget(now) / self.actives()).max(SHARE_MIN)
+    }
+
+    pub(crate) fn record(&mut self, CommitSample { duration, bytes, is_throttled_hard }: CommitSample, now: Instant) {
+        let (budget, share) = (self.budget(now), self.bytes_max(now));
+        match is_throttled_hard {
+            Some(true) => self.budget = Some(((budget / 2).max(BUDGET_MIN), now)),
+            None if bytes >= share => self.budget = Some((budget + share / 4, now)),
+            _ if bytes >= share / 2 => self.budget = Some((budget, now)),
+            _ => {}
+        }
+        if bytes >= share {
+            // A full transaction is slow because of its size.
+            return;
+        }
+        let (fastest, since) = self.fastest.get_or_insert(([duration; 2], now));
+        if now.saturating_duration_since(*since) >= FASTEST_PERIOD {
+            (*fastest, *since) = ([duration, fastest[0]], now);
+        }
+        fastest[0] = fastest[0].min(duration);
+        let queueing = duration.saturating_sub(2 * fastest[0].min(fastest[1])).min(QUEUEING_MAX);
+        self.queueing = (self.queueing * 7 + queueing) / 8;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BASE: Duration = Duration::from_millis(100);
+
+    fn commit(pacer: &mut Pacer, count: usize, ms: u64, now: Instant) -> u128 {
+        let sample = CommitSample { duration: Duration::from_millis(ms), bytes: 100, is_throttled_hard: None };
+        (0..count).for_each(|_| pacer.record(sample, now));
+        pacer.interval(BASE, false, now).as_millis()
+    }
+
+    #[test]
+    fn commits_slow_down_for_a_busy_broker_but_not_for_a_distant_one() {
+        let (mut near, mut distant, now) = (Pacer::default(), Pacer::default(), Instant::now());
+        assert_eq!([commit(&mut distant, 100, 60, now), commit(&mut distant, 100, 90, now)], [100, 100]);
+        assert_eq!([commit(&mut near, 100, 3, now), commit(&mut near, 200, 31, now)], [100, 499]);
+        assert_eq!([commit(&mut near, 100, 9_000, now), commit(&mut near, 25, 3, now)], [1_000, 100]);
+    }
+
+    #[test]
+    fn a_quiet_batch_waits_except_during_a_drill() {
+        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        assert_eq!(pacer.interval(BASE, true, now), QUIET_INTERVAL);
+        pacer.is_drill_running = true;
+        assert_eq!(pacer.interval(BASE, true, now), BASE);
+    }
+
+    #[test]
+    fn commits_give_way_to_a_promotion_until_it_ends_or_hangs() {
+        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        [0, 1].into_iter().for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
+        pacer.end_promotion(PartitionId(0));
+        assert_eq!([now, now + GIVE_WAY_MAX].map(|at| pacer.interval(BASE, false, at)), [BASE + GIVE_WAY_MAX, BASE]);
+        pacer.end_tenure(PartitionId(1));
+        assert_eq!((pacer.interval(BASE, false, now), pacer.actives()), (BASE, 1));
+    }
+
+    #[test]
+    fn transactions_grow_while_they_are_full_and_shrink_under_a_quota() {
+        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        let mut fill = |count, is_throttled_hard| {
+            for _ in 0..count {
+                pacer.record(CommitSample { duration: BASE, bytes: pacer.bytes_max(now), is_throttled_hard }, now);
+            }
+            [now, now + BUDGET_KEPT].map(|at| pacer.bytes_max(at) >> 10)
+        };
+        assert_eq!([fill(2, None), fill(5, Some(false))], [[800, 512]; 2]);
+        assert_eq!([fill(1, Some(true)), fill(9, Some(true))], [[400; 2], [32; 2]]);
+    }
+}
