@@ -2,6 +2,7 @@
 #![allow(clippy::cast_precision_loss, reason = "estimates")]
 
 use hotspare_config::Config;
+use hotspare_replica::pacer::{QUIET_INTERVAL, REPLAY_RECORDS_MAX};
 use hotspare_windows::store::SeriesCost;
 
 use crate::table::Align::{Left, Right};
@@ -45,13 +46,24 @@ fn positive(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0).ok_or("must be a number above 0")
 }
 
+/// The mean time between the commits of a partition that gets `rate` readings a second.
+fn mean_commit_interval_ms(config: &Config, interval_ms: f64, rate: f64) -> f64 {
+    let base_ms = config.active.commit_interval.as_ms() as f64;
+    if !config.is_commit_interval_flexible() {
+        return base_ms;
+    }
+    let quiet_s = QUIET_INTERVAL.as_secs_f64().min(REPLAY_RECORDS_MAX as f64 / rate);
+    let busy = SeriesCost::output_share(config.semantics(), interval_ms);
+    1.0 / (busy / base_ms + (1.0 - busy) / (1000.0 * quiet_s).max(base_ms))
+}
+
 /// Describes what the fleet needs, or returns `None` if no fleet is given.
 pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
     let (devices, rate, partitions) = (fleet.devices?, fleet.rate?, f64::from(fleet.partitions.unwrap_or(1)));
     let metrics = SeriesCost::metrics(config.semantics());
     let series = f64::from(devices) * fleet.metrics.map_or(metrics.len() as f64, f64::from);
-    let (interval_ms, commit_ms) =
-        ((1000.0 * series / rate).min(YEAR_MS), config.active.commit_interval.as_ms() as f64);
+    let interval_ms = (1000.0 * series / rate).min(YEAR_MS);
+    let commit_ms = mean_commit_interval_ms(config, interval_ms, rate / partitions);
     let costs: Vec<_> =
         metrics.iter().map(|metric| SeriesCost::estimate(config.semantics(), metric, interval_ms, commit_ms)).collect();
     let mean = |figure: fn(&SeriesCost) -> f64| costs.iter().map(figure).sum::<f64>() / costs.len() as f64;

@@ -43,6 +43,8 @@ const POLL: Duration = Duration::from_millis(20);
 const POLL_WHILE_QUERIED: Duration = Duration::from_millis(2);
 /// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
+/// The usual wait of a fetch. A producer's open transaction shows only in the next response, so idle log time stays this far behind.
+const LONG_POLL: Duration = Duration::from_millis(500);
 /// How many timers fire between two checks of the commit limits.
 const TIMERS_PER_CHECK: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -422,8 +424,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     fn advance_idle_time(&mut self) {
         let (next, rules) = (self.next_input, self.tenure.rules);
         let log_time_ms = self.replica().state().summary().log_time_ms;
-        // Records that arrived while the reader paused may be unread.
-        let read_until_ms = wall_clock_ms().saturating_sub(i64::try_from(self.linger.as_millis()).unwrap_or(0));
+        let unseen_ms = i64::try_from((LONG_POLL + self.linger).as_millis()).unwrap_or(0);
+        let read_until_ms = wall_clock_ms().saturating_sub(unseen_ms);
         let now_ms = self.idle_clock.tick(log_time_ms, Instant::now(), read_until_ms);
         if let Some(now_ms) = now_ms
             && !rules.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, now_ms, max))

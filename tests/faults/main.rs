@@ -13,6 +13,7 @@ mod kafka_loss;
 mod records;
 mod replaced;
 mod start;
+mod traffic;
 
 use std::time::{Duration, Instant};
 

@@ -20,6 +20,7 @@ pub mod ports {
     pub use hotspare_validation::local::Port;
 }
 pub mod records;
+pub mod relay;
 pub mod verdict;
 pub mod workload;
 

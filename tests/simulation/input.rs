@@ -131,8 +131,8 @@ fn read(line: &str) -> Option<(u32, NewRecord)> {
     Some((partition, record))
 }
 
-/// The configuration of a node. The first three names are the voters.
-pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str) -> Config {
+/// The configuration of a node. The first three names are the voters. Every fourth seed leaves the commit interval to the nodes.
+pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: u64) -> Config {
     let file = folder.join(format!("{slot}.toml"));
     let text = format!("{semantics}\n[kafka.properties]\n\"bootstrap.servers\" = \"modelled:9092\"\n");
     let tokens = folder.join("tokens");
@@ -144,7 +144,7 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str) -> Con
     let seeds = voters.map(|(_, address)| format!("\"{address}:7400\"")).collect::<Vec<_>>().join(", ");
     let address = names.iter().zip(ADDRESSES).find(|(name, _)| **name == slot).map(|(_, address)| address);
     let address = address.expect("one of the names");
-    let sets = [
+    let mut sets = vec![
         "cluster.name=\"plant\"".to_owned(),
         format!("cluster.expected_slots=[{slots}]"),
         format!("cluster.seeds=[{seeds}]"),
@@ -160,13 +160,13 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str) -> Con
         "node.shutdown_timeout=\"2s\"".to_owned(),
         "node.shutdown_linger=\"50ms\"".to_owned(),
         "replication.standbys=2".to_owned(),
-        "active.commit_interval=\"30ms\"".to_owned(),
         "checkpoint.interval=\"1s\"".to_owned(),
         "failover.promote_timeout=\"3s\"".to_owned(),
         "failover.antiflap_base=\"200ms\"".to_owned(),
         "failover.antiflap_max=\"2s\"".to_owned(),
         "raft.snapshot_entries=50".to_owned(),
     ];
+    sets.extend((seed % 4 != 3).then(|| "active.commit_interval=\"30ms\"".to_owned()));
     hotspare_config::load(Some(&file), std::iter::empty(), &sets)
         .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
 }

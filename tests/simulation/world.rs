@@ -108,7 +108,7 @@ impl World {
         let semantics = input.semantics();
         let names = &NAMES[..shape.nodes];
         let configs: Vec<_> =
-            names.iter().map(|name| Arc::new(input::config(names, name, folder.path(), &semantics))).collect();
+            names.iter().map(|name| Arc::new(input::config(names, name, folder.path(), &semantics, seed))).collect();
         let kafka = kafka::broker(&configs[0], shape.partitions);
         let weather = Weather { dice: Dice::new(seed, 3), cut_off: [].into(), stalled: [].into(), trouble_permille: 0 };
         Self {

@@ -54,7 +54,7 @@ fn better_values_than_wanted_are_no_problem() {
         set(found, "plant-changelog", "segment.bytes", "1048576");
         set(found, "plant-changelog", "min.cleanable.dirty.ratio", "0.01");
         found.topics.get_mut("plant-windows").unwrap().replication_factor = 5;
-        found.topics.get_mut("plant-windows").unwrap().partitions = 1;
+        found.topics.get_mut("plant-windows").unwrap().partitions = 7;
     });
     assert_eq!(problems, []);
 }
@@ -93,6 +93,29 @@ fn a_changelog_with_another_number_of_partitions_than_the_input_is_fatal() {
           topics.changelog; its state is rebuilt from the input's retained records"
         ]
     );
+}
+
+#[test]
+fn a_dead_letter_topic_with_fewer_partitions_than_the_input_is_fatal() {
+    let problems =
+        problems_after(&config(&[]), |found| found.topics.get_mut("plant-dead-letters").unwrap().partitions = 1);
+    assert_eq!(
+        texts(&problems),
+        ["fatal: dead-letter topic \"plant-dead-letters\" has 1 partitions; it must have at least 6. \
+          Repair: hotspare topics repair plant-dead-letters"]
+    );
+    assert_eq!(plan_repair("plant-dead-letters", &problems).partitions, Some((1, 6)));
+}
+
+#[test]
+fn a_policy_can_take_away_recommended_settings_but_not_compaction() {
+    let changelog = &wanted(&config(&[]), Some(6))[1];
+    let settings = changelog.settings.iter().map(|setting| (setting.name, setting.value.clone())).collect();
+    let mut new = hotspare_kafka::NewTopic { name: String::new(), partitions: 6, replication_factor: 3, settings };
+    let mut refuse = |text| (admin::drop_refused_settings(changelog, &mut new, text), new.settings.len());
+    let count = changelog.settings.len();
+    assert_eq!(refuse("clients may not set segment.ms"), (true, count - 1));
+    assert_eq!([refuse("policy violation"), refuse("cleanup.policy must be delete")], [(true, 1), (false, 1)]);
 }
 
 #[test]

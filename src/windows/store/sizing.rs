@@ -8,7 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Store;
 use crate::formats::{Identity, Reading};
-use crate::settings::Semantics;
+use crate::settings::{Emit, Semantics, WindowRules};
+use crate::window::Shape;
 
 const DEVICE: &str = "device-000000001";
 const LABEL: &[u8] = b"label-01";
@@ -101,6 +102,22 @@ impl SeriesCost {
         let values = semantics.input().rules.values.iter();
         let names: Vec<_> = values.map(|value| if value.name.is_empty() { "value" } else { &value.name }).collect();
         if names.is_empty() { vec!["value"] } else { names }
+    }
+
+    /// The share of the time in which a fleet with a reading every `interval_ms` has outputs to publish. Windows end at the same time
+    /// for all devices, and each closes at its device's next reading.
+    #[must_use]
+    pub fn output_share(semantics: &Semantics, interval_ms: f64) -> f64 {
+        let share = |rules: &WindowRules| match rules.shape {
+            Shape::Session { gap_ms } => f64::from(interval_ms >= gap_ms as f64),
+            Shape::Hopping { advance_ms, .. } => interval_ms / advance_ms as f64,
+            _ => interval_ms / (rules.shape.end_of(START_MS, START_MS) - START_MS) as f64,
+        };
+        if semantics.emit() == Emit::Changes {
+            1.0
+        } else {
+            semantics.windows().iter().map(share).sum::<f64>().min(1.0)
+        }
     }
 
     /// Estimates the cost of a series with a reading every `interval_ms`, which must be above 0 and at most a year.

@@ -1,0 +1,186 @@
+//! What nodes cost a broker, and what a slow network costs them, seen from a relay between them.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
+use hotspare_harness::ports::Port;
+use hotspare_harness::records::{Rec, send};
+use hotspare_harness::relay::{Relay, Request};
+use hotspare_harness::workload::{MESSY, Workload};
+use kafka_protocol::messages::ApiKey;
+use rdkafka::producer::Producer as _;
+
+use crate::{WITHIN, feed, wait_other_active};
+
+/// A broker with one relayed listener for each test: its port and the relay's.
+static RELAYED: LazyLock<(Broker, [[Port; 2]; 3])> = LazyLock::new(|| {
+    let ports: [[Port; 2]; 3] = std::array::from_fn(|_| std::array::from_fn(|_| Port::reserve()));
+    let listener = |(name, [own, relay]): (&str, &[Port; 2])| format!("{name}:PLAINTEXT:{}:{}", own.number, relay.number);
+    let listeners: Vec<_> = ["FAR", "BUSY", "SLOW"].into_iter().zip(&ports).map(listener).collect();
+    (Broker::start_with_listeners(&[], &listeners.iter().map(String::as_str).collect::<Vec<_>>()), ports)
+});
+
+fn relayed(listener: usize, nodes: usize, partitions: i32) -> (ClusterBuilder<'static>, Relay) {
+    let (broker, [own, relay]) = (&RELAYED.0, &RELAYED.1[listener]);
+    let servers = format!("[kafka.properties]\n\"bootstrap.servers\" = \"127.0.0.1:{}\"", relay.number);
+    (TestCluster::of(broker, nodes, partitions).config(&servers), Relay::start(relay.number, own.number))
+}
+
+fn is(request: &Request, key: ApiKey) -> bool {
+    request.api_key() == key as i16
+}
+
+/// The longest chain of requests in which each was sent after the response to the one before, from `since` to the first commit.
+///
+/// Leaves out what a node sends all the time: metadata, offset commits, and the `read_committed` fetches of its readers.
+fn round_trips(requests: &[Request], since: Instant) -> usize {
+    let needed = [ApiKey::InitProducerId, ApiKey::FindCoordinator, ApiKey::ApiVersions, ApiKey::ListOffsets];
+    let needed = [&needed[..], &[ApiKey::AddPartitionsToTxn, ApiKey::Produce, ApiKey::EndTxn]].concat();
+    // Only a read-back uses the connections for lookups to fetch.
+    let lookups: BTreeSet<_> =
+        requests.iter().filter(|it| is(it, ApiKey::ListOffsets)).map(|it| it.connection).collect();
+    let is_needed = |request: &&Request| {
+        needed.iter().any(|key| is(request, *key))
+            || (is(request, ApiKey::Fetch) && lookups.contains(&request.connection))
+    };
+    let mut chain: Vec<(&Request, usize)> = Vec::new();
+    for request in requests.iter().filter(|request| request.sent_at >= since).filter(is_needed) {
+        let before = chain.iter().filter(|(earlier, _)| earlier.answered_at.is_some_and(|at| at <= request.sent_at));
+        let length = 1 + before.map(|(_, length)| *length).max().unwrap_or(0);
+        if is(request, ApiKey::EndTxn) {
+            return length;
+        }
+        chain.push((request, length));
+    }
+    panic!("the successor has not committed");
+}
+
+#[test]
+fn a_failover_takes_four_round_trips_from_the_order_to_the_commit() {
+    let (plan, relay) = relayed(0, 3, 1);
+    // Without statistics, nodes send no requests for the consumer group.
+    let quiet = "[replication]\nstandbys = 2\n[kafka]\nstatistics_interval = \"1h\"";
+    let mut cluster = plan.config(MESSY).config(quiet).start();
+    let mut workload = Workload::new(71, 1);
+    let mut counts = Vec::new();
+    // A stalled thread or a connection that is not open yet adds a round trip, so the best failover counts.
+    while counts.len() < 5 && !counts.contains(&4) {
+        feed(&cluster, &mut workload, Duration::from_secs(1));
+        cluster.wait_consumed();
+        let active = cluster.wait_active(0, WITHIN);
+        relay.traffic().delay = Duration::from_millis(100);
+        let killed_at = Instant::now();
+        cluster.nodes[active].kill9();
+        wait_other_active(&mut cluster, active);
+        let is_commit = |request: &Request| request.sent_at >= killed_at && is(request, ApiKey::EndTxn);
+        cluster.wait_until("the successor commits", WITHIN, |_| {
+            relay.traffic().requests.iter().any(is_commit).then_some(())
+        });
+        counts.push(round_trips(&relay.traffic().requests, killed_at));
+        relay.traffic().delay = Duration::ZERO;
+        cluster.nodes[active].start();
+        cluster.wait_ready();
+    }
+    assert_eq!(counts.iter().min(), Some(&4), "{counts:?}");
+    cluster.wait_clean();
+}
+
+/// The number of confirmed actives on each node, as `observer` sees them.
+fn actives(cluster: &TestCluster<'_>, observer: usize) -> Option<Vec<usize>> {
+    let status = cluster.nodes[observer].status()?;
+    let partitions = status["partitions"].as_array()?;
+    let on =
+        |slot: &str| partitions.iter().filter(|it| it["active"]["slot"] == slot && it["confirmed"] == true).count();
+    Some(cluster.nodes.iter().map(|node| on(&node.slot)).collect())
+}
+
+#[test]
+fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_spread_after_a_failover() {
+    const PARTITIONS: i32 = 36;
+    let (plan, relay) = relayed(1, 3, PARTITIONS);
+    // The defaults for outputs and commits. A busy machine must not cause failovers of its own.
+    let settings = "[window]\nsize = \"1h\"\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = \"1s\"\n\
+                    [failover]\nsuspect_after = \"5s\"\nstuck_after = \"10s\"\nstalled_after = \"10s\"";
+    let mut cluster = plan.config(settings).start();
+    let send_to_all = |cluster: &TestCluster<'_>| {
+        let reading = |partition| {
+            Rec::new(partition, "a", format!(r#"{{"device":"d{partition}","ts":1704067200000,"value":1}}"#))
+        };
+        cluster.broker.produce(&cluster.topic, &(0..PARTITIONS).map(reading).collect::<Vec<_>>());
+    };
+    let wait_spread = |cluster: &mut TestCluster<'_>| {
+        cluster.wait_until("the actives are spread", WITHIN, |cluster| (actives(cluster, 1)? == [12; 3]).then_some(()));
+    };
+    wait_spread(&mut cluster);
+    let begin = Instant::now();
+    for _ in 0..30 {
+        send_to_all(&cluster);
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let traffic = relay.traffic();
+    let count = |key| traffic.requests.iter().filter(|request| request.sent_at >= begin && is(request, key)).count();
+    let seconds = usize::try_from(begin.elapsed().as_secs()).expect("a short time") + 1;
+    assert!(
+        count(ApiKey::EndTxn) <= 36 * (1 + seconds.div_ceil(3)),
+        "{} commits in {seconds} s",
+        count(ApiKey::EndTxn)
+    );
+    assert!(count(ApiKey::ListOffsets) <= 3 * 3 * (seconds + 1), "{} in {seconds} s", count(ApiKey::ListOffsets));
+    assert!(traffic.open_connections <= 3 * 16, "{} connections", traffic.open_connections);
+    drop(traffic);
+
+    let events_before = cluster.history().len();
+    cluster.nodes[0].kill9();
+    let failovers = cluster.wait_until("the others have taken over", WITHIN, |cluster| {
+        let events = cluster.history().split_off(events_before);
+        let failovers: Vec<_> =
+            events.into_iter().filter(|it| it["kind"] == "failover" && it["result"] == "success").collect();
+        (failovers.len() >= 12).then_some(failovers)
+    });
+    let taken_by = |slot| failovers.iter().filter(|event| event["to"]["slot"] == slot).count();
+    assert_eq!([taken_by("hotspare-1"), taken_by("hotspare-2")], [6, 6], "{failovers:#?}");
+    cluster.nodes[0].start();
+    send_to_all(&cluster);
+    wait_spread(&mut cluster);
+    assert!(cluster.wait_consumed().is_clean());
+}
+
+#[test]
+fn a_response_may_take_longer_than_any_timeout_while_its_bytes_arrive() {
+    let (plan, relay) = relayed(2, 1, 1);
+    let mut cluster = plan.config("[replication]\nstandbys = 0").prepare();
+    let reading = format!(r#"{{"device":"a","ts":1704067200000,"value":1,"note":"{}"}}"#, "x".repeat(1_000));
+    cluster.broker.produce(&cluster.topic, &vec![Rec::new(0, "a", reading); 200]);
+    relay.traffic().slow = Some((100_000, Duration::from_secs(12)));
+    cluster.nodes[0].start();
+    cluster.wait_clean();
+}
+
+#[test]
+fn the_open_transaction_of_another_application_does_not_block_a_failover() {
+    let mut cluster = TestCluster::start(3, 1, MESSY);
+    let mut workload = Workload::new(72, 1);
+    feed(&cluster, &mut workload, Duration::from_millis(400));
+    cluster.wait_consumed();
+    let other = cluster.broker.transactional_producer(&format!("other-{}", cluster.name));
+    other.begin_transaction().expect("a transaction");
+    for topic in [cluster.output_topic(), cluster.dead_letter_topic()] {
+        send(&other, &topic, &Rec::new(0, "other", "not ours"));
+    }
+    other.flush(WITHIN).expect("the records are written");
+    let active = cluster.wait_active(0, WITHIN);
+    cluster.nodes[active].kill9();
+    let successor = wait_other_active(&mut cluster, active);
+    let before = crate::commit(&cluster, successor, 0);
+    cluster.wait_until("the successor commits", WITHIN, |cluster| {
+        cluster.broker.produce(&cluster.topic, &workload.chunk(20));
+        (crate::commit(cluster, successor, 0) > before).then_some(())
+    });
+    // This fails if the transaction has expired, so the successor has not merely outwaited it.
+    send(&other, &cluster.output_topic(), &Rec::new(0, "other", "still open"));
+    other.flush(WITHIN).and_then(|()| other.abort_transaction(WITHIN)).expect("the transaction was still open");
+    cluster.wait_clean();
+}
