@@ -75,9 +75,14 @@ impl Pacer {
     /// The time between two commits of an active. `is_quiet` means that the open batch is small and has nothing for a consumer.
     pub(crate) fn interval(&self, base: Duration, is_quiet: bool, now: Instant) -> Duration {
         let usual = if is_quiet && !self.is_drill_running { QUIET_INTERVAL } else { base };
-        let interval = usual.max((self.queueing * SLOWDOWN_FACTOR).min(SLOW_INTERVAL_MAX));
+        let interval = usual.max(self.slowdown());
         let gives_way = self.promoting_since.is_some_and(|since| now.saturating_duration_since(since) < GIVE_WAY_MAX);
         if gives_way { interval + GIVE_WAY_MAX } else { interval }
+    }
+
+    /// The commit interval that the broker's load calls for.
+    pub(crate) fn slowdown(&self) -> Duration {
+        (self.queueing * SLOWDOWN_FACTOR).min(SLOW_INTERVAL_MAX)
     }
 
     fn budget(&self, now: Instant) -> usize {

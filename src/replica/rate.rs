@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The measuring period. It is longer than typical reporting intervals of devices, and shorter than the quiet period
-/// before a rebalance.
+/// The measuring period. It is longer than typical reporting intervals of devices.
 const PERIOD: Duration = Duration::from_secs(60);
 
 /// How fast a counter grows, over whole minutes.

@@ -18,7 +18,8 @@ use crate::{WITHIN, feed, wait_other_active};
 /// A broker with one relayed listener for each test: its port and the relay's.
 static RELAYED: LazyLock<(Broker, [[Port; 2]; 3])> = LazyLock::new(|| {
     let ports: [[Port; 2]; 3] = std::array::from_fn(|_| std::array::from_fn(|_| Port::reserve()));
-    let listener = |(name, [own, relay]): (&str, &[Port; 2])| format!("{name}:PLAINTEXT:{}:{}", own.number, relay.number);
+    let listener =
+        |(name, [own, relay]): (&str, &[Port; 2])| format!("{name}:PLAINTEXT:{}:{}", own.number, relay.number);
     let listeners: Vec<_> = ["FAR", "BUSY", "SLOW"].into_iter().zip(&ports).map(listener).collect();
     (Broker::start_with_listeners(&[], &listeners.iter().map(String::as_str).collect::<Vec<_>>()), ports)
 });

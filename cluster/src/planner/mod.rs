@@ -68,6 +68,15 @@ impl Facts<'_> {
         replica.is_some_and(|replica| replica.reseeding)
     }
 
+    /// Whether a new partition has no usable replica yet, so that no other node could do better. Creating the topics of many
+    /// partitions can take longer than a promotion may.
+    fn is_starting(&self, partition: PartitionId, entry: &Partition) -> bool {
+        let role = |node: &NodeId| Some(self.nodes.get(node)?.report?.replica(partition)?.role);
+        entry.stage == Stage::Ordered
+            && entry.order.as_ref().is_some_and(|order| order.kind == EventKind::Initial)
+            && entry.active.iter().chain(&entry.standbys).filter_map(role).all(|role| role == Role::Restoring)
+    }
+
     fn kafka_outage(&self) -> Option<KafkaOutage> {
         let live = self.nodes.values().filter(|node| node.liveness == Liveness::Live);
         KafkaOutage::from_reports(live.filter_map(|node| node.report), self.voters.len())
@@ -131,7 +140,8 @@ pub(crate) struct Plan {
     pub(crate) withheld: Vec<Withheld>,
     /// Problems that need an operator's attention.
     pub(crate) problems: Vec<ProblemReport>,
-    /// Partitions whose promotion timeout is suspended because Kafka is down or the new active is reseeding the changelog.
+    /// Partitions whose promotion timeout is suspended because Kafka is down, the new active is reseeding the changelog, or no replica
+    /// exists yet.
     pub(crate) timeouts_suspended: Vec<PartitionId>,
 }
 
@@ -226,9 +236,9 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     register_nodes(facts, state, &mut plan);
     place_new_partitions(facts, state, settings, &mut plan);
     let mut moves = switchovers_in_progress(state);
-    let mut loads = Loads::of(state);
+    let (mut loads, is_kafka_down) = (Loads::of(state), facts.is_kafka_down());
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        if facts.is_reseeding(*partition, entry) || facts.is_kafka_down() {
+        if is_kafka_down || facts.is_reseeding(*partition, entry) || facts.is_starting(*partition, entry) {
             plan.timeouts_suspended.push(*partition);
         }
         let Some(trigger) = find_trigger(facts, state, *partition, entry, settings) else {

@@ -173,8 +173,9 @@ const WEIGHT: u64 = 1_000;
 /// The load-balancing weight of each partition: a constant plus a share proportional to its input rate.
 fn weights(facts: &Facts<'_>, state: &State) -> BTreeMap<PartitionId, u64> {
     let rate = |partition: PartitionId, entry: &Partition| {
-        let replica = facts.nodes.get(&entry.active?)?.report?.replica(partition)?;
-        Some(replica.readings_per_s)
+        let measured = |node: &NodeId| Some(facts.nodes.get(node)?.report?.replica(partition)?.readings_per_s);
+        // A replica reports 0 for its first minute, and a restarted node gets its actives back earlier.
+        entry.active.iter().chain(&entry.standbys).filter_map(measured).find(|rate| *rate > 0)
     };
     let rates = state.partitions.iter().map(|(p, entry)| (*p, rate(*p, entry).unwrap_or_default()));
     let rates: BTreeMap<_, _> = rates.collect();

@@ -19,6 +19,8 @@ use crate::wire::versions::SupportedRequest;
 /// The initial and the maximum backoff while the coordinator is busy.
 const RETRY_BACKOFF: Duration = Duration::from_millis(3);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
+/// From this time on, each retry looks up the coordinator again.
+const LOOK_UP_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(crate) struct Coordinator {
@@ -141,7 +143,8 @@ impl Coordinator {
                         Some(
                             error @ (ResponseError::ConcurrentTransactions | ResponseError::CoordinatorLoadInProgress),
                         ) => {
-                            known = Some(address);
+                            // A deposed coordinator that cannot write its log reports this for ever.
+                            known = Some(address).filter(|_| begin.elapsed() < LOOK_UP_AFTER);
                             error
                         }
                         Some(error) => return Err(RequestError::Refused { what: R::NAME, of: id.clone(), error }),

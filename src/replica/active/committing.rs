@@ -111,7 +111,9 @@ impl<M: StateMachine> CommitJob<M> {
                     return Err(TenureEnd::Fenced { reason: error.to_string(), timed_out });
                 }
             }
-            check(Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer }, &self.expected)?;
+            let auditor = Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer };
+            // The abort has waited for all markers.
+            check(auditor, &self.expected, Duration::ZERO)?;
         };
         let throttle = Some(self.writer.throttle()).filter(|pause| !pause.is_zero());
         let is_throttled_hard = throttle.map(|pause| pause > self.transaction_timeout / THROTTLE_DIVISOR);

@@ -25,6 +25,8 @@ use crate::status::PromotionBar;
 
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
+/// A transaction marker may be this many times the pacer's slowdown late.
+const MARKER_DELAY_FACTOR: u32 = 6;
 
 /// An active's side of the periodic check of topic offsets.
 #[derive(Default)]
@@ -39,15 +41,18 @@ pub(super) struct EndWatch {
 /// The offsets of a read that came with the fence, and its result.
 pub(super) type EarlyRead = (Vec<(Topic, Offset)>, Vec<Chunk>);
 
-/// Ends the tenure unless Kafka has kept the last commit.
-pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation) -> Result<(), TenureEnd> {
-    let find = || auditor.find_damage(expected).unwrap_or_else(|error| Some(error.to_string()));
-    // Check twice, because the coordinator writes the markers after it responds.
-    let damage = find().and_then(|_| {
-        thread::sleep(PROBE_EVERY);
-        find()
-    });
-    damage.map_or(Ok(()), |damage| Err(TenureEnd::Interrupted(damage)))
+/// Ends the tenure unless Kafka has kept the last commit. `slowdown` is how much the broker's load currently stretches commits.
+pub(super) fn check(auditor: Auditor<'_>, expected: &Expectation, slowdown: Duration) -> Result<(), TenureEnd> {
+    // Check more than once, because the coordinator writes the markers after it responds. A busy one takes seconds.
+    let (mut pause, mut patience) = (PROBE_EVERY, PROBE_EVERY + MARKER_DELAY_FACTOR * slowdown);
+    loop {
+        let Some(damage) = auditor.find_damage(expected).unwrap_or_else(|error| Some(error.to_string())) else {
+            return Ok(());
+        };
+        patience = patience.checked_sub(pause).ok_or(TenureEnd::Interrupted(damage))?;
+        thread::sleep(pause);
+        pause *= 2;
+    }
 }
 
 impl<M: StateMachine> Tenure<M> {
@@ -219,7 +224,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (auditor, expected) =
             (Auditor { log: &**log, partition: *partition, writer: &**writer }, self.owned.0.expectation());
         statuses.update(*partition, |status| status.in_kafka_call = true);
-        let result = check(auditor, &expected);
+        let slowdown = statuses.pacer().slowdown();
+        let result = check(auditor, &expected, slowdown);
         statuses.update(*partition, |status| (status.in_kafka_call, status.looped_at) = (false, Instant::now()));
         result
     }

@@ -1,6 +1,17 @@
 use super::*;
 
 #[test]
+fn the_first_promotion_does_not_time_out_before_a_replica_exists() {
+    let mut world = World::new(3, 1, 2);
+    let plan = world.plan();
+    world.commit(plan);
+    (1..=3).for_each(|id| world.replica(id, 0).role = Role::Restoring);
+    assert_eq!(world.plan().timeouts_suspended, [PartitionId(0)]);
+    world.replica(3, 0).role = Role::Standby;
+    assert_eq!(world.plan().timeouts_suspended, []);
+}
+
+#[test]
 fn the_first_placement_spreads_actives_and_standbys() {
     for (nodes, partitions, standbys) in [(1, 4, 1), (3, 6, 1), (3, 12, 2), (5, 100, 2), (7, 3, 1)] {
         let world = World::settled(nodes, partitions, standbys);
