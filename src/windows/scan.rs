@@ -1,6 +1,7 @@
-//! Scans JSON strings and digits eight bytes at a time.
+//! Scans and compares strings and digits eight bytes at a time.
 
 /// The offset after the digits at `start`, or `Err(start)` if there are none.
+#[inline(always)]
 pub(crate) fn digits_end(bytes: &[u8], start: usize) -> Result<usize, usize> {
     let end = end_of_run(bytes, start, |bytes| first_of(not_digits(bytes)), |byte| byte.is_ascii_digit());
     if end > start { Ok(end) } else { Err(start) }
@@ -21,6 +22,18 @@ pub(crate) fn eight_digits(bytes: [u8; 8]) -> Option<u32> {
 /// The offset of the first quote, backslash or control character at or after `start`.
 pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
     end_of_run(bytes, start, |bytes| first_of(special(bytes)), |byte| byte >= 0x20 && byte != b'"' && byte != b'\\')
+}
+
+/// Compares two byte strings. Up to 16 bytes, this is faster than the call of `memcmp` that `==` makes.
+#[inline(always)]
+pub(crate) fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len()
+        && match one.len() {
+            0..4 => one.iter().zip(other).all(|(one, other)| one == other),
+            4..8 => one.first_chunk::<4>() == other.first_chunk() && one.last_chunk::<4>() == other.last_chunk(),
+            8..=16 => one.first_chunk::<8>() == other.first_chunk() && one.last_chunk::<8>() == other.last_chunk(),
+            _ => one == other,
+        }
 }
 
 /// The offset after a run of matching bytes. Scans eight bytes at a time, then the remainder one by one.
@@ -56,4 +69,22 @@ fn special(word: u64) -> u64 {
 fn not_digits(word: u64) -> u64 {
     let digits = word ^ (ONES * 0x30);
     digits.wrapping_add(ONES * 0x76) | digits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_equal;
+
+    #[test]
+    fn every_byte_counts_in_a_comparison() {
+        for length in 0..20 {
+            let one = vec![0; length];
+            assert!(is_equal(&one, &vec![0; length]) && !is_equal(&one, &vec![0; length + 1]));
+            for at in 0..length {
+                let mut other = one.clone();
+                other[at] = 1;
+                assert!(!is_equal(&one, &other), "{at} of {length}");
+            }
+        }
+    }
 }

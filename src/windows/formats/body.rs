@@ -93,6 +93,7 @@ pub(super) struct RawValue<'a> {
 }
 
 impl<'a, 'd> BodyFields<'a, 'd> {
+    #[inline(always)]
     pub(super) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
         let BodyContext { rules, record, body } = of;
         Self {
@@ -120,6 +121,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         });
     }
 
+    #[inline(always)]
     fn reading<'r>(&'r self, written: &RawValue<'r>, error: &mut Option<ValueError>) -> Result<Reading<'r>, Outcome> {
         if self.excluded_by.is_some() {
             return Err(Outcome::Missing);

@@ -353,6 +353,7 @@ impl<'a, 'd> DocumentBody<'a, 'd> {
 }
 
 impl<'d> Body<'d> for DocumentBody<'_, 'd> {
+    #[inline(never)]
     fn get(&self, pointer: &Pointer) -> Option<Content<'d>> {
         self.document.resolve(self.node_id, pointer).map(|node_id| self.document.content(node_id))
     }

@@ -89,13 +89,13 @@ pub(crate) fn is_non_finite_text(text: &str) -> bool {
 
 /// Parses a decimal number to the nearest double, ties to even. Overflow gives infinity, and -0.0 becomes 0.0.
 pub(crate) fn to_double(text: &str) -> Option<f64> {
+    Some(short_to_double(text).or_else(|| any_to_double(text))? + 0.0)
+}
+
+#[inline(never)]
+fn any_to_double(text: &str) -> Option<f64> {
     let decimal = Decimal::parse(text)?;
-    let value = match short_to_double(&decimal) {
-        Some(value) => value,
-        None if text.len() <= PLAIN_BYTES_MAX => text.parse::<f64>().ok()?,
-        None => long_to_double(&decimal)?,
-    };
-    Some(value + 0.0)
+    if text.len() <= PLAIN_BYTES_MAX { text.parse().ok() } else { long_to_double(&decimal) }
 }
 
 /// Computes `value * scale + offset` on the shortest decimal form of each operand and rounds once. `None` on overflow.
@@ -122,14 +122,24 @@ pub(crate) fn scaled(value: f64, scale: f64, offset: f64) -> Option<f64> {
 
 /// Fast path for short numbers without an exponent. The quotient of two exact doubles is correctly rounded.
 #[allow(clippy::cast_precision_loss, reason = "below 2^53")]
-fn short_to_double(decimal: &Decimal<'_>) -> Option<f64> {
-    if decimal.exponent != 0 || decimal.whole.len() + decimal.fraction.len() > EXACT_DIGITS {
+fn short_to_double(text: &str) -> Option<f64> {
+    let bytes = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    if bytes.len() > EXACT_DIGITS + 1 {
         return None;
     }
-    let digits = decimal.whole.iter().chain(decimal.fraction);
-    let size = digits.fold(0, |size, digit| size * 10 + u64::from(digit - b'0')) as f64;
-    let value = size / EXACT_POWERS.get(decimal.fraction.len())?;
-    Some(if decimal.negative { -value } else { value })
+    let (mut size, mut decimals) = (0, None);
+    for (at, byte) in bytes.iter().enumerate() {
+        match byte {
+            b'0'..=b'9' => size = size * 10 + i64::from(byte - b'0'),
+            b'.' if decimals.is_none() => decimals = Some(bytes.len() - at - 1),
+            _ => return None,
+        }
+    }
+    if !(1..=EXACT_DIGITS).contains(&(bytes.len() - usize::from(decimals.is_some()))) {
+        return None;
+    }
+    let value = size as f64 / EXACT_POWERS.get(decimals.unwrap_or(0))?;
+    Some(if bytes.len() < text.len() { -value } else { value })
 }
 
 /// Normalizes a long number to `0.DIGITSe±NNN` before parsing, because the standard library clamps large exponents.

@@ -55,6 +55,7 @@ pub(super) enum SourceValue<'d> {
     Content(Content<'d>),
 }
 
+#[inline(always)]
 pub(super) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
     let of_content = |content: Option<Content<'d>>| content.map_or(SourceValue::Nothing, SourceValue::Content);
     match source {
@@ -114,6 +115,7 @@ pub(super) fn excluded_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body
 }
 
 /// The label values, separated by 0xFF. A null label is empty. SEMANTICS 3.7.
+#[inline(always)]
 pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Vec<u8> {
     let mut labels = Vec::new();
     for (index, source) in rules.labels.iter().enumerate() {
@@ -131,19 +133,35 @@ pub(super) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &im
     labels
 }
 
+#[inline(always)]
 pub(super) fn device<'d>(
     rules: &InputRules,
     record: &InputRecord<'d>,
     body: &impl Body<'d>,
 ) -> Result<Cow<'d, str>, Reason> {
-    let text = |source| match find(source, record, body) {
+    if !rules.device.more.is_empty() {
+        return joined_device(rules, record, body);
+    }
+    device_from(rules, device_text(rules, find(&rules.device.source, record, body))?)
+}
+
+#[inline(always)]
+fn device_text<'d>(rules: &InputRules, found: SourceValue<'d>) -> Result<Cow<'d, str>, Reason> {
+    match found {
         SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoDevice),
         SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes),
         SourceValue::Content(content) => content.into_text().ok_or(Reason::BadDevice),
-    };
-    if rules.device.more.is_empty() {
-        return device_from(rules, text(&rules.device.source)?);
     }
+}
+
+/// The name of a device that has several sources.
+#[inline(never)]
+fn joined_device<'d>(
+    rules: &InputRules,
+    record: &InputRecord<'d>,
+    body: &impl Body<'d>,
+) -> Result<Cow<'d, str>, Reason> {
+    let text = |source| device_text(rules, find(source, record, body));
     let texts: Vec<_> = std::iter::once(&rules.device.source).chain(&rules.device.more).map(text).collect();
     if texts.iter().any(|text| text.as_ref().map_or_else(|reason| *reason == Reason::NoDevice, |text| text.is_empty()))
     {
@@ -199,6 +217,7 @@ fn segment_of(whole: Cow<'_, str>, segment: Option<Segment>) -> Cow<'_, str> {
 }
 
 /// Selects the configured segment of a device name and checks its length.
+#[inline(always)]
 pub(super) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result<Cow<'d, str>, Reason> {
     let device = segment_of(whole, rules.device.segment);
     match device.len() {
@@ -214,6 +233,7 @@ pub(super) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl
 }
 
 /// The event time of a reading, before `[input.limits]` is applied.
+#[inline(always)]
 pub(super) fn raw_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
     let start_ms = start_time(rules, record, body)?;
     let Some(period) = &rules.time.period else { return Ok(start_ms) };
@@ -244,6 +264,7 @@ fn start_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body
     }
 }
 
+#[inline(always)]
 fn time_at(rules: &InputRules, record: &InputRecord<'_>, found: SourceValue<'_>) -> Result<i64, Reason> {
     match found {
         SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoTime),

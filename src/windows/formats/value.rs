@@ -22,7 +22,7 @@ pub(crate) enum Content<'d> {
 
 impl<'d> Content<'d> {
     /// A string, or the text of a number or timestamp.
-    #[inline]
+    #[inline(always)]
     pub(super) fn into_text(self) -> Option<Cow<'d, str>> {
         match self {
             Self::Text(text) => Some(text),

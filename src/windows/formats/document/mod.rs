@@ -138,11 +138,19 @@ impl NodeId {
 
 impl Scratch {
     /// Parses a record. If `decode` points to a string, the JSON in that string replaces it.
+    #[inline(always)]
     pub(crate) fn parse<'d>(
         &'d mut self,
         bytes: &'d [u8],
         decode: Option<&DecodeRules>,
     ) -> Result<Document<'d>, BadJson> {
+        let text = self.fill_nodes(bytes)?;
+        self.document(text, None, decode)
+    }
+
+    /// Returns the text that the nodes refer to. Returning the whole document from a call would cost a copy.
+    #[inline(never)]
+    fn fill_nodes<'d>(&mut self, bytes: &'d [u8]) -> Result<&'d str, BadJson> {
         if self.nodes.capacity() > KEPT_NODES_MAX {
             *self = Self::default();
         }
@@ -153,7 +161,7 @@ impl Scratch {
             parse_text(text, &mut self.nodes).map_err(|at| BadJson { at, is_inner: false })?;
             self.pattern.learn(text, &self.nodes);
         }
-        self.document(text, None, decode)
+        Ok(text)
     }
 
     #[inline(always)]
@@ -207,6 +215,7 @@ impl Scratch {
 
 impl<'d> Document<'d> {
     /// Resolves a pointer relative to the node `from`.
+    #[inline(always)]
     pub(crate) fn resolve(&self, from: NodeId, pointer: &Pointer) -> Option<NodeId> {
         if from == NodeId::ROOT {
             self.lookups.resolve(pointer, || self.walk(from, pointer.tokens()))
@@ -215,6 +224,7 @@ impl<'d> Document<'d> {
         }
     }
 
+    #[inline(never)]
     pub(crate) fn walk(&self, from: NodeId, tokens: &[Token]) -> Option<NodeId> {
         let mut at = self.follow(from.0)?;
         for token in tokens {
@@ -305,6 +315,7 @@ impl<'d> Document<'d> {
         })
     }
 
+    #[inline(always)]
     pub(crate) fn content(&self, node_id: NodeId) -> Content<'d> {
         let at = self.follow(node_id.0).unwrap_or(node_id.0);
         let Some(node) = self.nodes.get(at) else {
@@ -344,6 +355,7 @@ impl<'d> Document<'d> {
         found
     }
 
+    #[inline(always)]
     fn written(&self, at: usize, node: &Node) -> &'d str {
         let text = match node.kind {
             _ if at >= self.decoded_at => self.decoded,
@@ -366,6 +378,7 @@ pub(crate) fn from_base64(text: &str) -> Option<String> {
 }
 
 /// Unescapes a string that the parser has validated.
+#[inline(never)]
 fn unescape(written: &str) -> String {
     let mut text = String::with_capacity(written.len());
     let mut rest = written;

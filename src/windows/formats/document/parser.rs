@@ -185,6 +185,7 @@ impl Parser<'_> {
 }
 
 /// The offset after the number at `start`.
+#[inline(always)]
 pub(super) fn number_end(bytes: &[u8], start: usize) -> Next {
     let byte = |at: usize| bytes.get(at).copied();
     let mut at = start + usize::from(byte(start) == Some(b'-'));

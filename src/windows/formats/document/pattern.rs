@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::parser::number_end;
 use super::{Kind, Node, NodeId};
 use crate::formats::pointer::{Pointer, Token};
-use crate::scan::plain_end;
+use crate::scan::{is_equal, plain_end};
 
 /// The last fully parsed record, used as a template for the following ones.
 #[derive(Debug, Default)]
@@ -30,13 +30,17 @@ impl Lookups {
     }
 
     /// Calls `find` only on a cache miss.
+    #[inline(always)]
     pub(crate) fn resolve(&self, pointer: &Pointer, find: impl FnOnce() -> Option<NodeId>) -> Option<NodeId> {
-        let mut resolved = self.0.borrow_mut();
-        if let Some(known) = resolved.iter().find(|known| Arc::ptr_eq(&known.tokens, pointer.tokens())) {
+        if let Some(known) = self.0.borrow().iter().find(|known| Arc::ptr_eq(&known.tokens, pointer.tokens())) {
             return known.node_id;
         }
-        let node_id = find();
-        resolved.push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), node_id });
+        self.remember(pointer, find())
+    }
+
+    #[inline(never)]
+    fn remember(&self, pointer: &Pointer, node_id: Option<NodeId>) -> Option<NodeId> {
+        self.0.borrow_mut().push(ResolvedPointer { tokens: Arc::clone(pointer.tokens()), node_id });
         node_id
     }
 }
@@ -99,7 +103,7 @@ impl Pattern {
             let Some(node) = nodes.get_mut(*node_id) else { return false };
             let (start, end) = (node.start as usize, node.end as usize);
             let here = at + (start - before);
-            if pattern.get(before..start) != text.get(at..here) {
+            if !is_same(pattern.get(before..start), text.get(at..here)) {
                 return false;
             }
             before = end;
@@ -115,6 +119,11 @@ impl Pattern {
                 (node.start, node.end) = (here as u32, at as u32);
             }
         }
-        !nodes.is_empty() && pattern.get(before..) == text.get(at..)
+        !nodes.is_empty() && is_same(pattern.get(before..), text.get(at..))
     }
+}
+
+#[inline(always)]
+fn is_same(expected: Option<&[u8]>, found: Option<&[u8]>) -> bool {
+    expected.zip(found).is_some_and(|(expected, found)| is_equal(expected, found))
 }
