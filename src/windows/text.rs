@@ -27,35 +27,22 @@ fn write_short(text: &mut Vec<u8>, value: f64) -> bool {
     if units >= 1_000_000_000_000_000 || units as f64 / UNITS as f64 != size {
         return false;
     }
-    // Fill the buffer backwards.
-    let mut buffer = [0; 24];
-    let mut at = buffer.len();
-    let mut put = |character: u8| {
-        at -= 1;
-        buffer[at] = character;
-    };
-    let (mut whole, mut decimals, mut places) = (units / UNITS, units % UNITS, 4);
-    if decimals != 0 {
-        while decimals % 10 == 0 {
-            (decimals, places) = (decimals / 10, places - 1);
-        }
-        for _ in 0..places {
-            put(b'0' + (decimals % 10) as u8);
-            decimals /= 10;
-        }
-        put(b'.');
-    }
-    loop {
-        put(b'0' + (whole % 10) as u8);
-        whole /= 10;
-        if whole == 0 {
-            break;
-        }
-    }
     if value < 0.0 {
-        put(b'-');
+        text.push(b'-');
     }
-    text.extend_from_slice(&buffer[at..]);
+    let digit = |number: u64| b'0' + (number % 10) as u8;
+    match units / UNITS {
+        whole @ ..10 => text.push(digit(whole)),
+        whole @ 10..100 => text.extend_from_slice(&[digit(whole / 10), digit(whole)]),
+        whole => write_integer(text, whole),
+    }
+    let decimals = units % UNITS;
+    if decimals != 0 {
+        // Copying a fixed length and cutting the zeros off again avoids a call of `memcpy`.
+        let fraction = [b'.', digit(decimals / 1000), digit(decimals / 100), digit(decimals / 10), digit(decimals)];
+        text.extend_from_slice(&fraction);
+        text.truncate(text.len() - fraction.iter().rev().take_while(|digit| **digit == b'0').count());
+    }
     true
 }
 

@@ -27,8 +27,7 @@ impl Basic {
     /// Starts with one reading. The value must be finite and not -0.0.
     #[inline]
     pub(crate) fn new(time_ms: i64, value: f64) -> Self {
-        let mut sum = ExactSum::ZERO;
-        sum.add(value);
+        let sum = ExactSum::of(value);
         Self { count: 1, sum, min: value, max: value, first_ms: time_ms, first: value, last_ms: time_ms, last: value }
     }
 

@@ -36,6 +36,14 @@ enum Form {
 impl ExactSum {
     pub(crate) const ZERO: ExactSum = ExactSum(Form::Small { base: 0, limbs: [0; SMALL_LIMBS] });
 
+    /// The sum of one finite double. Adding it to zero would take the slow path, because the inline limbs must move.
+    pub(crate) fn of(value: f64) -> Self {
+        let base = (magnitude(value).1 / 64).saturating_sub(1);
+        let mut sum = Self(Form::Small { base: u8::try_from(base).unwrap_or(0), limbs: [0; SMALL_LIMBS] });
+        sum.add(value);
+        sum
+    }
+
     /// Adds a finite double.
     pub(crate) fn add(&mut self, value: f64) {
         let (mantissa, shift) = magnitude(value);
