@@ -95,13 +95,15 @@ impl Engine {
         (writer.digest, writer.entries, staged)
     }
 
-    /// Builds the records of one transaction in a single pass over the changes.
+    /// Builds the records of one transaction in a single pass over the changes. With `takes_outputs`, the final outputs move
+    /// into the result instead of being copied, so the caller must commit at once.
     pub(super) fn batch(
         &mut self,
         semantics: &Semantics,
         epoch: Epoch,
         commit: u64,
         next_input_offset: Offset,
+        takes_outputs: bool,
     ) -> Batch {
         self.check_conservation();
         let mut written = std::mem::take(&mut self.open.written);
@@ -119,7 +121,11 @@ impl Engine {
         };
         self.open.prepared = Some((progress.clone(), staged));
         let outputs = Arc::make_mut(&mut written.outputs);
-        outputs.copy_from(&self.open.outputs);
+        if takes_outputs {
+            std::mem::swap(outputs, &mut self.open.outputs);
+        } else {
+            outputs.copy_from(&self.open.outputs);
+        }
         if semantics.emit() != Emit::Final {
             self.emit_changes(semantics, outputs);
         }

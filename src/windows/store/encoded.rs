@@ -4,6 +4,7 @@
 //! and then either the sorted entries or the byte `PAGED`. Each entry has its lane, time and value. Names and values are
 //! length-prefixed, and values use the changelog format.
 
+use std::num::NonZeroU64;
 use std::ops::Range;
 
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
@@ -62,12 +63,34 @@ impl<'a> Iterator for EntryReader<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        let mut reader = Reader::new(self.0);
-        let lane = reader.byte().filter(|lane| *lane < PAGED)?;
-        let entry = ((Lane { kind: lane >> 4, definition: lane & 15 }, reader.signed()?), reader.bytes()?);
-        self.0 = reader.rest();
-        Some(entry)
+        let (lane, rest) = self.0.split_first().filter(|(lane, _)| **lane < PAGED)?;
+        let (time_ms, value, rest) = split_short_entry(rest).or_else(|| split_entry(rest))?;
+        self.0 = rest;
+        Some(((Lane { kind: lane >> 4, definition: lane & 15 }, time_ms), value))
     }
+}
+
+/// Returns the time and the value that follow a lane, and the remaining bytes.
+#[inline(never)]
+fn split_entry(bytes: &[u8]) -> Option<(i64, &[u8], &[u8])> {
+    let mut reader = Reader::new(bytes);
+    Some((reader.signed()?, reader.bytes()?, reader.rest()))
+}
+
+/// The fast path of [`split_entry`] for a time of up to eight bytes and a value of under 128. Every lookup scans entries, and
+/// decoding their times byte by byte would be most of its cost.
+#[inline(always)]
+fn split_short_entry(bytes: &[u8]) -> Option<(i64, &[u8], &[u8])> {
+    let word = u64::from_le_bytes(*bytes.first_chunk()?);
+    let last_bytes = NonZeroU64::new(!word & 0x8080_8080_8080_8080)?;
+    let (length, rest) = bytes.get(last_bytes.trailing_zeros() as usize / 8 + 1..)?.split_first()?;
+    let (value, rest) = rest.split_at_checked(usize::from(*length)).filter(|_| *length < 0x80)?;
+    // Keep the bytes of the varint, and join their groups of seven bits.
+    let word = word & (last_bytes.get() ^ (last_bytes.get() - 1));
+    let word = (word & 0x007F_007F_007F_007F) | ((word & 0x7F00_7F00_7F00_7F00) >> 1);
+    let word = (word & 0x0000_3FFF_0000_3FFF) | ((word & 0x3FFF_0000_3FFF_0000) >> 2);
+    let zigzag = (word & 0x0FFF_FFFF) | ((word >> 32) << 28);
+    Some(((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed(), value, rest))
 }
 
 /// Returns the byte range and the value of an entry or, if it is absent, the empty range where it belongs.
@@ -101,5 +124,26 @@ pub(super) fn write_entry(out: &mut Vec<u8>, (lane, time_ms): EntryId, value: &[
         out.push(lane.kind << 4 | lane.definition);
         write_signed(out, time_ms);
         write_bytes(out, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::{EntryReader, Lane, write_entry};
+
+    proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
+        #[test]
+        fn entries_round_trip(
+            entries in prop::collection::vec((any::<i64>(), 0u32..64, prop::collection::vec(any::<u8>(), 1..200)), 1..4),
+        ) {
+            let entries: Vec<_> =
+                entries.iter().map(|(time_ms, shift, value)| ((Lane::windows(3), time_ms >> shift), &value[..])).collect();
+            let mut bytes = Vec::new();
+            entries.iter().for_each(|(id, value)| write_entry(&mut bytes, *id, value));
+            prop_assert_eq!(EntryReader(&bytes).collect::<Vec<_>>(), entries);
+        }
     }
 }

@@ -23,7 +23,7 @@ enum Expiry {
 impl Engine {
     /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just before the
     /// next one and returns `false`. The limit `actions_max` does not affect the final results.
-    #[inline]
+    #[inline(always)]
     pub(super) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> bool {
         if !self.state.has_series_entries() {
             if log_time_ms > self.totals.log_time_ms {

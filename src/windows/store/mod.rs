@@ -194,9 +194,13 @@ impl Store {
     /// Builds the transaction for all changes since the last commit. The batch stays open until [`Store::committed`] or
     /// [`Store::undo`], and repeated calls return the same batch.
     pub fn batch(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch {
+        self.build_batch(epoch, next_input_offset, false)
+    }
+
+    fn build_batch(&mut self, epoch: Epoch, next_input_offset: Offset, takes_outputs: bool) -> Batch {
         self.previous_commit = None;
         let commit = self.progress.as_ref().map_or(0, |progress| progress.commit).saturating_add(1);
-        self.engine.batch(&self.semantics, epoch, commit, next_input_offset)
+        self.engine.batch(&self.semantics, epoch, commit, next_input_offset, takes_outputs)
     }
 
     /// Marks the batch last returned by [`Store::batch`] as committed. If the transaction fails later, call

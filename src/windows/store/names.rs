@@ -6,6 +6,8 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::scan::is_equal;
+
 /// The memory of a name besides its text: the reference counts and the heap's header.
 const NAME_OVERHEAD: usize = 32;
 
@@ -39,7 +41,12 @@ impl MetricNames {
         self.text_bytes + size_of_val(self.names.as_slice()) + numbers
     }
 
+    #[inline(always)]
     pub(super) fn find(&self, name: &str) -> Option<u32> {
+        // Many inputs have one metric, and a comparison is cheaper than a hash.
+        if let ([(only, _)], []) = (&self.names[..], &self.free[..]) {
+            return is_equal(only.as_bytes(), name.as_bytes()).then_some(0);
+        }
         let is_match = |number: &u32| self.get(*number).is_some_and(|it| **it == *name);
         self.numbers.find(hash(name, self.seed), is_match).copied()
     }

@@ -25,6 +25,8 @@ use crate::settings::WindowRules;
 
 /// The memory that optional aggregates take for each byte of their encoding. A histogram bucket grows from 2 bytes to 16.
 const DECODED_GROWTH: usize = 8;
+/// With at most this many decoded entries, plain windows stay decoded until they close. Otherwise each would be decoded again.
+const KEPT_WINDOWS_MAX: usize = 4;
 
 /// The working copy of one metric of one device.
 #[derive(Clone, Debug, Default)]
@@ -127,14 +129,23 @@ impl Series {
     }
 
     fn buffer_bytes(&self) -> usize {
-        self.stored.cell.capacity() + self.device.len() + self.decoded.bytes()
+        let removed = self.removed.capacity() * size_of::<Range<EntryId>>();
+        self.stored.cell.capacity() + self.device.len() + self.decoded.bytes() + removed
     }
 
-    /// Prefetches the heap buffers of this series into the CPU cache.
+    /// Prefetches the heap buffers that most readings need into the CPU cache.
+    #[inline]
+    pub(super) fn prefetch_for_reading(&self) {
+        prefetch(self.stored.cell.as_slice());
+        self.decoded.prefetch_last(1);
+    }
+
+    /// Prefetches the heap buffers that a commit needs into the CPU cache.
     #[inline]
     pub(super) fn prefetch_buffers(&self) {
         prefetch(self.stored.cell.as_slice());
-        self.decoded.prefetch_last();
+        self.decoded.prefetch_last(KEPT_WINDOWS_MAX);
+        self.removed.first().into_iter().for_each(prefetch);
     }
 
     pub(super) fn device(&self) -> &str {
@@ -179,13 +190,13 @@ impl Series {
         self.entry(id).map(|entry| &entry.value)
     }
 
-    #[inline]
+    #[inline(always)]
     fn entry(&mut self, id: EntryId) -> Option<&mut DecodedEntry> {
         work::step(0);
         self.decoded.get_or_load(id, || load_entry(&self.stored, &self.removed, id))
     }
 
-    #[inline]
+    #[inline(always)]
     fn change(&mut self, id: EntryId, is_marked: bool, open: &mut OpenBatch) -> Option<&mut Value> {
         let names_bytes = self.names_bytes();
         let entry = self.entry(id)?;
@@ -203,7 +214,7 @@ impl Series {
     }
 
     /// Like [`Series::get_mut`], and adds the entry to [`Series::marked`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn get_mut_marked(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
         self.change(id, true, open)
     }
@@ -243,6 +254,10 @@ impl Series {
         let index = self.removed.partition_point(|run| run.end <= id);
         if self.removed.get(index).is_some_and(|next| next.start == end) {
             end = self.removed.remove(index).end;
+        }
+        if self.removed.is_empty() {
+            // `Vec` would allocate four runs at once, and a commit keeps only one.
+            self.removed.reserve_exact(1);
         }
         match self.removed[..index].last_mut().filter(|previous| previous.end == id) {
             Some(previous) => previous.end = end,
@@ -361,6 +376,7 @@ impl Series {
             }
         }
         let (mut written, mut optional_bytes) = (changes.filter(|(id, value)| id.is_some() && !value.is_empty()), 0);
+        let keeps_windows = self.decoded.len() <= KEPT_WINDOWS_MAX;
         self.decoded.retain(|entry| {
             if entry.is_changed
                 && let Some((_, value)) = written.next()
@@ -368,9 +384,13 @@ impl Series {
                 (entry.stored_bytes, entry.is_marked) = (length(value), false);
                 optional_bytes += value.len().saturating_sub(PLAIN_VALUE_BYTES);
             }
-            std::mem::take(&mut entry.is_changed)
+            let is_plain = matches!(&entry.value, Value::Window(accumulator) if accumulator.parts.is_none());
+            std::mem::take(&mut entry.is_changed) || (keeps_windows && is_plain)
         });
-        (self.is_used, self.is_entry_dirty, self.removed, self.growth) = (false, false, Vec::new(), 0);
+        // Most batches remove one run, the oldest windows. Keeping its memory saves an allocation per series and batch.
+        self.removed.clear();
+        self.removed.shrink_to(1);
+        (self.is_used, self.is_entry_dirty, self.growth) = (false, false, 0);
         self.heap_bytes = self.buffer_bytes() + optional_bytes * DECODED_GROWTH;
     }
 }

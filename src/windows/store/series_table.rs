@@ -14,6 +14,7 @@ use super::pages::{Entries, PAGE_BYTES};
 use super::series::Series;
 use super::storage::SeriesStorage;
 use crate::changelog::SeriesKey;
+use crate::scan::is_equal;
 use crate::settings::WindowRules;
 
 /// The device and metric of a series, with their precomputed hash.
@@ -100,6 +101,7 @@ impl SeriesTable {
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "half of the bits are enough")]
+    #[inline(always)]
     fn hash<'a>(&self, device: &'a [u8], metric: u32) -> HashedKey<'a> {
         HashedKey { device, metric, hash: xxh3_64_with_seed(device, self.seed ^ u64::from(metric)) as u32 }
     }
@@ -135,13 +137,16 @@ impl SeriesTable {
         }
     }
 
+    #[inline(always)]
     pub(super) fn find(&self, device: &str, metric: &str) -> Option<SeriesId> {
         self.find_hashed(self.hash(device.as_bytes(), self.storage.names.find(metric)?))
     }
 
-    #[inline]
+    #[inline(always)]
     fn find_hashed(&self, HashedKey { device, metric, hash }: HashedKey<'_>) -> Option<SeriesId> {
-        let is_match = |it: &IndexEntry| self.storage.name(SeriesId(it.slot)) == Some((device, metric));
+        let is_match = |it: &IndexEntry| {
+            self.storage.name(SeriesId(it.slot)).is_some_and(|found| found.1 == metric && is_equal(found.0, device))
+        };
         self.index.find(hash, is_match).map(|it| SeriesId(it.slot))
     }
 
@@ -193,7 +198,7 @@ impl SeriesTable {
         }
         let PrefetchPipeline { hash, slot, series } = self.pipeline;
         if let Some(series) = self.storage.get(SeriesId(series)) {
-            series.prefetch_buffers();
+            series.prefetch_for_reading();
         }
         self.storage.prefetch(slot);
         let found = self.index.find(hash, |_| true).map_or(u32::MAX, |found| found.slot);

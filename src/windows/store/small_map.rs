@@ -28,6 +28,14 @@ fn rank<T>(few: &[(EntryId, T)], id: EntryId) -> usize {
 
 impl<T> SmallMap<T> {
     #[inline]
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Few(few) => few.len(),
+            Self::Many(many) => many.len(),
+        }
+    }
+
+    #[inline]
     pub(super) fn get(&self, id: EntryId) -> Option<&T> {
         match self {
             // Most readings are for the newest window.
@@ -37,10 +45,18 @@ impl<T> SmallMap<T> {
     }
 
     /// Returns an entry. If it is absent, inserts the value that `load` returns.
-    #[inline]
+    #[inline(always)]
     pub(super) fn get_or_load(&mut self, id: EntryId, load: impl FnOnce() -> Option<T>) -> Option<&mut T> {
         let is_last = matches!(self, Self::Few(few) if few.last().is_some_and(|(last, _)| *last == id));
-        if !is_last && self.get(id).is_none() {
+        match (is_last, self) {
+            (true, Self::Few(few)) => few.last_mut().map(|(_, value)| value),
+            (_, map) => map.search_or_load(id, load),
+        }
+    }
+
+    #[inline(never)]
+    fn search_or_load(&mut self, id: EntryId, load: impl FnOnce() -> Option<T>) -> Option<&mut T> {
+        if self.get(id).is_none() {
             self.insert(id, load()?);
         }
         match self {
@@ -124,11 +140,9 @@ impl<T> SmallMap<T> {
     }
 
     #[inline]
-    pub(super) fn prefetch_last(&self) {
-        if let Self::Few(few) = self
-            && let Some(last) = few.last()
-        {
-            prefetch(last);
+    pub(super) fn prefetch_last(&self, count: usize) {
+        if let Self::Few(few) = self {
+            prefetch(&few[few.len().saturating_sub(count)..]);
         }
     }
 }

@@ -84,7 +84,7 @@ impl StateMachine for Store {
     }
 
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
-        let batch = self.batch(epoch, next_input);
+        let batch = self.build_batch(epoch, next_input, true);
         self.committed();
         batch
     }
