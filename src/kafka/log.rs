@@ -119,7 +119,7 @@ pub struct LogIdentity {
 }
 
 /// The offset that a `ListOffsets` request looks up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OffsetSpec {
     /// The log start offset.
     Start,

@@ -34,6 +34,8 @@ const RENEW_AFTER: Duration = Duration::from_secs(1);
 /// How often to retry opening the Kafka connections that standbys keep ready for a fast promotion.
 const WARM_EVERY: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(200);
+/// While this many replicas are being restored, only one more starts in each round. Hundreds at once would delay the heartbeats.
+const RESTORES_MAX: usize = 32;
 /// Initial and maximum backoff between failed rebuilds of a replica.
 const REBUILD_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 
@@ -184,10 +186,16 @@ impl Supervisor {
         let (me, mut tasks) = (self.me, self.options.cluster.tasks());
         // A view copies the reports of all replicas, so all partitions share one.
         let view = OnceCell::new();
-        for (partition, assignment) in &assignments.by_partition {
-            if assignment.active == Some(me) || assignment.standbys.contains(&me) {
-                self.advance(*partition, assignment, tasks.remove(partition), &view);
+        let restoring = self.replicas.values().filter(|held| matches!(held.state, State::Restoring)).count();
+        let mut restores = RESTORES_MAX.saturating_sub(restoring).max(1);
+        let actives = assignments.by_partition.iter().filter(|(_, it)| it.active == Some(me));
+        let standbys = assignments.by_partition.iter().filter(|(_, it)| it.standbys.contains(&me));
+        for (partition, assignment) in actives.chain(standbys) {
+            if restores > 0 && !self.replicas.contains_key(partition) {
+                restores -= 1;
+                self.restore(*partition);
             }
+            self.advance(*partition, assignment, tasks.remove(partition), &view);
         }
         if let Some(view) = view.get() {
             let is_drill = |operation: &Operation| matches!(operation.kind, OperationKind::Drill { .. });
@@ -197,9 +205,6 @@ impl Supervisor {
     }
 
     fn advance(&mut self, partition: PartitionId, assignment: &Assignment, task: Option<Task>, view: &OnceCell<View>) {
-        if !self.replicas.contains_key(&partition) {
-            self.restore(partition);
-        }
         let ordered = assignment.active == Some(self.me);
         let Some(held) = self.replicas.get_mut(&partition) else { return };
         match &held.state {

@@ -259,7 +259,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     fn first_commit(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
         self.watch.shared.next_input.store(self.next_input.0, Ordering::Relaxed);
         let readings = self.step(FIRST_POLL, true)?;
-        self.tenure.statuses.pacer().end_promotion(self.tenure.partition);
+        self.tenure.statuses.pacer().end_promotion(self.tenure.partition, Instant::now());
         if let Some((operation, restart)) = &promoted.restarted {
             let words = restart.describe(self.first_record_ms);
             tracing::warn!(partition = %self.tenure.partition, words, "input lost");

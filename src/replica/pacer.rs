@@ -1,7 +1,7 @@
 //! Decides when the actives of a node commit, and how much. They share their brokers, so they share what they learn about them.
 //! Pure: the caller passes the time.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hotspare_types::PartitionId;
@@ -9,14 +9,16 @@ use hotspare_types::PartitionId;
 /// How long a batch without outputs stays open. A successor reads its input again, so [`REPLAY_RECORDS_MAX`] limits it too.
 pub const QUIET_INTERVAL: Duration = Duration::from_secs(3);
 pub const REPLAY_RECORDS_MAX: u64 = 10_000;
-/// The interval grows to this multiple of the time that commits spend in the queues of a busy broker, up to the maximum.
+/// The interval grows to this multiple of the time that commits spend in the queues of a busy broker.
 const SLOWDOWN_FACTOR: u32 = 20;
-const SLOW_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The limit of that growth for each active of the node, but at least the minimum and at most [`QUIET_INTERVAL`].
+const SLOWDOWN_PER_ACTIVE: Duration = Duration::from_millis(25);
+const SLOWDOWN_LIMIT_MIN: Duration = Duration::from_secs(1);
 /// One slow commit adds at most this to the samples, so that a broker restart is soon forgotten.
-const QUEUEING_MAX: Duration = Duration::from_millis(100);
+const QUEUEING_MAX: Duration = Duration::from_millis(150);
 /// The fastest commit is remembered for one to two of these periods.
 const FASTEST_PERIOD: Duration = Duration::from_secs(30);
-/// Commits wait for a promotion only while it is younger than this.
+/// Commits wait for the promotions of their node at most this long, and only if one of them has begun or ended within this time.
 const GIVE_WAY_MAX: Duration = Duration::from_millis(500);
 
 /// The bytes that all actives together may put into their transactions at first, and at least. A quota shows only after a write, and
@@ -29,10 +31,11 @@ const BUDGET_KEPT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct Pacer {
-    /// The partitions with a tenure, and when each began to fence if it has not committed yet.
-    actives: BTreeMap<PartitionId, Option<Instant>>,
-    /// When the newest of the unfinished promotions began to fence.
-    promoting_since: Option<Instant>,
+    /// The partitions with a tenure that has begun to fence, and those of them that have not committed yet.
+    actives: BTreeSet<PartitionId>,
+    promoting: BTreeSet<PartitionId>,
+    /// When a promotion last began or succeeded.
+    promoted_at: Option<Instant>,
     /// The fastest commit of the current and of the previous period, and when the current one began.
     fastest: Option<([Duration; 2], Instant)>,
     /// The moving average of the time that commits take beyond twice the fastest.
@@ -54,17 +57,18 @@ pub(crate) struct CommitSample {
 
 impl Pacer {
     pub(crate) fn begin_promotion(&mut self, partition: PartitionId, now: Instant) {
-        self.actives.insert(partition, Some(now));
-        self.promoting_since = Some(now);
+        self.actives.insert(partition);
+        self.promoting.insert(partition);
+        self.promoted_at = Some(now);
     }
 
-    pub(crate) fn end_promotion(&mut self, partition: PartitionId) {
-        self.actives.insert(partition, None);
-        self.promoting_since = self.actives.values().copied().max().flatten();
+    pub(crate) fn end_promotion(&mut self, partition: PartitionId, now: Instant) {
+        self.promoting.remove(&partition);
+        self.promoted_at = Some(now);
     }
 
     pub(crate) fn end_tenure(&mut self, partition: PartitionId) {
-        self.end_promotion(partition);
+        self.promoting.remove(&partition);
         self.actives.remove(&partition);
     }
 
@@ -76,13 +80,14 @@ impl Pacer {
     pub(crate) fn interval(&self, base: Duration, is_quiet: bool, now: Instant) -> Duration {
         let usual = if is_quiet && !self.is_drill_running { QUIET_INTERVAL } else { base };
         let interval = usual.max(self.slowdown());
-        let gives_way = self.promoting_since.is_some_and(|since| now.saturating_duration_since(since) < GIVE_WAY_MAX);
-        if gives_way { interval + GIVE_WAY_MAX } else { interval }
+        let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
+        if is_recent && !self.promoting.is_empty() { interval + GIVE_WAY_MAX } else { interval }
     }
 
     /// The commit interval that the broker's load calls for.
     pub(crate) fn slowdown(&self) -> Duration {
-        (self.queueing * SLOWDOWN_FACTOR).min(SLOW_INTERVAL_MAX)
+        let limit = SLOWDOWN_PER_ACTIVE * u32::try_from(self.actives()).unwrap_or(u32::MAX);
+        (self.queueing * SLOWDOWN_FACTOR).min(limit.clamp(SLOWDOWN_LIMIT_MIN, QUIET_INTERVAL))
     }
 
     fn budget(&self, now: Instant) -> usize {
@@ -134,7 +139,7 @@ mod tests {
         let (mut near, mut distant, now) = (Pacer::default(), Pacer::default(), Instant::now());
         assert_eq!([commit(&mut distant, 100, 60, now), commit(&mut distant, 100, 90, now)], [100, 100]);
         assert_eq!([commit(&mut near, 100, 3, now), commit(&mut near, 200, 31, now)], [100, 499]);
-        assert_eq!([commit(&mut near, 100, 9_000, now), commit(&mut near, 25, 3, now)], [1_000, 100]);
+        assert_eq!([commit(&mut near, 100, 9_000, now), commit(&mut near, 30, 3, now)], [1_000, 100]);
     }
 
     #[test]
@@ -149,7 +154,7 @@ mod tests {
     fn commits_give_way_to_a_promotion_until_it_ends_or_hangs() {
         let (mut pacer, now) = (Pacer::default(), Instant::now());
         [0, 1].into_iter().for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
-        pacer.end_promotion(PartitionId(0));
+        pacer.end_promotion(PartitionId(0), now);
         assert_eq!([now, now + GIVE_WAY_MAX].map(|at| pacer.interval(BASE, false, at)), [BASE + GIVE_WAY_MAX, BASE]);
         pacer.end_tenure(PartitionId(1));
         assert_eq!((pacer.interval(BASE, false, now), pacer.actives()), (BASE, 1));

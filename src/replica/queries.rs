@@ -84,9 +84,13 @@ impl<M: StateMachine> Queries<M> {
         if self.queried_at.lock().is_some_and(|at| at.elapsed() < FAST_POLL_PERIOD) { usual.min(fast) } else { usual }
     }
 
+    pub(super) fn are_waiting(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
+    }
+
     /// Serves the pending queries for this replica, unless a commit is in progress.
     pub(super) fn serve(&self, replica: &Replica<M>) {
-        if self.waiting.load(Ordering::Relaxed) == 0 || !replica.is_queryable() {
+        if !self.are_waiting() || !replica.is_queryable() {
             return;
         }
         let queries = self.pending.lock().remove(&replica.partition()).unwrap_or_default();

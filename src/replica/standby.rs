@@ -27,6 +27,8 @@ const POLL_URGENT: Duration = Duration::from_millis(1);
 /// The pause between fetches, which lets one response carry the commits of many partitions.
 const LINGER: Duration = Duration::from_millis(5);
 const IDLE: Duration = Duration::from_millis(100);
+/// How often the thread visits replicas that got no records.
+const SWEEP_EVERY: Duration = Duration::from_millis(50);
 const LSO_EVERY: Duration = Duration::from_secs(1);
 
 /// A replica and its checkpointer, which move between threads together.
@@ -84,6 +86,7 @@ impl<M: StateMachine> Standbys<M> {
             retained: BTreeMap::new(),
             requested: BTreeMap::new(),
             lso_refreshed_at: Instant::now(),
+            swept_at: Instant::now(),
         };
         let (alive, ended) = oneshot::channel();
         let run = move || {
@@ -176,6 +179,7 @@ struct Worker<M: StateMachine> {
     retained: BTreeMap<PartitionId, Box<Replica<M>>>,
     requested: BTreeMap<PartitionId, ReplicaRequest<M>>,
     lso_refreshed_at: Instant,
+    swept_at: Instant,
 }
 
 enum FollowError {
@@ -342,7 +346,11 @@ impl<M: StateMachine> Worker<M> {
             };
             errors.extend(result.err().map(|error| (partition, error)));
         });
-        for (partition, (replica, checkpoints)) in &self.replicas {
+        let is_sweep_due = statuses.queries().are_waiting() || self.swept_at.elapsed() >= SWEEP_EVERY;
+        if is_sweep_due {
+            self.swept_at = Instant::now();
+        }
+        for (partition, (replica, checkpoints)) in self.replicas.iter().take_while(|_| is_sweep_due) {
             let retained = self.retained.get(partition);
             // A checkpoint can also become due while the changelog is idle.
             if retained.is_none() && replica.is_settled() {

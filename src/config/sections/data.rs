@@ -59,7 +59,7 @@ section! {
     pub struct ActiveSection {
         /// The time between commits. Outputs become visible at a commit.
         ///
-        /// If it is not set, a batch without outputs waits up to 3s, and commits slow down to 1s while the broker is busy. A value
+        /// If it is not set, a batch without outputs waits up to 3s, and commits slow down while the broker is busy. A value
         /// that you set is the maximum in all cases. Lower it for fresher outputs. Raise it to reduce broker load.
         pub commit_interval: Timespan = Timespan::from_ms(100),
         /// An active commits early after this many changed entries.

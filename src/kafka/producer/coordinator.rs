@@ -13,12 +13,9 @@ use kafka_protocol::protocol::StrBytes;
 use crate::error::{RequestError, check};
 use crate::record::Producer;
 use crate::wire::brokers::{Brokers, CoordinatorType, topic_name};
-use crate::wire::pool::{Lane, jittered};
+use crate::wire::pool::{Lane, retry_backoff};
 use crate::wire::versions::SupportedRequest;
 
-/// The initial and the maximum backoff while the coordinator is busy.
-const RETRY_BACKOFF: Duration = Duration::from_millis(3);
-const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
 /// From this time on, each retry looks up the coordinator again.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(500);
 
@@ -156,8 +153,7 @@ impl Coordinator {
                 let (of, waited_ms) = (id.clone(), waited.as_millis());
                 return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
             }
-            // Back off, because frequent retries slow a busy coordinator down further.
-            std::thread::sleep(jittered((waited / 3).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX)));
+            std::thread::sleep(retry_backoff(begin));
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::log::{CommitResult, Writer};
 use crate::record::{Message, Producer, Topic};
 use crate::wire::batch_builder::{BatchBuilder, BatchCompressor};
 use crate::wire::partition_index;
-use crate::wire::pool::jittered;
+use crate::wire::pool::retry_backoff;
 
 /// The topics that a writer produces to. A topic index refers to this array.
 pub(crate) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
@@ -27,8 +27,6 @@ const EARLY_TOPICS: usize = 2;
 /// The size limit of a record batch, below Kafka's default `max.message.bytes` of 1 MB.
 const BATCH_BYTES_MAX: usize = 900_000;
 const IN_FLIGHT_MAX: usize = 4;
-const RETRY_BACKOFF: Duration = Duration::from_millis(5);
-const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 pub(crate) struct TransactionWriter {
     coordinator: Coordinator,
@@ -100,11 +98,6 @@ fn topic_index(topic: Topic) -> usize {
 /// confirms when it reads the topics back.
 pub(crate) fn is_fence_complete(open: &[Topic], aborts: usize) -> bool {
     open.is_empty() || (aborts > 0 && !open.contains(&Topic::Changelog))
-}
-
-/// The pause before the next retry of something that began at this time.
-fn backoff(begin: Instant) -> Duration {
-    jittered((begin.elapsed() / 4).clamp(RETRY_BACKOFF, RETRY_BACKOFF_MAX))
 }
 
 impl TransactionWriter {
@@ -233,7 +226,7 @@ impl TransactionWriter {
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(partition = %self.partition, %error, "{what} not answered, asking again");
             }
-            std::thread::sleep(backoff(begin));
+            std::thread::sleep(retry_backoff(begin));
         }
     }
 
@@ -361,7 +354,7 @@ impl TransactionWriter {
             // The original requests may still reach the broker.
             self.lost_response = true;
             self.leaders.forget();
-            std::thread::sleep(backoff(sending.begin));
+            std::thread::sleep(retry_backoff(sending.begin));
             let sent: Result<(), _> =
                 lost.iter().try_for_each(|sent| self.leaders.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
             match sent {

@@ -17,6 +17,7 @@ use rand::seq::SliceRandom as _;
 
 use super::connection::{Pending, ping_request};
 use super::metadata::{TopicMetadata, topic_metadata};
+use super::offsets::LookupQueues;
 use super::pool::{Lane, Pool};
 use super::versions::SupportedRequest;
 use crate::auth::access::Access;
@@ -47,6 +48,7 @@ pub(crate) struct Brokers {
     cache: Mutex<Cache>,
     /// The last metadata request for each list of topics. Its lock is held while the next one is in flight.
     lookups: Mutex<BTreeMap<String, Arc<Mutex<Option<Lookup>>>>>,
+    pub(super) offset_lookups: Mutex<LookupQueues>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
 }
 
@@ -70,8 +72,9 @@ pub(crate) fn topic_name(topic: &str) -> TopicName {
 
 impl Brokers {
     pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        let (pool, (cache, lookups, round_trips)) = (Pool::new(Arc::clone(&access), timeout), Default::default());
-        Arc::new(Self { access, pool, timeout, cache, lookups, round_trips })
+        let (pool, (cache, lookups, offset_lookups, round_trips)) =
+            (Pool::new(Arc::clone(&access), timeout), Default::default());
+        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, round_trips })
     }
 
     /// All known addresses: the brokers in random order, then the bootstrap servers, then those that fail.

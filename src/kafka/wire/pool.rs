@@ -12,11 +12,13 @@ use crate::auth::access::Access;
 use crate::error::RequestError;
 use crate::record::Topic;
 
-/// The first and the longest pause before connecting again to a broker.
+/// The first pause before connecting again to a broker, and the longest before that or any other retry.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The longest pause after a refused login or certificate, which only an operator can fix.
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
+/// The first pause before a request is retried.
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(3);
 /// Idle connections get a request at this interval, so that brokers, firewalls and load balancers keep them.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(45);
 /// A broker that leaves a quick request unanswered for this long is avoided where any broker will do.
@@ -71,8 +73,13 @@ fn next_backoff(last: Duration, error: &RequestError) -> Duration {
 }
 
 /// A random duration from half of `pause` to all of it, so that clients that failed together do not retry together.
-pub(crate) fn jittered(pause: Duration) -> Duration {
+fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(rand::random_range(0.5..=1.0))
+}
+
+/// The pause before the next retry of a request that was first sent at `begin`. Frequent retries slow a busy broker down further.
+pub(crate) fn retry_backoff(begin: Instant) -> Duration {
+    jittered(begin.elapsed().clamp(RETRY_BACKOFF_MIN, BACKOFF_MAX))
 }
 
 impl Broker {

@@ -12,7 +12,7 @@ use crate::detector::Moment;
 use crate::history::EventKind;
 use crate::planner::{Facts, NodeFacts, Plan, plan};
 use crate::raft::{Group, RaftStatus};
-use crate::state::{Batch, Command, NewNode, State};
+use crate::state::{Batch, Command, NewNode, Partition, Stage, State};
 use crate::transport::Notice;
 use crate::view::Liveness;
 
@@ -20,6 +20,9 @@ mod membership;
 mod operations;
 
 const RETRY_AFTER: Duration = Duration::from_millis(5);
+/// Planning takes time in proportion to the partitions. Rounds start this many times their duration apart, up to the maximum.
+const REST_FACTOR: u32 = 30;
+const REST_MAX: Duration = Duration::from_millis(50);
 /// A new leader reports a missing quorum only after this delay.
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(500);
 /// Maximum number of unfinished promotions whose start times are tracked.
@@ -35,6 +38,10 @@ pub(crate) struct Leader {
     changing_members: bool,
     members_at: Moment,
     retry_at: Moment,
+    /// The next planning round waits until then, unless a node appears or fails or a proposal ends.
+    rest_until: Moment,
+    /// The partitions whose promotion was unfinished in the last round.
+    unconfirmed: BTreeSet<PartitionId>,
 }
 
 impl Leader {
@@ -48,16 +55,18 @@ impl Leader {
             changing_members: false,
             members_at: Duration::ZERO,
             retry_at: Duration::ZERO,
+            rest_until: Duration::ZERO,
+            unconfirmed: BTreeSet::new(),
         }
     }
 
     /// Restarts the `planner.rebalance_after` timer, because a node appeared or failed.
     pub(crate) fn on_liveness_change(&mut self) {
-        self.calm_since = self.node.now();
+        (self.calm_since, self.rest_until) = (self.node.now(), Duration::ZERO);
     }
 
     pub(crate) fn on_proposal_done(&mut self, committed: bool) {
-        self.proposing = false;
+        (self.proposing, self.rest_until) = (false, Duration::ZERO);
         if !committed {
             self.retry_at = self.node.now() + RETRY_AFTER;
         }
@@ -110,8 +119,12 @@ impl Leader {
             self.form(group, status);
             return;
         }
+        if now < self.rest_until {
+            return;
+        }
         self.track_order_times(now);
         let plan = self.plan(now, since);
+        self.rest_until = now + (self.node.now().saturating_sub(now) * REST_FACTOR).min(REST_MAX);
         self.publish_findings(&plan, now);
         for partition in &plan.timeouts_suspended {
             // The promotion timeout starts again when the reseed or the Kafka outage ends.
@@ -149,14 +162,21 @@ impl Leader {
         self.propose(group, Plan { commands: vec![command], ..Plan::default() });
     }
 
-    /// Records when this leader first saw each promotion order, which starts the promotion timeout.
+    /// Records when this leader first saw each promotion order, which starts the promotion timeout. The timeout starts again
+    /// whenever the same node completes another promotion, because that node is working through its orders.
     fn track_order_times(&mut self, now: Moment) {
         let state = self.node.replicated.read();
+        let is_confirmed = |(partition, entry): &(&PartitionId, &Partition)| {
+            entry.stage == Stage::Confirmed && self.unconfirmed.contains(partition)
+        };
+        let progressing: BTreeSet<_> = state.partitions.iter().filter(is_confirmed).map(|(_, it)| it.active).collect();
+        self.unconfirmed.clear();
         for (partition, entry) in &state.partitions {
             let noted = self.ordered_at.entry(*partition).or_insert((entry.epoch, now));
-            if noted.0 != entry.epoch {
+            if noted.0 != entry.epoch || progressing.contains(&entry.active) {
                 *noted = (entry.epoch, now);
             }
+            self.unconfirmed.extend((entry.stage == Stage::Ordered).then_some(*partition));
         }
     }
 

@@ -46,7 +46,7 @@ fn the_partitions_of_a_dead_node_are_shared_unless_a_standby_is_far_behind() {
     for (commits_behind, loads) in [(1, [0, 18, 18]), (50, [0, 24, 12])] {
         let mut world = World::settled(3, 36, 2);
         for partition in 0..36 {
-            for (id, commit) in [(2, 100), (3, 100 - commits_behind)] {
+            for (id, commit) in [(2, 100_u64), (3, 100 - commits_behind)] {
                 let replica = world.replica(id, partition);
                 (replica.commit, replica.applied) = (commit, Offset(10 * commit.cast_signed()));
             }
