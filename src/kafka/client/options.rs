@@ -139,6 +139,7 @@ mod tests {
         assert_eq!(of(&options, Topic::Changelog), (500, (3 << 19, 1 << 20), String::new()));
         assert_eq!(of(&options, Topic::Input), (500, (4 << 20, 1 << 20), String::new()));
         let options = given(&[("fetch.wait.max.ms", "9"), ("queued.max.messages.kbytes", "10"), ("client.rack", "b")]);
+        options.input_partitions.store(4, Ordering::Relaxed);
         assert_eq!(of(&options, Topic::Input), (9, (4 * 5120, 5120), "b".to_owned()));
     }
 }
