@@ -17,7 +17,7 @@ use super::{ActiveLoop, Tenure, TenureEnd};
 use crate::audit::{Auditor, Expectation};
 use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
-use crate::offset_watch::{CheckRequest, Watched, request_check};
+use crate::offset_watch::{CheckRequest, Watched};
 use crate::publisher::IdentifyOutput;
 use crate::reseed::{Limits, RewriteError, reseed};
 use crate::standby::OwnedReplica;
@@ -209,7 +209,16 @@ impl<M: StateMachine> ActiveLoop<M> {
             ends: std::mem::replace(&mut self.watch.earlier, self.watch.ends.clone()),
             changelog_start: expected.progress.and(Some(expected.changelog_start)),
         };
-        request_check(&self.tenure.log, &self.tenure.statuses, self.tenure.partition, request);
+        let Some(check) = self.tenure.statuses.offset_watch().add(self.tenure.partition, request) else { return };
+        let (log, statuses) = (Arc::clone(&self.tenure.log), self.tenure.statuses.clone());
+        thread::spawn(move || {
+            check.run(&*log, |partition, lag| {
+                statuses.update(partition, |status| {
+                    status.input_lag_records = Some(lag.records);
+                    status.waiting_since = status.waiting_since.or_else(|| lag.is_waiting.then(Instant::now));
+                });
+            });
+        });
     }
 
     /// Reads the last commit back from Kafka if the check of `watch_ends` found an unexpected offset.
