@@ -212,9 +212,10 @@ fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
 
 #[test]
 fn a_drill_on_monthly_windows_fails_slow_detection_by_the_objective_of_the_cluster() {
+    // With frequent heartbeats, the detector would soon wait less than `suspect_after`.
     let mut cluster = start_cluster(
         "window = { kind = \"calendar\", unit = \"month\" }\n\
-         failover = { suspect_after = \"2s\", objective = \"250ms\", objective_silent = \"600ms\" }",
+         failover = { heartbeat_interval = \"500ms\", suspect_after = \"2s\", objective = \"250ms\", objective_silent = \"600ms\" }",
     );
     let (code, printed) =
         Drill::start(&cluster, &["kill", "--dry-run", "--set", "cluster.name=other"]).end(&mut cluster);

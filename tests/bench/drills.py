@@ -109,7 +109,7 @@ def run_case(args: argparse.Namespace, bootstrap: str, work: Path, case: str) ->
         if load == "busy":
             cluster.start("load", f"generate --config hotspare.toml --rate {args.rate}")
         healthy, forged = cluster.drill(args.scenarios), cluster.drill("switchover", forge=True)
-        cluster.node_settings = ["failover.suspect_after=2s"]
+        cluster.node_settings = ["failover.suspect_after=2s", "failover.heartbeat_interval=500ms"]
         cluster.stop("n0", "n1", "n2")
         reports = [healthy, forged, cluster.drill("freeze")]
     finally:

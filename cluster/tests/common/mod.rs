@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hotspare_cluster::{
-    Cluster, HistoryEvent, NodeReport, Options, PromotionOutcome, PromotionResult, Replicas, Settings, StartError,
-    TokenHash, View,
+    Cluster, HistoryEvent, NodeReport, Options, PartitionView, PromotionOutcome, PromotionResult, Replicas, Settings,
+    StartError, TokenHash, View,
 };
 use hotspare_types::{Epoch, IncidentReport, NodeId, Offset, PartitionId, PromotionPhases, ReplicaReport, Role, Slot};
 use serde::{Deserialize, Serialize};
@@ -236,11 +236,16 @@ pub async fn wait<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Whether all partitions have a confirmed active and enough standbys.
+/// Whether all partitions have a confirmed active and enough standbys that have reported their replica. A failover before that report
+/// is withheld.
 pub fn settled(view: &View, partitions: u32, standbys: usize) -> bool {
+    let reported = |p: &PartitionView| {
+        let nodes = view.nodes.iter().filter(|node| p.standbys.contains(&node.node_id));
+        nodes.filter_map(|node| node.report.as_ref()?.replica(p.partition)).count()
+    };
     view.leader.is_some()
         && view.partitions.len() == partitions as usize
-        && view.partitions.iter().all(|p| p.active.is_some() && p.confirmed && p.standbys.len() >= standbys)
+        && view.partitions.iter().all(|p| p.active.is_some() && p.confirmed && reported(p) >= standbys)
 }
 
 // --- nodes in processes of their own ---
