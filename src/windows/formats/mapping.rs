@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::body::{BodyContext, BodyFields, count_values};
 use super::codec::{self, Codec, RecordPart, SchemaId, Schemas};
-use super::document::{BadJson, DecodeRules, Document, NodeId, document_end};
+use super::document::{BadJson, DecodeRules, Document, NodeId, Projection, document_end};
 use super::evidence::{Candidate, Fault, Position};
 use super::format::{InputFormat, Layout, Profile};
 use super::outcome::Reason;
@@ -50,6 +50,8 @@ pub(super) struct Mapping {
     decode: Option<DecodeRules>,
     records: Option<RecordsRules>,
     unnest: Vec<Pointer>,
+    /// The part of a JSON value that the mapping reads. `None` stands for all of it.
+    projection: Option<Projection>,
 }
 
 /// The compiled `input.records`: the location of the array of readings.
@@ -112,7 +114,21 @@ impl Mapping {
             decode,
             records: records?.map(|pointer| RecordsRules { pointer, takes_object }),
             unnest,
+            projection: None,
         })
+    }
+
+    /// Lets the parser skip what these rules do not read. Records with arrays of readings have little to skip.
+    pub(super) fn projected(mut self, rules: &InputRules) -> Self {
+        let mut pointers = rules.value_pointers();
+        match &self.decode {
+            _ if self.records.is_some() || !self.unnest.is_empty() => return self,
+            Some(DecodeRules::ConnectDecimals) => return self,
+            Some(DecodeRules::Embedded { pointer, .. }) => pointers.push(pointer),
+            None => {}
+        }
+        self.projection = Projection::of(&pointers);
+        self
     }
 
     pub(super) fn uses_registry(&self) -> bool {
@@ -134,7 +150,12 @@ impl Mapping {
     ) -> Option<serde_json::Value> {
         let (codec, decode) =
             if part == RecordPart::Key { (self.key.as_ref()?, None) } else { (&self.value, self.decode.as_ref()) };
-        Some(codec.decode(&mut scratch.value, schemas, (record, part.of(record)?), decode).ok()?.to_json(NodeId::ROOT))
+        Some(
+            codec
+                .decode(&mut scratch.value, schemas, (record, part.of(record)?), (decode, None))
+                .ok()?
+                .to_json(NodeId::ROOT),
+        )
     }
 
     /// Reads a record of concatenated JSON documents. Validates all documents before it emits the first candidate.
@@ -282,7 +303,7 @@ impl InputFormat for Mapping {
         let key_document;
         let mut key = None;
         if let (Some(codec), Some(bytes)) = (&self.key, record.key) {
-            key_document = codec.decode(&mut scratch.key, schemas, (record, bytes), None)?;
+            key_document = codec.decode(&mut scratch.key, schemas, (record, bytes), (None, None))?;
             key = Some(&key_document);
         }
         if self.is_many {
@@ -294,7 +315,8 @@ impl InputFormat for Mapping {
                 visit,
             );
         }
-        let document = self.value.decode(&mut scratch.value, schemas, (record, value), self.decode.as_ref())?;
+        let options = (self.decode.as_ref(), self.projection.as_ref());
+        let document = self.value.decode(&mut scratch.value, schemas, (record, value), options)?;
         let bodies = self.bodies(DocumentBody::root(&document, key))?;
         if bodies.is_array || !self.is_within_limit(rules, 1) {
             let mut tally = Tally::default();

@@ -105,7 +105,7 @@ impl Input {
         let decoder = match format {
             Format::Senml => Decoder::Senml(senml?),
             Format::Influx => Decoder::Influx(influx::Influx),
-            _ => Decoder::Mapping(Box::new(mapping?)),
+            _ => Decoder::Mapping(Box::new(mapping?.projected(&rules))),
         };
         let gzip_bytes_max =
             (section.compression == Compression::Gzip).then_some(section.limits.max_decompressed_bytes);

@@ -6,8 +6,7 @@
 use super::InputRecord;
 use super::evidence::{Fault, Position};
 use super::outcome::Reason;
-use super::period::PeriodRules;
-use super::rules::{DedupBy, InputRules, Selector, Source, TimeSource};
+use super::rules::{DedupBy, InputRules, Source};
 use super::source::{self, Body, SourceValue};
 
 /// Records with at most this many bodies are not checked.
@@ -27,27 +26,11 @@ pub(super) fn check(rules: &InputRules, bytes: usize, count: usize) -> Result<()
     Err(Fault::Malformed { reason: Reason::TooManyReadings, message, at: Position::Whole })
 }
 
-fn sources(rules: &InputRules) -> impl Iterator<Item = &Source> {
-    let time = if let TimeSource::From(source) = &rules.time.source { Some(source) } else { None };
-    let names = rules.values.iter().filter_map(|value| match &value.selector {
-        Selector::NamedField { name, .. } => Some(&name.source),
-        _ => None,
-    });
-    let filters = rules.filters.iter().map(|filter| &filter.source);
-    [&rules.device.source]
-        .into_iter()
-        .chain(&rules.device.more)
-        .chain(time)
-        .chain(names)
-        .chain(filters)
-        .chain(&rules.labels)
-}
-
 /// The bytes that each body reads from the key and headers. `body` is any body of the record.
 pub(super) fn record_bytes<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> usize {
     let header = |name| record.headers.len() + record.header(name).map_or(0, <[u8]>::len);
     let id = if let Some(DedupBy::Header(name)) = rules.dedup.as_ref().map(|it| &it.by) { header(name) } else { 0 };
-    let bytes = sources(rules).map(|source| match source {
+    let bytes = rules.sources().map(|source| match source {
         Source::Header(name) => header(name),
         Source::Key | Source::KeyField(_) => length(source::find(source, record, body)),
         _ => 0,
@@ -58,21 +41,17 @@ pub(super) fn record_bytes<'d>(rules: &InputRules, record: &InputRecord<'d>, bod
 /// The bytes that each body reads from fields of the document. `body` is any body of the document.
 pub(super) fn document_bytes<'d>(rules: &InputRules, body: &impl Body<'d>) -> usize {
     let pointers =
-        sources(rules).filter_map(|it| if let Source::Document(pointer) = it { Some(pointer) } else { None });
-    let fields = pointers.chain(period_pointer(rules)).filter_map(|pointer| body.get_in_document(pointer));
+        rules.sources().filter_map(|it| if let Source::Document(pointer) = it { Some(pointer) } else { None });
+    let fields = pointers.chain(rules.period_pointer()).filter_map(|pointer| body.get_in_document(pointer));
     fields.map(SourceValue::Content).map(length).sum()
 }
 
 /// The bytes that a row of `input.unnest` reads from the fields around its arrays.
 pub(super) fn row_bytes<'d>(rules: &InputRules, row: &impl Body<'d>) -> usize {
-    let pointers = sources(rules).filter_map(|it| if let Source::Body(pointer) = it { Some(pointer) } else { None });
+    let pointers = rules.sources().filter_map(|it| if let Source::Body(pointer) = it { Some(pointer) } else { None });
     let id = if let Some(DedupBy::Id(pointer)) = rules.dedup.as_ref().map(|it| &it.by) { Some(pointer) } else { None };
-    let shared = pointers.chain(id).chain(period_pointer(rules)).filter(|pointer| row.is_repeated(pointer));
+    let shared = pointers.chain(id).chain(rules.period_pointer()).filter(|pointer| row.is_repeated(pointer));
     shared.filter_map(|pointer| row.get(pointer)).map(SourceValue::Content).map(length).sum()
-}
-
-fn period_pointer(rules: &InputRules) -> Option<&super::pointer::Pointer> {
-    if let Some(PeriodRules::Field(pointer, _)) = &rules.time.period { Some(pointer) } else { None }
 }
 
 fn length(found: SourceValue<'_>) -> usize {

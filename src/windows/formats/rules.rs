@@ -33,6 +33,48 @@ pub struct InputRules {
     pub(crate) entries_max: Option<u32>,
 }
 
+impl InputRules {
+    /// Where the device, the time, metric names, filters and labels are read from.
+    pub(super) fn sources(&self) -> impl Iterator<Item = &Source> {
+        let time = if let TimeSource::From(source) = &self.time.source { Some(source) } else { None };
+        let names = self.values.iter().filter_map(|value| match &value.selector {
+            Selector::NamedField { name, .. } => Some(&name.source),
+            _ => None,
+        });
+        let filters = self.filters.iter().map(|filter| &filter.source);
+        [&self.device.source]
+            .into_iter()
+            .chain(&self.device.more)
+            .chain(time)
+            .chain(names)
+            .chain(filters)
+            .chain(&self.labels)
+    }
+
+    pub(super) fn period_pointer(&self) -> Option<&Pointer> {
+        if let Some(PeriodRules::Field(pointer, _)) = &self.time.period { Some(pointer) } else { None }
+    }
+
+    /// Every pointer into the value of a record. The parser may skip all that these do not lead to.
+    pub(super) fn value_pointers(&self) -> Vec<&Pointer> {
+        let sources = self.sources().filter_map(|source| match source {
+            Source::Body(pointer) | Source::Document(pointer) => Some(pointer),
+            Source::Pack | Source::Key | Source::KeyField(_) | Source::MemberName | Source::Header(_) => None,
+        });
+        let values = self.values.iter().filter_map(|value| match &value.selector {
+            Selector::Field(pointer) | Selector::NamedField { value: pointer, .. } | Selector::Members(pointer) => {
+                Some(pointer)
+            }
+            Selector::Metric(_) => None,
+        });
+        let id = self.dedup.iter().filter_map(|dedup| match &dedup.by {
+            DedupBy::Id(pointer) => Some(pointer),
+            DedupBy::Reading | DedupBy::Header(_) => None,
+        });
+        sources.chain(values).chain(id).chain(self.period_pointer()).collect()
+    }
+}
+
 /// One `[[input.keep]]` or `[[input.drop]]` filter.
 #[derive(Clone, Debug)]
 pub(crate) struct FilterRules {

@@ -21,7 +21,9 @@ pub use schemas::{SchemaBundle, SchemaKind, Schemas};
 pub use self::csv::CsvSection;
 pub(crate) use self::csv::lines as csv_lines;
 use super::InputRecord;
-use super::document::{self, BadJson, Builder, DecodeError, DecodeRules, Document};
+use super::document::{
+    self, BadJson, Builder, DecodeError, DecodeRules, Document, PROJECTED_BYTES_MIN, Projection, Projector,
+};
 use super::evidence::{Fault, Position};
 use super::outcome::Reason;
 use super::section::Format;
@@ -46,6 +48,7 @@ pub(super) struct Codec {
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     pub(super) json: document::Scratch,
+    projector: Projector,
     builder: Builder,
     occurrences: Vec<protobuf::Occurrence>,
     csv: csv::Scratch,
@@ -136,15 +139,18 @@ impl Codec {
         scratch: &'d mut Scratch,
         registry: &Schemas,
         (record, bytes): (&InputRecord<'d>, &'d [u8]),
-        decode: Option<&DecodeRules>,
+        (decode, projection): (Option<&DecodeRules>, Option<&Projection>),
     ) -> Result<Document<'d>, Fault> {
         let json = match self.format {
             Format::Json => Some(self.json_text(record, bytes)?),
             _ => self.build(scratch, registry, record, bytes)?,
         };
-        match json {
-            Some(text) => scratch.json.parse(text, decode),
-            None => scratch.builder.finish(decode),
+        match (json, projection) {
+            (Some(text), Some(projection)) if text.len() >= PROJECTED_BYTES_MIN => {
+                scratch.projector.parse(text, projection, decode)
+            }
+            (Some(text), _) => scratch.json.parse(text, decode),
+            (None, _) => scratch.builder.finish(decode),
         }
         .map_err(|bad| self.syntax_error(bad))
     }

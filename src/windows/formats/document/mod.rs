@@ -9,8 +9,10 @@
 
 mod builder;
 mod connect;
+mod marks;
 mod parser;
 mod pattern;
+mod projection;
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -24,6 +26,7 @@ pub(crate) use parser::document_end;
 use parser::parse_text;
 pub(crate) use pattern::Lookups;
 use pattern::Pattern;
+pub(crate) use projection::{PROJECTED_BYTES_MIN, Projection, Projector};
 
 use super::pointer::{Pointer, Token};
 use super::scalar::{self, Scalar};
@@ -66,7 +69,7 @@ enum Kind {
     Object,
     /// A string that held embedded JSON. `start` is the index of the root node of that JSON.
     Decoded,
-    /// An object key that comes from the payload instead of its schema.
+    /// An object key that is in the payload instead of in a schema or pattern.
     Key,
     /// An enum symbol. Like a `Name`, it is in the schema.
     Symbol,
@@ -110,6 +113,7 @@ impl Node {
 pub(crate) struct Scratch {
     pattern: Pattern,
     nodes: Vec<Node>,
+    marks: Vec<[u8; 4]>,
     decoded: String,
     /// The lookups in a document that [`DecodeRules`] changed. They are valid for one record.
     decoded_lookups: Lookups,
@@ -151,17 +155,23 @@ impl Scratch {
     /// Returns the text that the nodes refer to. Returning the whole document from a call would cost a copy.
     #[inline(never)]
     fn fill_nodes<'d>(&mut self, bytes: &'d [u8]) -> Result<&'d str, BadJson> {
-        if self.nodes.capacity() > KEPT_NODES_MAX {
-            *self = Self::default();
-        }
-        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-        let text = std::str::from_utf8(bytes).map_err(|error| BadJson { at: error.valid_up_to(), is_inner: false })?;
+        let text = self.begin(bytes)?;
         if !self.pattern.try_match(text, &mut self.nodes) {
             self.nodes.clear();
-            parse_text(text, &mut self.nodes).map_err(|at| BadJson { at, is_inner: false })?;
+            parse_text(text, &mut self.nodes, &mut self.marks).map_err(|at| BadJson { at, is_inner: false })?;
             self.pattern.learn(text, &self.nodes);
         }
         Ok(text)
+    }
+
+    /// Returns the text of a record, without a byte order mark.
+    #[inline(always)]
+    fn begin<'d>(&mut self, bytes: &'d [u8]) -> Result<&'d str, BadJson> {
+        if self.nodes.capacity().max(self.marks.capacity()) > KEPT_NODES_MAX {
+            *self = Self::default();
+        }
+        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        simdutf8::compat::from_utf8(bytes).map_err(|error| BadJson { at: error.valid_up_to(), is_inner: false })
     }
 
     #[inline(always)]
@@ -205,7 +215,7 @@ impl Scratch {
         };
         let bad_at = |at| BadJson { at, is_inner: true };
         self.decoded = if *is_base64 { from_base64(&inner).ok_or(bad_at(0))? } else { inner.into_owned() };
-        parse_text(&self.decoded, &mut self.nodes).map_err(bad_at)?;
+        parse_text(&self.decoded, &mut self.nodes, &mut self.marks).map_err(bad_at)?;
         let start = u32::try_from(inner_at).map_err(|_| bad_at(0))?;
         let node = self.nodes.get_mut(node_id.0).ok_or(bad_at(0))?;
         *node = Node { kind: Kind::Decoded, start, end: start, next: node.next };

@@ -1,7 +1,9 @@
 //! Validates JSON text and splits it into nodes.
 
-use super::{Kind, Node, is_high_surrogate};
-use crate::scan::{digits_end, plain_end};
+use super::marks::Marks;
+use super::projection::Projection;
+use super::{Kind, Node, is_high_surrogate, unescape};
+use crate::scan::digits_end;
 
 /// Deepest nesting of arrays and objects.
 pub(super) const DEPTH_MAX: u32 = 127;
@@ -10,149 +12,232 @@ pub(super) const DEPTH_MAX: u32 = 127;
 type Next = Result<usize, usize>;
 
 /// Parses exactly one JSON value into `nodes`. The error is the byte offset of the syntax error.
-pub(super) fn parse_text(text: &str, nodes: &mut Vec<Node>) -> Result<(), usize> {
-    if u32::try_from(text.len()).is_err() {
-        return Err(0); // positions are 32 bits wide; Kafka's records are smaller
-    }
-    let mut parser = Parser { bytes: text.as_bytes(), nodes };
-    let value = parser.skip_whitespace(0);
-    let end = parser.value(value, 0)?;
-    let end = parser.skip_whitespace(end);
-    if end == text.len() { Ok(()) } else { Err(end) }
+pub(super) fn parse_text(text: &str, nodes: &mut Vec<Node>, marks: &mut Vec<[u8; 4]>) -> Result<(), usize> {
+    let bytes = text.as_bytes();
+    Parser { bytes, marks: Marks::of(bytes, marks), nodes, name_kind: Kind::Name }.document(None)
+}
+
+/// Like [`parse_text`], with nodes only for what the projection includes.
+pub(super) fn parse_projected(
+    text: &str,
+    projection: &Projection,
+    nodes: &mut Vec<Node>,
+    marks: &mut Vec<[u8; 4]>,
+) -> Result<(), usize> {
+    let bytes = text.as_bytes();
+    Parser { bytes, marks: Marks::of(bytes, marks), nodes, name_kind: Kind::Key }.document(Some(projection))
 }
 
 /// The offset after the JSON value at `begin` and any trailing whitespace, or the offset of a syntax error.
 pub(crate) fn document_end(bytes: &[u8], begin: usize) -> Result<usize, usize> {
-    let parser = &mut Parser { bytes, nodes: &mut Vec::new() };
+    let parser = &mut Parser { bytes, marks: Marks::default(), nodes: &mut Vec::new(), name_kind: Kind::Name };
     let begin = if bytes[begin..].starts_with(b"\xef\xbb\xbf") { begin + 3 } else { begin };
-    let end = parser.value(parser.skip_whitespace(begin), 0)?;
-    Ok(parser.skip_whitespace(end))
+    let end = parser.value::<false>(begin, 0)?;
+    Ok(parser.token(end).0)
 }
 
-/// Each method parses one item that starts at a given byte offset.
+/// Each method parses one item that starts at a given byte offset. Without `KEEP`, it only validates the item.
 struct Parser<'a> {
     bytes: &'a [u8],
+    marks: Marks<'a>,
     nodes: &'a mut Vec<Node>,
+    /// The kind of an object key without escapes.
+    name_kind: Kind,
+}
+
+/// The byte range of a string, without its quotes.
+#[derive(Clone, Copy)]
+struct Text {
+    start: usize,
+    end: usize,
+    is_escaped: bool,
 }
 
 impl Parser<'_> {
-    fn is(&self, at: usize, byte: u8) -> bool {
-        self.bytes.get(at) == Some(&byte)
+    fn document(&mut self, projection: Option<&Projection>) -> Result<(), usize> {
+        if u32::try_from(self.bytes.len()).is_err() {
+            return Err(0); // positions are 32 bits wide; Kafka's records are smaller
+        }
+        let end = match projection {
+            Some(projection) => self.projected_value(0, 0, projection),
+            None => self.value::<true>(0, 0),
+        };
+        let (end, _) = self.token(end?);
+        if end == self.bytes.len() { Ok(()) } else { Err(end) }
     }
 
-    fn expect(&self, at: usize, byte: u8) -> Next {
-        if self.is(at, byte) { Ok(at + 1) } else { Err(at) }
+    /// The byte at an offset, or 0 after the end.
+    #[inline(always)]
+    fn byte(&self, at: usize) -> u8 {
+        self.bytes.get(at).copied().unwrap_or(0)
     }
 
-    fn skip_whitespace(&self, mut at: usize) -> usize {
-        while matches!(self.bytes.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
+    /// Skips whitespace. Returns the offset after it, and the byte there.
+    #[inline(always)]
+    fn token(&self, at: usize) -> (usize, u8) {
+        match self.byte(at) {
+            byte @ b'!'.. => (at, byte),
+            _ => self.token_after_whitespace(at),
+        }
+    }
+
+    #[cold]
+    fn token_after_whitespace(&self, mut at: usize) -> (usize, u8) {
+        while matches!(self.byte(at), b' ' | b'\t' | b'\n' | b'\r') {
             at += 1;
         }
-        at
+        (at, self.byte(at))
+    }
+
+    /// Skips whitespace and one byte, which must be the given one.
+    #[inline(always)]
+    fn expect(&self, at: usize, byte: u8) -> Next {
+        if self.byte(at) == byte {
+            return Ok(at + 1);
+        }
+        let (at, found) = self.token_after_whitespace(at);
+        if found == byte { Ok(at + 1) } else { Err(at) }
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "texts are shorter than 4 GiB, and nodes fewer than bytes")]
-    fn push(&mut self, kind: Kind, start: usize, end: usize) {
-        let next = self.nodes.len() as u32 + 1;
-        self.nodes.push(Node { kind, start: start as u32, end: end as u32, next });
+    #[inline(always)]
+    fn push<const KEEP: bool>(&mut self, kind: Kind, start: usize, end: usize) {
+        if KEEP {
+            let next = self.nodes.len() as u32 + 1;
+            self.nodes.push(Node { kind, start: start as u32, end: end as u32, next });
+        }
     }
 
+    #[inline(always)]
+    fn push_name<const KEEP: bool>(&mut self, Text { start, end, is_escaped }: Text) {
+        self.push::<KEEP>(if is_escaped { Kind::EscapedName } else { self.name_kind }, start, end);
+    }
+
+    #[inline(always)]
+    fn value<const KEEP: bool>(&mut self, at: usize, depth: u32) -> Next {
+        // Comparisons predict better than the jump table of a `match`.
+        let (at, first) = self.token(at);
+        if first == b'"' {
+            let Text { start, end, is_escaped } = self.text(at + 1)?;
+            self.push::<KEEP>(if is_escaped { Kind::EscapedText } else { Kind::Text }, start, end);
+            Ok(end + 1)
+        } else if first <= b'9' {
+            let end = if first == b'-' || first >= b'0' { number_end(self.bytes, at)? } else { return Err(at) };
+            self.push::<KEEP>(Kind::Number, at, end);
+            Ok(end)
+        } else if first == b'{' {
+            self.object::<KEEP>(at, depth + 1)
+        } else if first == b'[' {
+            self.array::<KEEP>(at, depth + 1)
+        } else {
+            self.literal::<KEEP>(at)
+        }
+    }
+
+    fn literal<const KEEP: bool>(&mut self, at: usize) -> Next {
+        let (kind, length) = match self.bytes.get(at..).unwrap_or_default() {
+            rest if rest.starts_with(b"true") => (Kind::True, 4),
+            rest if rest.starts_with(b"false") => (Kind::False, 5),
+            rest if rest.starts_with(b"null") => (Kind::Null, 4),
+            _ => return Err(at),
+        };
+        self.push::<KEEP>(kind, at, at + length);
+        Ok(at + length)
+    }
+
+    /// Parses an object or array. `item` parses one member or element.
     #[allow(clippy::cast_possible_truncation, reason = "there are fewer nodes than bytes")]
-    fn close(&mut self, container: usize) {
-        let next = self.nodes.len() as u32;
-        if let Some(node) = self.nodes.get_mut(container) {
-            node.next = next;
-        }
-    }
-
-    fn value(&mut self, at: usize, depth: u32) -> Next {
-        match self.bytes.get(at) {
-            Some(b'"') => self.text(at, [Kind::Text, Kind::EscapedText]),
-            Some(b'{') => self.object(at, depth + 1),
-            Some(b'[') => self.array(at, depth + 1),
-            Some(b'-' | b'0'..=b'9') => self.number(at),
-            Some(b'n') => self.literal(at, b"null", Kind::Null),
-            Some(b't') => self.literal(at, b"true", Kind::True),
-            Some(b'f') => self.literal(at, b"false", Kind::False),
-            _ => Err(at),
-        }
-    }
-
-    fn literal(&mut self, at: usize, word: &[u8], kind: Kind) -> Next {
-        let end = at + word.len();
-        if self.bytes.get(at..end) != Some(word) {
-            return Err(at);
-        }
-        self.push(kind, at, end);
-        Ok(end)
-    }
-
-    fn object(&mut self, at: usize, depth: u32) -> Next {
-        let object = self.nodes.len();
-        let mut at = self.open(at, Kind::Object, depth)?;
-        if self.is(at, b'}') {
-            return Ok(at + 1);
-        }
-        loop {
-            if !self.is(at, b'"') {
-                return Err(at);
-            }
-            at = self.text(at, [Kind::Name, Kind::EscapedName])?;
-            at = self.expect(self.skip_whitespace(at), b':')?;
-            at = self.value(self.skip_whitespace(at), depth)?;
-            at = self.skip_whitespace(at);
-            if self.is(at, b'}') {
-                self.close(object);
-                return Ok(at + 1);
-            }
-            at = self.skip_whitespace(self.expect(at, b',')?);
-        }
-    }
-
-    fn array(&mut self, at: usize, depth: u32) -> Next {
-        let array = self.nodes.len();
-        let mut at = self.open(at, Kind::Array, depth)?;
-        if self.is(at, b']') {
-            return Ok(at + 1);
-        }
-        loop {
-            at = self.value(at, depth)?;
-            at = self.skip_whitespace(at);
-            if self.is(at, b']') {
-                self.close(array);
-                return Ok(at + 1);
-            }
-            at = self.skip_whitespace(self.expect(at, b',')?);
-        }
-    }
-
-    fn open(&mut self, at: usize, kind: Kind, depth: u32) -> Next {
+    #[inline(always)]
+    fn container<const KEEP: bool>(
+        &mut self,
+        (kind, closing): (Kind, u8),
+        (at, depth): (usize, u32),
+        mut item: impl FnMut(&mut Self, usize) -> Next,
+    ) -> Next {
         if depth > DEPTH_MAX {
             return Err(at);
         }
-        self.push(kind, at, at);
-        Ok(self.skip_whitespace(at + 1))
-    }
-
-    fn number(&mut self, start: usize) -> Next {
-        let end = number_end(self.bytes, start)?;
-        self.push(Kind::Number, start, end);
-        Ok(end)
-    }
-
-    /// Parses a string. Its node gets the kind `escaped` if the string has escapes, and `plain` otherwise.
-    fn text(&mut self, at: usize, [plain, escaped]: [Kind; 2]) -> Next {
-        let start = at + 1;
-        let (mut at, mut kind) = (plain_end(self.bytes, start), plain);
-        while !self.is(at, b'"') {
-            if !self.is(at, b'\\') {
-                return Err(at);
+        let index = self.nodes.len();
+        self.push::<KEEP>(kind, 0, 0);
+        let (mut at, mut byte) = self.token(at + 1);
+        if byte != closing {
+            loop {
+                at = item(self, at)?;
+                (at, byte) = self.token(at);
+                if byte != b',' {
+                    break;
+                }
+                at += 1;
             }
-            kind = escaped;
-            at = plain_end(self.bytes, self.escape(at)?);
         }
-        self.push(kind, start, at);
-        Ok(at + 1)
+        if KEEP {
+            self.nodes[index].next = self.nodes.len() as u32;
+        }
+        if byte == closing { Ok(at + 1) } else { Err(at) }
+    }
+
+    /// Parses the name of a member and the colon.
+    #[inline(always)]
+    fn name(&self, at: usize) -> Result<(Text, usize), usize> {
+        let name = self.text(self.expect(at, b'"')?)?;
+        Ok((name, self.expect(name.end + 1, b':')?))
+    }
+
+    #[inline(never)]
+    fn object<const KEEP: bool>(&mut self, at: usize, depth: u32) -> Next {
+        self.container::<KEEP>((Kind::Object, b'}'), (at, depth), |parser, at| {
+            let (name, at) = parser.name(at)?;
+            parser.push_name::<KEEP>(name);
+            parser.value::<KEEP>(at, depth)
+        })
+    }
+
+    #[inline(never)]
+    fn array<const KEEP: bool>(&mut self, at: usize, depth: u32) -> Next {
+        self.container::<KEEP>((Kind::Array, b']'), (at, depth), |parser, at| parser.value::<KEEP>(at, depth))
+    }
+
+    #[inline(always)]
+    fn projected_value(&mut self, at: usize, depth: u32, projection: &Projection) -> Next {
+        match self.token(at) {
+            (at, b'{') if !projection.is_whole => self.projected_object(at, depth + 1, projection),
+            _ => self.value::<true>(at, depth),
+        }
+    }
+
+    #[inline(never)]
+    fn projected_object(&mut self, at: usize, depth: u32, projection: &Projection) -> Next {
+        self.container::<true>((Kind::Object, b'}'), (at, depth), |parser, at| {
+            let (name, at) = parser.name(at)?;
+            let written = &parser.bytes[name.start..name.end];
+            let member = if name.is_escaped {
+                projection.member(unescape(&String::from_utf8_lossy(written)).as_bytes())
+            } else {
+                projection.member(written)
+            };
+            let Some(member) = member else { return parser.value::<false>(at, depth) };
+            parser.push_name::<true>(name);
+            parser.projected_value(at, depth, member)
+        })
+    }
+
+    /// Parses a string from after its opening quote.
+    #[inline(always)]
+    fn text(&self, start: usize) -> Result<Text, usize> {
+        let end = self.marks.plain_end(self.bytes, start);
+        if self.byte(end) == b'"' {
+            return Ok(Text { start, end, is_escaped: false });
+        }
+        Ok(Text { start, end: self.escaped_end(end)?, is_escaped: true })
+    }
+
+    /// The offset of the closing quote, from the first character that is not plain.
+    #[cold]
+    fn escaped_end(&self, mut at: usize) -> Next {
+        while self.byte(at) == b'\\' {
+            at = self.marks.plain_end(self.bytes, self.escape(at)?);
+        }
+        if self.byte(at) == b'"' { Ok(at) } else { Err(at) }
     }
 
     fn escape(&self, at: usize) -> Next {

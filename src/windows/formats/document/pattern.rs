@@ -69,16 +69,16 @@ impl Pattern {
         &self.text
     }
 
-    /// For the nodes of a builder: keeps the cached lookups if only scalar values differ from the last document.
+    /// For the nodes of a builder or a projection: keeps the cached lookups if only scalar values differ from the last document.
     #[inline(never)]
     pub(super) fn learn_structure(&mut self, text: &str, nodes: &[Node]) {
         let is_alike = |(old, new): (&Node, &Node)| {
             old.next == new.next
                 && match new.kind {
                     Kind::Name | Kind::Array | Kind::Object => (old.kind, old.start) == (new.kind, new.start),
-                    Kind::Key => {
-                        old.kind == Kind::Key
-                            && self.text.as_bytes().get(old.range()) == text.as_bytes().get(new.range())
+                    Kind::Key | Kind::EscapedName => {
+                        old.kind == new.kind
+                            && is_same(self.text.as_bytes().get(old.range()), text.as_bytes().get(new.range()))
                     }
                     _ => true,
                 }

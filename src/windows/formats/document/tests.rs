@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::{BadJson, Content, DecodeRules, NodeId, Pointer, Scratch};
+use super::{BadJson, Content, DecodeRules, Document, NodeId, Pointer, Projection, Projector, Scratch};
 
 fn is_json(text: impl AsRef<[u8]>) -> bool {
     Scratch::default().parse(text.as_ref(), None).is_ok()
@@ -243,6 +243,64 @@ fn json() -> impl Strategy<Value = serde_json::Value> {
                 .prop_map(|map| serde_json::Value::Object(map.into_iter().collect())),
         ]
     })
+}
+
+/// Valid and broken texts with repeated and escaped names, and whitespace.
+fn messy_json() -> impl Strategy<Value = String> {
+    const LEAVES: [&str; 9] =
+        ["1", "-2.5e3", "null", "true", "\"\"", "\"é\"", "\"\\n\"", "\"{\\\"a\\\":7}\"", "\"\\ud83c\\udf21\""];
+    const NAMES: [&str; 7] = ["\"a\"", "\"b\"", "\"\\u0061\"", "\"0\"", "\"\"", "\"ab\"", "\n\"b\" "];
+    let valid = prop::sample::select(&LEAVES).prop_map(str::to_owned).prop_recursive(4, 40, 5, |inner| {
+        let member = (prop::sample::select(&NAMES), inner.clone()).prop_map(|(name, value)| format!("{name}: {value}"));
+        prop_oneof![
+            1 => prop::collection::vec(inner, 0..3).prop_map(|elements| format!("[{}]", elements.join(","))),
+            4 => prop::collection::vec(member, 0..5).prop_map(|members| format!("{{{}\t}}", members.join(","))),
+        ]
+    });
+    (valid, prop::option::weighted(0.3, (any::<prop::sample::Index>(), "[\\[\\]{}\",:\\\\0e\\n]?"))).prop_map(
+        |(text, damage)| {
+            let Some((at, replacement)) = damage else { return text };
+            let at = text.floor_char_boundary(at.index(text.len()));
+            [&text[..at], &replacement, &text[text.ceil_char_boundary(at + 1)..]].concat()
+        },
+    )
+}
+
+#[test]
+fn a_projection_has_nodes_only_on_the_way_to_its_pointers() {
+    let projection = Projection::of(&[&Pointer::parse("/a/b").expect("a pointer")]).expect("a projection");
+    let project =
+        |text: &str| Ok(Projector::default().parse(text.as_bytes(), &projection, None)?.to_json(NodeId::ROOT));
+    assert_eq!(
+        project(r#"{"x":[{"a":1}],"a":{"c":2,"b":{"d":3}},"b":4}"#),
+        Ok(serde_json::json!({"a": {"b": {"d": 3}}}))
+    );
+    let nested = |depth| format!("{{\"x\":{}{}}}", "[".repeat(depth), "]".repeat(depth));
+    assert_eq!(
+        [126, 127].map(|depth| project(&nested(depth)).err()),
+        [None, Some(BadJson { at: 131, is_inner: false })]
+    );
+}
+
+proptest! {
+    #![proptest_config(hotspare_types::testing::cases(2048))]
+    #[test]
+    fn a_projection_finds_and_refuses_what_the_full_parser_does(
+        texts in prop::collection::vec(messy_json(), 1..6),
+        pointers in prop::collection::vec("(/(a|b|0|ab|)){1,3}", 1..5),
+        is_decoded: bool,
+    ) {
+        let pointers: Vec<_> = pointers.iter().filter_map(|pointer| Pointer::parse(pointer)).collect();
+        let projection = Projection::of(&pointers.iter().collect::<Vec<_>>()).expect("a projection");
+        let (decode, mut projector) = (rules(pointers.first().filter(|_| is_decoded)), Projector::default());
+        let find = |document: Document<'_>| -> Vec<_> {
+            pointers.iter().map(|pointer| document.resolve(NodeId::ROOT, pointer).map(|found| document.to_json(found))).collect()
+        };
+        for text in texts {
+            let expected = Scratch::default().parse(text.as_bytes(), decode.as_ref()).map(find);
+            prop_assert_eq!(projector.parse(text.as_bytes(), &projection, decode.as_ref()).map(find), expected, "{}", text);
+        }
+    }
 }
 
 proptest! {

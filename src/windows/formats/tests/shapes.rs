@@ -64,3 +64,28 @@ fn a_value_beside_an_empty_array_counts() {
     assert_eq!(read(&settings, r#"{"ts":@,"x":[],"y":5}"#), ["0 a y @000 5"]);
     assert_eq!(read(&settings, r#"{"ts":@,"x":[]}"#), ["- no_value"]);
 }
+
+#[test]
+fn a_long_record_gives_every_pointer_of_the_mapping_its_field() {
+    let config = input(
+        "json",
+        "decode = '/packed'\ndevice.pointers = ['/site', '/tags/id']\ntime = {from = 'document', pointer = '/at/0'}\n\
+         value = [{name = 'x', pointer = '/packed/x'}, {name = 'y', pointer = '/y', name_pointer = '/unit'}, {pointer = '/more', members = true}]\n\
+         keep = [{pointer = '/kind', equals = ['up']}]\nlabel = [{name = 'room', pointer = '/tags/room'}]\ndedup.by = 'id:/id'",
+    );
+    let short = r#"{"site":"s","tags":{"id":7,"room":"r"},"at":[1704067200],"packed":"{\"x\":1}","y":2,"unit":"kWh","more":{"z":3},"kind":"up","id":9}"#;
+    let semantics = crate::settings::Semantics::from_toml(&config).expect("a configuration");
+    let readings = |value: &str| {
+        let mut found = Vec::new();
+        Reader::default().read(semantics.input(), &record(value.as_bytes()), |candidate| {
+            found.push(format!("{:?}", candidate.reading.expect("a reading")));
+        });
+        found
+    };
+    let long = short.replacen(
+        '{',
+        &format!("{{\"skipped\":\"{}\",", "x".repeat(crate::formats::document::PROJECTED_BYTES_MIN)),
+        1,
+    );
+    assert_eq!((readings(&long), readings(short).len()), (readings(short), 3));
+}

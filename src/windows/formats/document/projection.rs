@@ -1,0 +1,76 @@
+//! A parser fast path for long records. It validates the whole text, but makes nodes only of the members that pointers lead to or
+//! through. These pointers find the same in the result as in the complete document.
+
+use super::parser::parse_projected;
+use super::{BadJson, DecodeRules, Document, Scratch};
+use crate::formats::pointer::Pointer;
+use crate::scan::is_equal;
+
+/// Each name of a record is compared with the wanted ones, which pays only if they are few.
+const POINTERS_MAX: usize = 32;
+/// In shorter records there is too little to skip.
+pub(crate) const PROJECTED_BYTES_MIN: usize = 256;
+
+/// The wanted part of a value. Only objects are ever cut down.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Projection {
+    pub(super) is_whole: bool,
+    members: Vec<(String, Projection)>,
+    /// For each member, the bit of its name's length.
+    lengths: u64,
+}
+
+fn length_bit(name: &[u8]) -> u64 {
+    1 << (name.len() % 64)
+}
+
+impl Projection {
+    /// Returns `None` if a projection would not be faster than the complete document.
+    pub(crate) fn of(pointers: &[&Pointer]) -> Option<Self> {
+        let mut root = Self::default();
+        for pointer in pointers {
+            pointer.tokens().iter().fold(&mut root, |parent, token| parent.add_member(&token.name)).is_whole = true;
+        }
+        (!root.is_whole && pointers.len() <= POINTERS_MAX).then_some(root)
+    }
+
+    fn add_member(&mut self, name: &str) -> &mut Self {
+        let index = self.members.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
+            self.members.push((name.to_owned(), Self::default()));
+            self.members.len() - 1
+        });
+        self.lengths |= length_bit(name.as_bytes());
+        &mut self.members[index].1
+    }
+
+    #[inline(always)]
+    pub(super) fn member(&self, name: &[u8]) -> Option<&Self> {
+        if self.lengths & length_bit(name) == 0 {
+            return None;
+        }
+        self.members.iter().find(|(known, _)| is_equal(known.as_bytes(), name)).map(|(_, member)| member)
+    }
+}
+
+/// Buffers that are reused between projected records. Its pattern only keeps the lookups, and is never matched.
+#[derive(Debug, Default)]
+pub(crate) struct Projector(Scratch);
+
+impl Projector {
+    /// Like [`Scratch::parse`]. The projection must include the pointer of `decode`.
+    #[inline(never)]
+    pub(crate) fn parse<'d>(
+        &'d mut self,
+        bytes: &'d [u8],
+        projection: &Projection,
+        decode: Option<&DecodeRules>,
+    ) -> Result<Document<'d>, BadJson> {
+        let scratch = &mut self.0;
+        let text = scratch.begin(bytes)?;
+        scratch.nodes.clear();
+        parse_projected(text, projection, &mut scratch.nodes, &mut scratch.marks)
+            .map_err(|at| BadJson { at, is_inner: false })?;
+        scratch.pattern.learn_structure(text, &scratch.nodes);
+        scratch.document(text, Some(text), decode)
+    }
+}
