@@ -94,6 +94,18 @@ impl<'a> Reader<'a> {
     /// Reads an unsigned LEB128 integer. Rejects overlong encodings.
     #[inline]
     pub fn varint(&mut self) -> Option<u64> {
+        // Most lengths and offsets are short.
+        let (number, rest) = match *self.rest {
+            [low @ ..0x80, ref rest @ ..] => (u64::from(low), rest),
+            [low, high @ 1..0x80, ref rest @ ..] => (u64::from(low & 0x7F) | u64::from(high) << 7, rest),
+            _ => return self.long_varint(),
+        };
+        self.rest = rest;
+        Some(number)
+    }
+
+    #[inline]
+    fn long_varint(&mut self) -> Option<u64> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;

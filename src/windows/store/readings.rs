@@ -16,7 +16,8 @@ impl Engine {
     /// Adds a reading to every window that accepts it, and closes the windows that become due.
     #[inline]
     pub(super) fn apply_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
-        let found = self.state.find(reading.device, reading.metric);
+        let is_first = self.outcomes.is_empty();
+        let found = self.state.find_for_reading(reading.device, reading.metric, is_first);
         if found.is_some_and(|id| self.add_to_open_window(id, semantics, reading)) {
             return Outcome::Counted;
         }

@@ -1,6 +1,7 @@
 //! All series of a partition, indexed by device and metric.
 
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
 
 use hotspare_types::prefetch::prefetch;
 use hotspare_types::table::{Entry, Table};
@@ -49,6 +50,7 @@ impl Entry for IndexEntry {
 
 /// Fewer series than this (about 300 KB) stay in the CPU cache without prefetching.
 const PREFETCH_SERIES_MIN: usize = 512;
+const PREFETCH_METRICS_MAX: u32 = 16;
 
 /// The CPU cache prefetches in flight for the series of the next three input records. Each field is one lookup step further than
 /// the field before it.
@@ -69,6 +71,8 @@ pub(super) struct SeriesTable {
     /// The number of committed entries in all series, without their metadata.
     pub(super) entries: u64,
     pipeline: PrefetchPipeline,
+    /// The consecutive ids that the last readings of a record went to.
+    run: Range<u32>,
     /// Series to remove at the end of the batch if they are still empty.
     emptied: Vec<SeriesId>,
     /// Added and removed series, or `None` if recording is off.
@@ -95,6 +99,7 @@ impl SeriesTable {
             entries: 0,
             seed,
             pipeline: PrefetchPipeline::default(),
+            run: 0..1,
             emptied: Vec::new(),
             events: None,
         }
@@ -140,6 +145,24 @@ impl SeriesTable {
     #[inline(always)]
     pub(super) fn find(&self, device: &str, metric: &str) -> Option<SeriesId> {
         self.find_hashed(self.hash(device.as_bytes(), self.storage.names.find(metric)?))
+    }
+
+    /// Like [`Self::find`]. The series of one record are created together, so a later reading of a record first tries the id after that
+    /// of the reading before it.
+    #[inline(always)]
+    pub(super) fn find_for_reading(&mut self, device: &str, metric: &str, is_first: bool) -> Option<SeriesId> {
+        let next = SeriesId(self.run.end);
+        let is_match = |(found, number)| {
+            is_equal(found, device.as_bytes())
+                && self.storage.names.get(number).is_some_and(|name| is_equal(name.as_bytes(), metric.as_bytes()))
+        };
+        if !is_first && self.storage.name(next).is_some_and(is_match) {
+            self.run.end += 1;
+            return Some(next);
+        }
+        let id = self.find(device, metric)?;
+        self.run = id.0..id.0 + 1;
+        Some(id)
     }
 
     #[inline(always)]
@@ -189,18 +212,20 @@ impl SeriesTable {
         slots().for_each(|slot| self.storage.prefetch(slot));
     }
 
-    /// Starts prefetching the series of an upcoming device, and advances earlier prefetches by one stage. Covers only
-    /// the first metric.
+    /// Starts prefetching the series of an upcoming device, and advances earlier prefetches by one stage. Covers the series of the
+    /// first metric, and as many of the following ones as the last record used.
     #[inline]
     pub(super) fn prefetch_device(&mut self, device: &[u8]) {
         if self.index.len() < PREFETCH_SERIES_MIN {
             return;
         }
         let PrefetchPipeline { hash, slot, series } = self.pipeline;
-        if let Some(series) = self.storage.get(SeriesId(series)) {
-            series.prefetch_for_reading();
+        for next in 0..(self.run.end - self.run.start).min(PREFETCH_METRICS_MAX) {
+            if let Some(series) = self.storage.get(SeriesId(series.saturating_add(next))) {
+                series.prefetch_for_reading();
+            }
+            self.storage.prefetch(slot.saturating_add(next));
         }
-        self.storage.prefetch(slot);
         let found = self.index.find(hash, |_| true).map_or(u32::MAX, |found| found.slot);
         if let Some(location) = self.storage.slots.get(found as usize) {
             prefetch(location);
