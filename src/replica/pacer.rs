@@ -102,14 +102,16 @@ impl Pacer {
 
     pub(crate) fn record(&mut self, CommitSample { duration, bytes, is_throttled_hard }: CommitSample, now: Instant) {
         let (budget, share) = (self.budget(now), self.bytes_max(now));
+        // The share may have grown since the transaction was full.
+        let is_large = bytes >= share / 2;
         match is_throttled_hard {
             Some(true) => self.budget = Some(((budget / 2).max(BUDGET_MIN), now)),
-            None if bytes >= share => self.budget = Some((budget + share / 4, now)),
-            _ if bytes >= share / 2 => self.budget = Some((budget, now)),
+            Some(false) if is_large => self.budget = Some((budget, now)),
+            None if is_large => self.budget = Some((budget + share / 4, now)),
             _ => {}
         }
-        if bytes >= share {
-            // A full transaction is slow because of its size.
+        if is_large {
+            // The transaction is slow because of its size.
             return;
         }
         let (fastest, since) = self.fastest.get_or_insert(([duration; 2], now));
@@ -158,6 +160,15 @@ mod tests {
         assert_eq!([now, now + GIVE_WAY_MAX].map(|at| pacer.interval(BASE, false, at)), [BASE + GIVE_WAY_MAX, BASE]);
         pacer.end_tenure(PartitionId(1));
         assert_eq!((pacer.interval(BASE, false, now), pacer.actives()), (BASE, 1));
+    }
+
+    #[test]
+    fn each_full_transaction_raises_the_budget_while_several_are_in_flight() {
+        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        (0..4).for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
+        let sample = CommitSample { duration: BASE, bytes: pacer.bytes_max(now), is_throttled_hard: None };
+        (0..4).for_each(|_| pacer.record(sample, now));
+        assert_eq!([sample.bytes >> 10, pacer.bytes_max(now) >> 10], [128, 163]);
     }
 
     #[test]

@@ -12,6 +12,8 @@ const ACTIVES_PER_POLL: u32 = 16;
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// While consumers wait for outputs, the input reader pauses for the commit interval divided by this.
 const LINGER_DIVISOR: u32 = 20;
+/// While an active works off a backlog, its outputs are late anyway. Fewer commits write each window less often, so it catches up sooner.
+const BACKLOG_FACTOR: u32 = 5;
 
 impl<M: StateMachine> ActiveLoop<M> {
     /// How long to wait for input before looking for tasks and queries.
@@ -35,7 +37,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.input.set_linger(self.linger);
         let interval = if rules.is_interval_flexible {
             let may_wait = is_quiet && pending.records < REPLAY_RECORDS_MAX;
-            self.tenure.statuses.pacer().interval(rules.commit_interval, may_wait, Instant::now())
+            let base = rules.commit_interval * if self.idle_clock.is_at_end() { 1 } else { BACKLOG_FACTOR };
+            self.tenure.statuses.pacer().interval(base, may_wait, Instant::now())
         } else {
             rules.commit_interval
         };
