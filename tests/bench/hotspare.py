@@ -1,23 +1,23 @@
 #!/usr/bin/env python3
-"""One throughput run of hotspare: a topic that is already full is consumed to its end by one node, and nothing else runs.
+"""One throughput run of hotspare: a topic that is already full is consumed to its end, and nothing else runs.
 
-Prints one JSON object. Time counts from a commit interval before the first commit is seen (metrics, asked every 50 ms) until the
-last record is committed. CPU is user + system of the node's process in its whole life, memory the peak of its resident set.
-Only the standard library is used.
+Prints one JSON object. Time counts from a commit interval before the first commit is seen in the metrics until the
+last record is committed. CPU is user + system of all nodes in their whole life, memory the largest peak of a node's resident set.
 """
 
 import argparse
 import json
 import os
 import re
-import signal
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
 
-from nodes import Cluster
+import workloads
+from nodes import COMMIT_INTERVAL_MS, Cluster
+from pauses import wait_for
 
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -39,36 +39,15 @@ def peak_rss_mib(pid):
         return int(re.search(r"VmHWM:\s+(\d+)", status.read()).group(1)) / 1024
 
 
-def kafka_properties(args):
-    if not args.client_properties:
-        return f'"bootstrap.servers" = "{args.bootstrap}"'
-    with open(args.client_properties) as file:
-        return "\n".join(f'"{name}" = "{value}"' for name, _, value in (line.rstrip().partition("=") for line in file))
-
-
-def overrides(args):
-    return f"""
-[node]
-shutdown_timeout = "2s"
-[kafka.properties]
-{kafka_properties(args)}
-[kafka.producer]
-"compression.type" = "{args.compression}"
-[active]
-commit_interval = "{args.commit_interval_ms}ms"
-[input.device]
-pointer = "/device_id"
-[input.time]
-pointer = "/ts"
-unit = "ms"
-[[input.value]]
-name = "value"
-pointer = "/value"
-[window]
-grace = "1m"
-[output]
-emit = "{args.emit}"
-"""
+def overrides(workload, emit, compression=None, client_properties=None):
+    """Without `compression` the default applies. `client_properties` is a file of librdkafka's properties."""
+    text = f'{workload.input_section()}[window]\ngrace = "1m"\n[output]\nemit = "{emit}"\n[node]\nshutdown_timeout = "2s"\n'
+    if compression:
+        text += f'[kafka.producer]\n"compression.type" = "{compression}"\n'
+    if client_properties:
+        with open(client_properties) as file:
+            text += "[kafka.properties]\n" + "".join(f'"{name}" = "{value}"\n' for name, _, value in (line.rstrip().partition("=") for line in file))
+    return text
 
 
 def metric(http, name):
@@ -81,76 +60,80 @@ def metric(http, name):
     return sum(float(value) for value in re.findall(rf"^hotspare_{name}(?:\{{[^}}]*\}})? (\S+)$", text, re.M))
 
 
-def counted(http):
-    """Records that are committed."""
-    return metric(http, "input_records_total")
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
+    workloads.add_arguments(parser)
     parser.add_argument("--program", required=True)
-    parser.add_argument("--bootstrap", required=True)
     parser.add_argument("--client-properties", help="a file of librdkafka's properties, for a secured listener instead of --bootstrap")
     parser.add_argument("--broker-pid", type=int, required=True)
-    parser.add_argument("--input", required=True)
-    parser.add_argument("--records", type=int, required=True)
+    parser.add_argument("--nodes", type=int, default=1, help="with more than one, each partition has a standby")
     parser.add_argument("--emit", choices=("changes", "final"), default="changes")
-    parser.add_argument("--compression", default="none", help="of what is written; the peers do not compress by default, hotspare with lz4")
-    parser.add_argument("--commit-interval-ms", type=int, default=100)
+    parser.add_argument("--compression", help="of what is written, instead of the default")
     parser.add_argument("--timeout-s", type=float, default=300)
-    parser.add_argument("--verify", action="store_true", help="compare everything with a clean run afterwards")
+    parser.add_argument("--verify", action="store_true", help="compare the final outputs with the expected windows, and run `hotspare verify`")
     args = parser.parse_args()
+    workload = workloads.WORKLOADS[args.workload]
     with tempfile.TemporaryDirectory(prefix="hotspare-bench-") as folder:
-        cluster = Cluster(args.program, folder, args.bootstrap, nodes=1, topic=args.input, overrides=overrides(args))
-        (node,) = cluster.nodes
-        subprocess.run([args.program, "topics", "--config", node.config, "create"], check=True, stdout=subprocess.DEVNULL)
-        node.start()
+        cluster = Cluster(args.program, folder, args.bootstrap, workloads.PARTITIONS, args.nodes, standbys=min(1, args.nodes - 1),
+                          # How many changes become an output depends on the interval, so it is that of Kafka Streams.
+                          commit_interval_ms=COMMIT_INTERVAL_MS if args.emit == "changes" else None,
+                          name=f"bench-{os.getpid()}", topic=workload.topic,
+                          overrides=overrides(workload, args.emit, args.compression, args.client_properties))
+        config = cluster.nodes[0].config
+        subprocess.run([args.program, "topics", "--config", config, "create"], check=True, stdout=subprocess.DEVNULL)
         try:
-            figures = measure(args, node.process, node.http)
-            node.end(signal.SIGTERM)
-            if args.verify:
-                verdict = subprocess.run([args.program, "verify", "--config", node.config, "-o", "json"], stdout=subprocess.PIPE)
-                found = json.loads(verdict.stdout)
-                figures["verify"] = {key: found[key] for key in ("verdict", "lost", "duplicated", "wrong")}
+            figures = measure(args, cluster, workload.records(args.readings))
         except Exception:
-            print(node.tail(), file=sys.stderr)
+            print(*(node.tail() for node in cluster.nodes), sep="\n", file=sys.stderr)
             raise
         finally:
             cluster.stop()
+        if args.verify:
+            subprocess.run([args.program, "verify", "--config", config], check=True, stdout=sys.stderr)
+            figures["verify"] = workloads.check(workload, args.bootstrap, args.folder, cluster.output)
+    workloads.delete_topics(args.bootstrap, cluster.name)
     print(json.dumps(figures))
 
 
-def measure(args, node, http):
+def measure(args, cluster, records):
+    nodes = cluster.nodes
+
+    def nodes_cpu_seconds():
+        return sum(cpu_seconds(node.process.pid) for node in nodes)
+
+    for node in nodes:
+        node.start()
     started = previous = time.monotonic()
     begin = None
     while True:
-        if node.poll() is not None:
-            raise RuntimeError(f"the node ended with {node.returncode}")
-        if time.monotonic() - started > args.timeout_s:
-            raise RuntimeError(f"{counted(http)} of {args.records} records within {args.timeout_s} s")
-        now, records = time.monotonic(), counted(http)
-        if begin is None and records == 0:
-            begin_cpu, begin_broker, begin_machine = cpu_seconds(node.pid), cpu_seconds(args.broker_pid), machine_cpu_seconds()
+        if not all(node.is_running() for node in nodes):
+            raise RuntimeError("a node ended")
+        now, committed = time.monotonic(), sum(metric(node.http, "input_records_total") for node in nodes)
+        if now - started > args.timeout_s:
+            raise RuntimeError(f"{committed} of {records} records within {args.timeout_s} s")
+        if begin is None and committed == 0:
+            begin_cpu, begin_broker, begin_machine = nodes_cpu_seconds(), cpu_seconds(args.broker_pid), machine_cpu_seconds()
         elif begin is None:
             # The first commit is seen only now; what it holds was read in at most a commit interval before it.
-            begin = previous - args.commit_interval_ms / 1000
-        if records >= args.records:
+            begin = previous - COMMIT_INTERVAL_MS / 1000
+        if committed >= records:
             break
         previous = now
-        time.sleep(0.05)
-    end, cpu = time.monotonic(), cpu_seconds(node.pid)
+        # A request for the metrics costs the node CPU too, so they are rare until the end is near.
+        remaining_s = (now - begin) * (records - committed) / committed if committed else 0
+        time.sleep(min(max(remaining_s / 3, 0.02), 0.5))
+    seconds = time.monotonic() - begin
     broker = cpu_seconds(args.broker_pid) - begin_broker
-    other = machine_cpu_seconds() - begin_machine - broker - (cpu - begin_cpu)
-    seconds = end - begin
+    other = machine_cpu_seconds() - begin_machine - broker - (nodes_cpu_seconds() - begin_cpu)
+    if len(nodes) > 1:
+        wait_for("standbys that have caught up", 60, cluster.is_whole, 0.05)
     return {
-        "processed": args.records,
+        "processed": args.readings,
         "seconds": round(seconds, 3),
-        "records_per_s": round(args.records / seconds),
-        "cpu_s": round(cpu, 2),
-        "cpu_s_per_million": round(cpu / args.records * 1e6, 3),
+        "cpu_s": round(nodes_cpu_seconds(), 2),
         "broker_cpu_s": round(broker, 2),
         "other_cpu_s": round(other, 2),
-        "peak_rss_mib": round(peak_rss_mib(node.pid)),
+        "peak_rss_mib": round(max(peak_rss_mib(node.process.pid) for node in nodes)),
     }
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Turns what the measurements printed into lines, and the lines into a table and a plot. Only the standard library."""
+"""Turns what the measurements printed into lines, and the lines into a table. Only the standard library."""
 
 import json
 import statistics
@@ -14,17 +14,19 @@ FIGURES = [
 ]
 
 
-def note(name, number):
+def note(name, number, readings):
     """The last line of a measurement: a JSON object, with its only run inside, or RESULT key=value..."""
     line = sys.stdin.read().strip().splitlines()[-1]
     if line.startswith("RESULT"):
         found = {key: float(value) for key, value in (field.split("=") for field in line.split()[1:])}
-        found["records_per_s"] = round(found["processed"] / found["seconds"])
-        found["cpu_s_per_million"] = round(found["cpu_s"] / found["processed"] * 1e6, 3)
     else:
         found = json.loads(line)
         found = found["runs"][0] if "runs" in found else found
+    found["records_per_s"] = round(int(readings) / found["seconds"])
+    found["cpu_s_per_million"] = round(found["cpu_s"] / int(readings) * 1e6, 3)
     print(json.dumps({"name": name, "round": int(number), **found}))
+    if any(found.get("verify", {}).get(key) for key in ("wrong", "missing")):
+        sys.exit(f"{name} has wrong or missing windows: {found['verify']}")
 
 
 def spread(runs, key, digits):
@@ -58,12 +60,6 @@ def table(results, folder):
     text = "\n".join(rows) + "\n"
     with open(f"{folder}/table.md", "w") as file:
         file.write(text)
-    # Beside it nothing else could be seen.
-    by_name.pop("drain-own", None)
-    with open(f"{folder}/throughput.svg", "w") as file:
-        file.write(plot(by_name, "records_per_s", "readings per second, median of the rounds"))
-    with open(f"{folder}/cpu.svg", "w") as file:
-        file.write(plot(by_name, "cpu_s_per_million", "CPU-seconds per million readings, median of the rounds"))
     print(text)
 
 
@@ -80,29 +76,6 @@ def outages(own, peers):
     for name, ms, checked in runs:
         cells = [f"{value:,.0f} ms" for value in (min(ms), statistics.median(ms), max(ms))]
         print(f"| {name} | {len(ms)} | " + " | ".join(cells) + " | " + ", ".join(f"{key} {value}" for key, value in checked.items()) + " |")
-
-
-def plot(by_name, key, title):
-    """Bars, one for each measurement, with their figures; thin lines from the least to the most."""
-    bars = [(name, sorted(run[key] for run in runs if key in run)) for name, runs in by_name.items()]
-    bars = [(name, values) for name, values in bars if values]
-    most = max(values[-1] for _, values in bars)
-    left, width, step = 170, 460, 26
-    height = 40 + step * len(bars)
-    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" width="{left + width + 110}" height="{height}" '
-             'font-family="sans-serif" font-size="12">', '<rect width="100%" height="100%" fill="white"/>',
-             f'<text x="{left}" y="18" font-weight="bold">{title}</text>']
-    for number, (name, values) in enumerate(bars):
-        y = 32 + step * number
-        middle = statistics.median(values)
-        at = lambda value: left + width * value / most
-        colour = "#1f77b4" if name.startswith("hotspare") else "#999999"
-        parts.append(f'<text x="{left - 8}" y="{y + 13}" text-anchor="end">{name}</text>')
-        parts.append(f'<rect x="{left}" y="{y}" width="{at(middle) - left:.1f}" height="18" fill="{colour}"/>')
-        parts.append(f'<line x1="{at(values[0]):.1f}" x2="{at(values[-1]):.1f}" y1="{y + 9}" y2="{y + 9}" stroke="black"/>')
-        shown = f"{middle:,.0f}" if middle >= 100 else f"{middle:,.2f}"
-        parts.append(f'<text x="{at(values[-1]) + 6:.1f}" y="{y + 13}">{shown}</text>')
-    return "\n".join(parts + ["</svg>"]) + "\n"
 
 
 if __name__ == "__main__":

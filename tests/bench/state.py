@@ -1,6 +1,7 @@
 """The measurement of tests/bench/state; prints one JSON object."""
 
 import argparse
+import dataclasses
 import http.client
 import json
 import re
@@ -19,6 +20,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 import hotspare
 from nodes import Cluster
 from pauses import say, wait_for
+from workloads import WORKLOADS
 
 
 def limit(mib):
@@ -53,7 +55,13 @@ def restore(node, windows):
     return {"seconds": round(seconds, 2), "cpu_s": round(cpu, 2), "windows_per_cpu_s": round(windows / cpu), "memory_mib": memory_mib(node)}
 
 
-def queries(node, devices, count=2000):
+def bare_consumer(drain, bootstrap, topic):
+    """The time and CPU in which librdkafka only reads the topic."""
+    line = subprocess.run([drain, bootstrap, topic, "2", "librdkafka"], check=True, capture_output=True, text=True).stdout
+    return {key: float(value) for key, value in (field.split("=") for field in line.split()[1:])}
+
+
+def queries(node, devices, metrics, count=2000):
     """Asks for the windows of one device after the other; milliseconds until the answer."""
     connection = http.client.HTTPConnection(node.http, timeout=10)
     times = []
@@ -62,8 +70,8 @@ def queries(node, devices, count=2000):
         connection.request("GET", f"/v1/windows?device=sensor-{number * 7919 % devices:07}")
         found = json.load(connection.getresponse())
         times.append((time.monotonic() - begin) * 1000)
-        if not found["complete"] or sum(len(partition["windows"]) for partition in found["partitions"]) != 1:
-            sys.exit(f"not the one window of the device: {found}")
+        if not found["complete"] or sum(len(partition["windows"]) for partition in found["partitions"]) != metrics:
+            sys.exit(f"not the windows of the device: {found}")
     times.sort()
     return {"median": round(times[count // 2], 2), "p99": round(times[count * 99 // 100], 2), "most": round(times[-1], 2)}
 
@@ -93,12 +101,13 @@ def event_streams(node, count=100, seconds=20):
     return round(read - alone, 4)
 
 
-def load(bootstrap, topic, devices, begin_ms):
-    """One reading of each device, all in one minute."""
+def load(bootstrap, topic, devices, metrics, begin_ms):
+    """One record of each device, all in one minute."""
     producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 50, "queue.buffering.max.messages": 1_000_000})
     for number in range(devices):
         device = f"sensor-{number:07}"
-        value = f'{{"device_id":"{device}","ts":{begin_ms + number * 7919 % 60_000},"value":{1500 + number % 1500}e-2}}'
+        values = ",".join(f'"{metric}":{1500 + number % 1500}e-2' for metric in metrics)
+        value = f'{{"device_id":"{device}","ts":{begin_ms + number * 7919 % 60_000},{values}}}'
         while True:
             try:
                 producer.produce(topic, value, device)
@@ -114,13 +123,15 @@ def main():
     parser.add_argument("--bootstrap", required=True)
     parser.add_argument("--work", required=True)
     parser.add_argument("--devices", type=int, default=2_000_000)
+    parser.add_argument("--drain", required=True)
+    parser.add_argument("--metrics", type=int, default=1, help="of each device")
     parser.add_argument("--partitions", type=int, default=4)
     parser.add_argument("--state", choices=("memory", "disk"), default="memory")
     parser.add_argument("--memory-mib", type=int, help="the node may have no more")
     options = parser.parse_args()
-    options.commit_interval_ms, options.input, options.emit = 100, f"state-{int(time.time())}", "final"
-    options.compression, options.client_properties = "lz4", None
-    overrides = hotspare.overrides(options) + '[checkpoint]\ninterval = "2s"\nbytes_per_s_max = 0\n'
+    options.input = f"state-{int(time.time())}"
+    workload = dataclasses.replace(WORKLOADS["small"], metrics=tuple(f"value{index or ''}" for index in range(options.metrics)))
+    overrides = hotspare.overrides(workload, "final") + '[checkpoint]\ninterval = "2s"\nbytes_per_s_max = 0\n'
     overrides += f"[state]\non_disk = {str(options.state == 'disk').lower()}\n"
     cluster = Cluster(options.program, options.work, options.bootstrap, nodes=2, voters=1, topic=options.input, overrides=overrides)
     node, second = cluster.nodes
@@ -129,24 +140,25 @@ def main():
     say(f"{options.devices} readings")
     admin = AdminClient({"bootstrap.servers": options.bootstrap})
     admin.create_topics([NewTopic(options.input, options.partitions, 1)])[options.input].result()
-    load(options.bootstrap, options.input, options.devices, 1_704_067_200_000)
+    load(options.bootstrap, options.input, options.devices, workload.metrics, 1_704_067_200_000)
     subprocess.run([options.program, "topics", "--config", node.config, "create"], check=True, stdout=subprocess.DEVNULL)
     try:
         node.start()
         wait_for("all readings", 600, lambda: metric(node, "input_records_total") >= options.devices)
-        windows = options.devices
+        windows = options.devices * options.metrics
         figures = {"windows": windows, "state_bytes_per_window": round(metric(node, "state_bytes") / windows, 1)}
         # The last checkpoints are written.
         written = lambda: metric(node, "checkpoint_bytes")
         time.sleep(6)
         figures |= {"checkpoint_bytes_per_window": round(written() / windows, 1), "memory_mib": memory_mib(node)}
         say("queries and event streams")
-        figures |= {"query_ms": queries(node, options.devices), "cores_of_100_event_streams": event_streams(node)}
+        figures |= {"query_ms": queries(node, options.devices, options.metrics), "cores_of_100_event_streams": event_streams(node)}
         node.end(signal.SIGTERM, 120)
         say("from checkpoints")
         figures["from_checkpoints"] = restore(node, windows)
         node.end(signal.SIGTERM, 120)
         say("from the changelog")
+        figures["bare_consumer"] = bare_consumer(options.drain, options.bootstrap, f"{cluster.name}-changelog")
         shutil.rmtree(node.folder / "data" / "checkpoints")
         figures["from_changelog"] = restore(node, windows)
         # Of its new checkpoints.

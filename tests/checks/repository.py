@@ -109,6 +109,8 @@ def check_python(texts: Texts) -> Iterator[str]:
     ruff = [f"{linters}/bin/ruff", "--isolated", "--config=line-length=140", "--config=target-version='py311'"]
     # Checked files may call exempt ones, which have no annotations.
     mypy = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "--allow-untyped-calls", f"--cache-dir={linters}/cache"]
+    # The result must not depend on what the machine has installed.
+    mypy.append("--no-site-packages")
     commands = [
         [*ruff, "check", "--no-cache", "--select=E,F,W,B,I,UP,SIM", *map(str, files)],
         [*ruff, "format", "--no-cache", "--diff", *map(str, files)],

@@ -1,0 +1,215 @@
+"""The inputs of tests/bench/run: their records, their mapping, and the windows that a product must compute from them.
+
+    workloads.py WORKLOAD --bootstrap HOST:PORT --folder FOLDER --readings N
+
+All workloads have the same fleet. Its devices report in random order, five times a minute on average.
+"""
+
+import argparse
+import json
+import math
+import pickle
+import random
+import struct
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition  # type: ignore[import-not-found]
+from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
+
+PARTITIONS = 4
+DEVICES = 10_000
+RECORDS_PER_WINDOW = 5
+WINDOW_MS = 60_000
+CLIMATE = ("temperature", "humidity", "pressure", "battery")
+
+# The count, sum, min and max of each window, by device, metric and start.
+Windows = dict[tuple[str, str, int], tuple[int, float, float, float]]
+
+
+def small_record(device: str, time_ms: int, values: Sequence[float], _: random.Random) -> bytes:
+    return f'{{"device_id":"{device}","ts":{time_ms},"value":{values[0]:.2f}}}'.encode()
+
+
+def avro_long(number: int) -> bytes:
+    rest, encoded = 2 * number, bytearray()
+    while rest > 127:
+        encoded.append(rest & 127 | 128)
+        rest >>= 7
+    return bytes([*encoded, rest])
+
+
+def avro_record(device: str, time_ms: int, values: Sequence[float], _: random.Random) -> bytes:
+    return b"\0\0\0\0\1" + avro_long(len(device)) + device.encode() + avro_long(time_ms) + struct.pack("<4d", *values)
+
+
+def gateway(number: int, has_location: bool, chance: random.Random) -> str:
+    location = f'"location":{{"latitude":52.{chance.randrange(10_000)},"longitude":13.{chance.randrange(10_000)}}},' if has_location else ""
+    return (
+        f'{{"gatewayId":"7076ff00560{number:05x}","uplinkId":{chance.randrange(65_536)},"rssi":{-chance.randrange(60, 120)},'
+        f'"snr":{chance.randrange(-150, 120) / 10},"channel":{chance.randrange(8)},{location}'
+        f'"context":"{chance.getrandbits(24):06x}==","crcStatus":"CRC_OK"}}'
+    )
+
+
+def uplink(device: str, time_ms: int, values: Sequence[float], chance: random.Random, options: str, locations: list[bool]) -> bytes:
+    """A LoRaWAN uplink as a network server publishes it. `locations` has an element for each gateway that received it."""
+    stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time_ms // 1000))
+    measured = ",".join(f'"{metric}":{value:.2f}' for metric, value in zip(CLIMATE, values, strict=True))
+    gateways = ",".join(gateway(number, has_location, chance) for number, has_location in enumerate(locations))
+    return (
+        f'{{"deduplicationId":"{chance.getrandbits(32):08x}-77d1-4a60-b3c2-{chance.getrandbits(48):012x}",'
+        f'"time":"{stamp}.{time_ms % 1000:03}+00:00","deviceInfo":{{"tenantId":"5f2c9a10-8b44-4d7e-a1f3-90c6d2e7b815","tenantName":"Depot",'
+        '"applicationId":"c83e6b72-19af-4c05-8d6e-47b1f0a9d324","applicationName":"warehouses",'
+        '"deviceProfileId":"1d94f7c6-e230-4b8a-95d1-b62a08c3e7f9","deviceProfileName":"indoor",'
+        f'"deviceName":"shelf-{device[-4:]}","devEui":"{device}","tags":{{"hall":"east"}}}},"devAddr":"{device[-8:]}",{options},'
+        f'"fCnt":{chance.randrange(100_000)},"fPort":85,"data":"{chance.getrandbits(80):020x}","object":{{{measured}}},"rxInfo":[{gateways}],'
+        '"txInfo":{"frequency":868300000,"modulation":{"lora":{"bandwidth":125000,"spreadingFactor":9,"codeRate":"CR_4_5"}}}}'
+    ).encode()
+
+
+def envelope(device: str, time_ms: int, values: Sequence[float], chance: random.Random) -> bytes:
+    return uplink(device, time_ms, values, chance, '"adr":true,"dr":3,"confirmed":false', [True, False])
+
+
+def mixed_envelope(device: str, time_ms: int, values: Sequence[float], chance: random.Random) -> bytes:
+    """The number of gateways and the optional fields differ from one record to the next."""
+    options = chance.choice(['"adr":true,"dr":3,"confirmed":false', '"adr":false,"dr":0,"confirmed":true', '"adr":true,"dr":5'])
+    return uplink(device, time_ms, values, chance, options, [chance.random() < 0.5 for _ in range(chance.choice([1, 1, 1, 2, 2, 3, 4]))])
+
+
+@dataclass(frozen=True)
+class Workload:
+    name: str
+    encode: Callable[[str, int, Sequence[float], random.Random], bytes]
+    metrics: tuple[str, ...]
+    device_format: str = "24e124136b{:06x}"
+    device_pointer: str = "/deviceInfo/devEui"
+    time_pointer: str = "/time"
+    values_pointer: str = "/object"
+    settings: str = ""
+
+    @property
+    def topic(self) -> str:
+        return f"readings-{self.name}"
+
+    def records(self, readings: int) -> int:
+        return readings // len(self.metrics)
+
+    def input_section(self) -> str:
+        values = ", ".join(f'{{ name = "{metric}", pointer = "{self.values_pointer}/{metric}" }}' for metric in self.metrics)
+        pointers = f'device.pointer = "{self.device_pointer}"\ntime.pointer = "{self.time_pointer}"'
+        return f"[input]\n{pointers}\nvalue = [{values}]\n{self.settings}\n"
+
+
+AVRO_FIELDS = {"device_id": "string", "ts": "long", **dict.fromkeys(CLIMATE, "double")}
+AVRO_SCHEMA = json.dumps({"type": "record", "name": "Climate", "fields": [{"name": name, "type": it} for name, it in AVRO_FIELDS.items()]})
+AVRO_SETTINGS = f"format = 'avro'\nschema.ids.1 = 'climate'\nschema.contents.climate = '{AVRO_SCHEMA}'"
+WORKLOADS = {
+    workload.name: workload
+    for workload in (
+        Workload("small", small_record, ("value",), "dev-{:06}", "/device_id", "/ts", ""),
+        Workload("envelope", envelope, CLIMATE),
+        Workload("mixed", mixed_envelope, CLIMATE),
+        Workload("avro", avro_record, CLIMATE, device_pointer="/device_id", time_pointer="/ts", values_pointer="", settings=AVRO_SETTINGS),
+    )
+}
+
+
+def schedule(records: int, chance: random.Random) -> Iterator[tuple[int, int, bool]]:
+    """The device and the time of each record, and whether it is the device's last. The last one closes all earlier windows."""
+    regular = records - DEVICES
+    span_ms = regular * WINDOW_MS // (DEVICES * RECORDS_PER_WINDOW)
+    end_ms = int(time.time()) // 3600 * 3_600_000 - 3_600_000
+    for number in range(regular):
+        yield chance.randrange(DEVICES), end_ms - span_ms + number * span_ms // regular, False
+    for device in range(DEVICES):
+        yield device, end_ms + 3 * WINDOW_MS, True
+
+
+def create_topic(bootstrap: str, topic: str) -> None:
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(60)
+
+
+def delete_topics(bootstrap: str, prefix: str) -> None:
+    """Keeps the broker from compacting the topics of one run during the next."""
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    for deleted in admin.delete_topics([name for name in admin.list_topics(timeout=60).topics if name.startswith(prefix)]).values():
+        deleted.result(60)
+
+
+def fill(workload: Workload, bootstrap: str, folder: Path, readings: int) -> None:
+    """Writes the input topic, and saves the windows that it closes in the folder."""
+    create_topic(bootstrap, workload.topic)
+    errors: list[KafkaError] = []
+    reports = {"delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)}
+    producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 50, "batch.size": 131_072, "enable.idempotence": True, **reports})
+    chance, names, size = random.Random(1), [workload.device_format.format(device) for device in range(DEVICES)], 0
+    rows: dict[tuple[str, int], list[list[float]]] = defaultdict(list)
+    for device, time_ms, is_last in schedule(workload.records(readings), chance):
+        values = [(1500 + chance.getrandbits(11)) / 100 for _ in workload.metrics]
+        record = workload.encode(names[device], time_ms, values, chance)
+        while len(producer) > 50_000:
+            producer.poll(0.01)
+        producer.produce(workload.topic, record, names[device], device % PARTITIONS)
+        size += len(record)
+        if not is_last:
+            rows[names[device], time_ms - time_ms % WINDOW_MS].append(values)
+    if producer.flush(120) or errors:
+        raise RuntimeError(f"{workload.topic} was not filled: {errors[:1]}")
+    windows: Windows = {
+        (name, metric, start_ms): (len(column), math.fsum(column), min(column), max(column))
+        for (name, start_ms), table in rows.items()
+        for metric, column in zip(workload.metrics, zip(*table, strict=True), strict=True)
+    }
+    (folder / workload.topic).write_bytes(pickle.dumps(windows))
+    records = workload.records(readings)
+    print(f"{workload.name}: {records:,} records of {size / records:,.0f} bytes, {len(windows):,} windows")
+
+
+def committed_values(bootstrap: str, topic: str) -> Iterator[bytes]:
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "check", "enable.partition.eof": True, "fetch.queue.backoff.ms": 10})
+    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
+    ended: set[int] = set()
+    deadline = time.monotonic() + 300
+    while len(ended) < PARTITIONS:
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"{topic} was not read to its end within 300 s")
+        for record in consumer.consume(10_000, 0.1):
+            if record.error() is None:
+                yield record.value()
+            elif record.error().code() == KafkaError._PARTITION_EOF:
+                ended.add(record.partition())
+            else:
+                raise KafkaException(record.error())
+    consumer.close()
+
+
+def check(workload: Workload, bootstrap: str, folder: Path, topic: str, sum_tolerance: float = 0) -> dict[str, int]:
+    """Compares the final outputs in a topic with the windows that `fill` has saved."""
+    missing: Windows = pickle.loads((folder / workload.topic).read_bytes())
+    wrong = 0
+    for output in map(json.loads, committed_values(bootstrap, topic)):
+        if output.get("final", True):
+            count, total, *extremes = missing.pop((output["device"], output["metric"], output["window_start_ms"]), (0, 0.0))
+            is_right = [output["count"], output["min"], output["max"]] == [count, *extremes]
+            wrong += not (is_right and math.isclose(output["sum"], total, rel_tol=sum_tolerance))
+    return {"wrong": wrong, "missing": len(missing)}
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("workload", choices=WORKLOADS)
+    parser.add_argument("--bootstrap", required=True)
+    parser.add_argument("--folder", type=Path, required=True, help="holds the expected windows")
+    parser.add_argument("--readings", type=int, required=True)
+
+
+if __name__ == "__main__":
+    command_line = argparse.ArgumentParser(description=__doc__)
+    add_arguments(command_line)
+    options = command_line.parse_args()
+    fill(WORKLOADS[options.workload], options.bootstrap, options.folder, options.readings)
