@@ -50,14 +50,25 @@ def overrides(workload, emit, compression=None, client_properties=None):
     return text
 
 
-def metric(http, name):
-    """The sum of a metric over its labels; 0 as long as the node does not answer."""
+def samples(http, name):
+    """The labels and the value of each series of a metric; none as long as the node does not answer."""
     try:
         with urllib.request.urlopen(f"http://{http}/metrics", timeout=5) as answer:
             text = answer.read().decode()
     except OSError:
-        return 0
-    return sum(float(value) for value in re.findall(rf"^hotspare_{name}(?:\{{[^}}]*\}})? (\S+)$", text, re.M))
+        return []
+    return [(labels, float(value)) for labels, value in re.findall(rf"^hotspare_{name}(\{{[^}}]*\}})? (\S+)$", text, re.M)]
+
+
+def metric(http, name):
+    """The sum of a metric over its labels."""
+    return sum(value for _, value in samples(http, name))
+
+
+def committed_records(nodes):
+    """Standbys report the records of their partitions too, so each partition counts with its highest number."""
+    found = sorted((value, re.search(r'partition="\d+"', labels)[0]) for node in nodes for labels, value in samples(node.http, "input_records_total"))
+    return sum({partition: value for value, partition in found}.values())
 
 
 def main():
@@ -108,7 +119,7 @@ def measure(args, cluster, records):
     while True:
         if not all(node.is_running() for node in nodes):
             raise RuntimeError("a node ended")
-        now, committed = time.monotonic(), sum(metric(node.http, "input_records_total") for node in nodes)
+        now, committed = time.monotonic(), committed_records(nodes)
         if now - started > args.timeout_s:
             raise RuntimeError(f"{committed} of {records} records within {args.timeout_s} s")
         if begin is None and committed == 0:

@@ -21,6 +21,9 @@ fn main() -> anyhow::Result<()> {
     let sets = [
         "cluster.name=drain".to_owned(),
         "cluster.expected_slots=drain".to_owned(),
+        "cluster.voters=1".to_owned(),
+        "replication.standbys=0".to_owned(),
+        "node.slot=drain".to_owned(),
         format!("kafka.properties.bootstrap.servers={bootstrap}"),
         "kafka.operation_timeout=30s".to_owned(),
         format!("input.topic={topic}"),
