@@ -22,8 +22,8 @@ pub struct ReferenceRun {
     pub max_ms: f64,
 }
 
-/// The source of the default phase durations: a run of `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`. The
-/// figures are in `docs/reference/measurements.md`.
+/// The source of the default phase durations: a run of `deploy/demo --kills 20 --rate 1000 --seed 11 --security sasl_ssl`. A
+/// cluster uses its own durations after its first failover.
 pub const BUILT_IN_FROM: ReferenceRun =
     ReferenceRun { text: "20 kills over TLS, Kafka 4.3.1 and all nodes on the same two cores", max_ms: 92.0 };
 
