@@ -12,7 +12,7 @@ const ACTIVES_PER_POLL: u32 = 16;
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// While consumers wait for outputs, the input reader pauses for the commit interval divided by this.
 const LINGER_DIVISOR: u32 = 20;
-/// While an active works off a backlog, its outputs are late anyway. Fewer commits write each window less often, so it catches up sooner.
+/// Multiplies the commit interval while the input lags. Outputs are already late then, and fewer commits write fewer changelog records.
 const BACKLOG_FACTOR: u32 = 5;
 
 impl<M: StateMachine> ActiveLoop<M> {

@@ -49,8 +49,8 @@ pub(super) fn document_bytes<'d>(rules: &InputRules, body: &impl Body<'d>) -> us
 /// The bytes that a row of `input.unnest` reads from the fields around its arrays.
 pub(super) fn row_bytes<'d>(rules: &InputRules, row: &impl Body<'d>) -> usize {
     let pointers = rules.sources().filter_map(|it| if let Source::Body(pointer) = it { Some(pointer) } else { None });
-    let id = if let Some(DedupBy::Id(pointer)) = rules.dedup.as_ref().map(|it| &it.by) { Some(pointer) } else { None };
-    let shared = pointers.chain(id).chain(rules.period_pointer()).filter(|pointer| row.is_repeated(pointer));
+    let shared =
+        pointers.chain(rules.id_pointer()).chain(rules.period_pointer()).filter(|pointer| row.is_repeated(pointer));
     shared.filter_map(|pointer| row.get(pointer)).map(SourceValue::Content).map(length).sum()
 }
 

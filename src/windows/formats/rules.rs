@@ -55,6 +55,13 @@ impl InputRules {
         if let Some(PeriodRules::Field(pointer, _)) = &self.time.period { Some(pointer) } else { None }
     }
 
+    pub(super) fn id_pointer(&self) -> Option<&Pointer> {
+        match &self.dedup.as_ref()?.by {
+            DedupBy::Id(pointer) => Some(pointer),
+            DedupBy::Reading | DedupBy::Header(_) => None,
+        }
+    }
+
     /// Every pointer into the value of a record. The parser may skip all that these do not lead to.
     pub(super) fn value_pointers(&self) -> Vec<&Pointer> {
         let sources = self.sources().filter_map(|source| match source {
@@ -67,11 +74,7 @@ impl InputRules {
             }
             Selector::Metric(_) => None,
         });
-        let id = self.dedup.iter().filter_map(|dedup| match &dedup.by {
-            DedupBy::Id(pointer) => Some(pointer),
-            DedupBy::Reading | DedupBy::Header(_) => None,
-        });
-        sources.chain(values).chain(id).chain(self.period_pointer()).collect()
+        sources.chain(values).chain(self.id_pointer()).chain(self.period_pointer()).collect()
     }
 }
 

@@ -147,8 +147,8 @@ impl SeriesTable {
         self.find_hashed(self.hash(device.as_bytes(), self.storage.names.find(metric)?))
     }
 
-    /// Like [`Self::find`]. The series of one record are created together, so a later reading of a record first tries the id after that
-    /// of the reading before it.
+    /// Like [`Self::find`], but first tries the id that follows the previous reading's, unless this is the record's first reading.
+    /// The series of one record usually have consecutive ids.
     #[inline(always)]
     pub(super) fn find_for_reading(&mut self, device: &str, metric: &str, is_first: bool) -> Option<SeriesId> {
         let next = SeriesId(self.run.end);

@@ -5,7 +5,7 @@
 use crate::scan::plain_end;
 
 const BLOCK_BYTES: usize = 32;
-/// The bits of a word that are valid after a shift by up to seven.
+/// The bytes of text that one unaligned 64-bit load of the bitmap is sure to cover.
 const WORD_BITS: usize = 56;
 
 type Block = [u8; BLOCK_BYTES];

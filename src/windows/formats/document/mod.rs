@@ -158,7 +158,7 @@ impl Scratch {
         let text = self.begin(bytes)?;
         if !self.pattern.try_match(text, &mut self.nodes) {
             self.nodes.clear();
-            parse_text(text, &mut self.nodes, &mut self.marks).map_err(|at| BadJson { at, is_inner: false })?;
+            parse_text(text, None, &mut self.nodes, &mut self.marks).map_err(|at| BadJson { at, is_inner: false })?;
             self.pattern.learn(text, &self.nodes);
         }
         Ok(text)
@@ -215,7 +215,7 @@ impl Scratch {
         };
         let bad_at = |at| BadJson { at, is_inner: true };
         self.decoded = if *is_base64 { from_base64(&inner).ok_or(bad_at(0))? } else { inner.into_owned() };
-        parse_text(&self.decoded, &mut self.nodes, &mut self.marks).map_err(bad_at)?;
+        parse_text(&self.decoded, None, &mut self.nodes, &mut self.marks).map_err(bad_at)?;
         let start = u32::try_from(inner_at).map_err(|_| bad_at(0))?;
         let node = self.nodes.get_mut(node_id.0).ok_or(bad_at(0))?;
         *node = Node { kind: Kind::Decoded, start, end: start, next: node.next };

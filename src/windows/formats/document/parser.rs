@@ -11,21 +11,25 @@ pub(super) const DEPTH_MAX: u32 = 127;
 /// The byte offset after the parsed item, or the offset of a syntax error.
 type Next = Result<usize, usize>;
 
-/// Parses exactly one JSON value into `nodes`. The error is the byte offset of the syntax error.
-pub(super) fn parse_text(text: &str, nodes: &mut Vec<Node>, marks: &mut Vec<[u8; 4]>) -> Result<(), usize> {
-    let bytes = text.as_bytes();
-    Parser { bytes, marks: Marks::of(bytes, marks), nodes, name_kind: Kind::Name }.document(None)
-}
-
-/// Like [`parse_text`], with nodes only for what the projection includes.
-pub(super) fn parse_projected(
+/// Parses exactly one JSON value into `nodes`: all of it, or only what the projection includes. The error is the byte offset of the
+/// syntax error.
+pub(super) fn parse_text(
     text: &str,
-    projection: &Projection,
+    projection: Option<&Projection>,
     nodes: &mut Vec<Node>,
     marks: &mut Vec<[u8; 4]>,
 ) -> Result<(), usize> {
-    let bytes = text.as_bytes();
-    Parser { bytes, marks: Marks::of(bytes, marks), nodes, name_kind: Kind::Key }.document(Some(projection))
+    if u32::try_from(text.len()).is_err() {
+        return Err(0); // positions are 32 bits wide; Kafka's records are smaller
+    }
+    let (bytes, name_kind) = (text.as_bytes(), if projection.is_some() { Kind::Key } else { Kind::Name });
+    let mut parser = Parser { bytes, marks: Marks::of(bytes, marks), nodes, name_kind };
+    let end = match projection {
+        Some(projection) => parser.projected_value(0, 0, projection)?,
+        None => parser.value::<true>(0, 0)?,
+    };
+    let (end, _) = parser.token(end);
+    if end == bytes.len() { Ok(()) } else { Err(end) }
 }
 
 /// The offset after the JSON value at `begin` and any trailing whitespace, or the offset of a syntax error.
@@ -54,18 +58,6 @@ struct Text {
 }
 
 impl Parser<'_> {
-    fn document(&mut self, projection: Option<&Projection>) -> Result<(), usize> {
-        if u32::try_from(self.bytes.len()).is_err() {
-            return Err(0); // positions are 32 bits wide; Kafka's records are smaller
-        }
-        let end = match projection {
-            Some(projection) => self.projected_value(0, 0, projection),
-            None => self.value::<true>(0, 0),
-        };
-        let (end, _) = self.token(end?);
-        if end == self.bytes.len() { Ok(()) } else { Err(end) }
-    }
-
     /// The byte at an offset, or 0 after the end.
     #[inline(always)]
     fn byte(&self, at: usize) -> u8 {
@@ -115,7 +107,6 @@ impl Parser<'_> {
 
     #[inline(always)]
     fn value<const KEEP: bool>(&mut self, at: usize, depth: u32) -> Next {
-        // Comparisons predict better than the jump table of a `match`.
         let (at, first) = self.token(at);
         if first == b'"' {
             let Text { start, end, is_escaped } = self.text(at + 1)?;

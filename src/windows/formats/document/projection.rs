@@ -1,7 +1,7 @@
 //! A parser fast path for long records. It validates the whole text, but makes nodes only of the members that pointers lead to or
 //! through. These pointers find the same in the result as in the complete document.
 
-use super::parser::parse_projected;
+use super::parser::parse_text;
 use super::{BadJson, DecodeRules, Document, Scratch};
 use crate::formats::pointer::Pointer;
 use crate::scan::is_equal;
@@ -11,7 +11,7 @@ const POINTERS_MAX: usize = 32;
 /// In shorter records there is too little to skip.
 pub(crate) const PROJECTED_BYTES_MIN: usize = 256;
 
-/// The wanted part of a value. Only objects are ever cut down.
+/// The part of a value that a mapping reads. The parser skips only members of objects, never elements of arrays.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Projection {
     pub(super) is_whole: bool,
@@ -25,7 +25,7 @@ fn length_bit(name: &[u8]) -> u64 {
 }
 
 impl Projection {
-    /// Returns `None` if a projection would not be faster than the complete document.
+    /// Returns `None` if a pointer selects the whole document, or if there are more than [`POINTERS_MAX`].
     pub(crate) fn of(pointers: &[&Pointer]) -> Option<Self> {
         let mut root = Self::default();
         for pointer in pointers {
@@ -68,7 +68,7 @@ impl Projector {
         let scratch = &mut self.0;
         let text = scratch.begin(bytes)?;
         scratch.nodes.clear();
-        parse_projected(text, projection, &mut scratch.nodes, &mut scratch.marks)
+        parse_text(text, Some(projection), &mut scratch.nodes, &mut scratch.marks)
             .map_err(|at| BadJson { at, is_inner: false })?;
         scratch.pattern.learn_structure(text, &scratch.nodes);
         scratch.document(text, Some(text), decode)
