@@ -139,7 +139,6 @@ def measure(args, cluster, records):
     if len(nodes) > 1:
         wait_for("standbys that have caught up", 60, cluster.is_whole, 0.05)
     return {
-        "processed": args.readings,
         "seconds": round(seconds, 3),
         "cpu_s": round(nodes_cpu_seconds(), 2),
         "broker_cpu_s": round(broker, 2),

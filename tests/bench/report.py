@@ -14,11 +14,16 @@ FIGURES = [
 ]
 
 
+def result_fields(line):
+    """The figures of a line `RESULT key=value...`."""
+    return {key: float(value) for key, value in (field.split("=") for field in line.split()[1:])}
+
+
 def note(name, number, readings):
     """The last line of a measurement: a JSON object, with its only run inside, or RESULT key=value..."""
     line = sys.stdin.read().strip().splitlines()[-1]
     if line.startswith("RESULT"):
-        found = {key: float(value) for key, value in (field.split("=") for field in line.split()[1:])}
+        found = result_fields(line)
     else:
         found = json.loads(line)
         found = found["runs"][0] if "runs" in found else found

@@ -20,6 +20,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 import hotspare
 from nodes import Cluster
 from pauses import say, wait_for
+from report import result_fields
 from workloads import WORKLOADS
 
 
@@ -58,7 +59,7 @@ def restore(node, windows):
 def bare_consumer(drain, bootstrap, topic):
     """The time and CPU in which librdkafka only reads the topic."""
     line = subprocess.run([drain, bootstrap, topic, "2", "librdkafka"], check=True, capture_output=True, text=True).stdout
-    return {key: float(value) for key, value in (field.split("=") for field in line.split()[1:])}
+    return result_fields(line)
 
 
 def queries(node, devices, metrics, count=2000):

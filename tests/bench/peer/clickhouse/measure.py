@@ -24,7 +24,7 @@ FUNCTIONS = ("sum", "min", "max")
 
 
 def readings_query(workload: Workload) -> str:
-    """Selects `device`, `time_ms` and a column for each metric. `JSONExtract` uses simdjson, and is faster than the format JSONEachRow."""
+    """Selects `device`, `time_ms` and a column for each metric. `JSONExtract` uses simdjson."""
     if workload.name == "small":
         return """SELECT j.device_id AS device, j.ts AS time_ms, j.value AS value
             FROM (SELECT JSONExtract(raw, 'Tuple(device_id String, ts Int64, value Float64)') AS j FROM input)"""
@@ -90,7 +90,6 @@ def measure(session: Session, workload: Workload, options: argparse.Namespace, n
     begin_cpu += time.thread_time() - begin_own
     session.query(publish_statement(workload))
     return {
-        "processed": options.readings,
         "seconds": round(time.monotonic() - begin, 3),
         "cpu_s": round(time.process_time() - begin_cpu, 2),
         "broker_cpu_s": round(cpu_seconds(options.broker_pid) - begin_broker, 2),
