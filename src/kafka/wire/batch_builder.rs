@@ -3,9 +3,11 @@
 use std::io::Write as _;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use hotspare_types::bytes::write_signed;
 use kafka_protocol::compression::{Compressor, Gzip, Snappy};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
+use super::buffer::Buffer;
 use crate::record::{Message, Producer};
 
 pub(crate) const MAGIC: i8 = 2;
@@ -52,51 +54,47 @@ impl BatchCompressor {
         })
     }
 
-    /// Returns the codec id and the compressed records, preceded by space for the header.
-    fn compress(&mut self, batch: &[u8]) -> anyhow::Result<Option<(i16, BytesMut)>> {
-        fn whole<C: Compressor<BytesMut>>(records: &[u8]) -> anyhow::Result<BytesMut>
-        where
-            C::BufMut: BufMut,
-        {
-            let mut compressed = BytesMut::zeroed(HEADER_BYTES);
+    /// Appends the compressed records to `batch`, and returns the codec id.
+    fn compress(&mut self, records: &[u8], batch: &mut Vec<u8>) -> anyhow::Result<i16> {
+        fn whole<C: Compressor<BytesMut, BufMut: BufMut>>(records: &[u8], batch: &mut Vec<u8>) -> anyhow::Result<()> {
+            let mut compressed = BytesMut::new();
             C::compress(&mut compressed, |into| {
                 into.put_slice(records);
                 Ok(())
             })?;
-            Ok(compressed)
+            batch.extend_from_slice(&compressed);
+            Ok(())
         }
-        let records = &batch[HEADER_BYTES..];
-        Ok(Some(match self {
-            Self::None => return Ok(None),
-            Self::Gzip => (GZIP, whole::<Gzip>(records)?),
-            Self::Snappy => (SNAPPY, whole::<Snappy>(records)?),
+        match self {
+            Self::None => {
+                batch.extend_from_slice(records);
+                Ok(0)
+            }
+            Self::Gzip => whole::<Gzip>(records, batch).map(|()| GZIP),
+            Self::Snappy => whole::<Snappy>(records, batch).map(|()| SNAPPY),
             Self::Lz4(encoder) => {
-                let mut compressed = vec![0; HEADER_BYTES];
-                compressed.reserve(batch.len() / 2);
-                *encoder.get_mut() = compressed;
-                encoder.write_all(records)?;
-                encoder.try_finish()?;
-                (LZ4, Bytes::from(std::mem::take(encoder.get_mut())).into())
+                std::mem::swap(encoder.get_mut(), batch);
+                let written = encoder.write_all(records).and_then(|()| Ok(encoder.try_finish()?));
+                std::mem::swap(encoder.get_mut(), batch);
+                Ok(written.map(|()| LZ4)?)
             }
             Self::Zstd => {
-                let mut compressed = BytesMut::zeroed(HEADER_BYTES).writer();
-                zstd::stream::copy_encode(records, &mut compressed, zstd::DEFAULT_COMPRESSION_LEVEL)?;
-                (ZSTD, compressed.into_inner())
+                Ok(zstd::stream::copy_encode(records, batch, zstd::DEFAULT_COMPRESSION_LEVEL).map(|()| ZSTD)?)
             }
-        }))
+        }
     }
 }
 
-/// Builds a record batch in a reusable buffer. The header is filled in last.
+/// Builds a record batch. The header is filled in last.
 #[derive(Debug)]
 pub(crate) struct BatchBuilder {
-    bytes: BytesMut,
+    records: Vec<u8>,
     count: i32,
 }
 
 impl BatchBuilder {
     pub(crate) fn new() -> Self {
-        Self { bytes: BytesMut::zeroed(HEADER_BYTES), count: 0 }
+        Self { records: Vec::new(), count: 0 }
     }
 
     /// The number of records.
@@ -106,7 +104,7 @@ impl BatchBuilder {
 
     /// The uncompressed size.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.len()
+        HEADER_BYTES + self.records.len()
     }
 
     pub(crate) fn push(&mut self, message: &Message<'_>) {
@@ -116,14 +114,14 @@ impl BatchBuilder {
         let mut length = 2 + varint_length(offset) + field_length(key) + field_length(value);
         length += varint_length(as_number(message.headers.len()));
         length += headers().map(|(name, value)| field_length(Some(name)) + field_length(value)).sum::<usize>();
-        let bytes = &mut self.bytes;
+        let bytes = &mut self.records;
         bytes.reserve(length + 5);
-        put_varint(bytes, as_number(length));
+        write_signed(bytes, as_number(length));
         bytes.extend_from_slice(&[0, 0]); // no attributes; the batch's own time
-        put_varint(bytes, offset);
+        write_signed(bytes, offset);
         put_field(bytes, key);
         put_field(bytes, value);
-        put_varint(bytes, as_number(message.headers.len()));
+        write_signed(bytes, as_number(message.headers.len()));
         for (name, value) in headers() {
             put_field(bytes, Some(name));
             put_field(bytes, value);
@@ -132,8 +130,7 @@ impl BatchBuilder {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.bytes.clear();
-        self.bytes.resize(HEADER_BYTES, 0);
+        self.records.clear();
         self.count = 0;
     }
 
@@ -146,9 +143,13 @@ impl BatchBuilder {
         compressor: &mut BatchCompressor,
     ) -> Bytes {
         let count = self.count;
+        let mut batch = Buffer::with_capacity(self.bytes());
+        batch.resize(HEADER_BYTES, 0);
         // Compressing into memory should not fail. If it does, send the batch uncompressed.
-        let compressed = compressor.compress(&self.bytes).ok().flatten();
-        let (compression, mut batch) = compressed.unwrap_or_else(|| (0, self.bytes.split()));
+        let compression = compressor.compress(&self.records, &mut batch).unwrap_or_else(|_| {
+            batch.splice(HEADER_BYTES.., self.records.iter().copied());
+            0
+        });
         let attributes = IS_TRANSACTIONAL | compression;
         self.clear();
         let length = i32::try_from(batch.len() - LENGTH_END).unwrap_or(i32::MAX);
@@ -168,7 +169,7 @@ impl BatchBuilder {
         batch[LENGTH_END..LENGTH_END + 4].copy_from_slice(&(-1i32).to_be_bytes());
         batch[LENGTH_END + 4..LENGTH_END + 5].copy_from_slice(&MAGIC.to_be_bytes());
         batch[LENGTH_END + 5..CHECKSUM_END].copy_from_slice(&checksum.to_be_bytes());
-        batch.freeze()
+        batch.into()
     }
 }
 
@@ -185,26 +186,17 @@ fn varint_length(number: i64) -> usize {
     bits.div_ceil(7)
 }
 
-fn put_varint(bytes: &mut BytesMut, number: i64) {
-    let mut left = zigzag(number);
-    while left >= 0x80 {
-        bytes.put_u8(left.to_le_bytes()[0] | 0x80);
-        left >>= 7;
-    }
-    bytes.put_u8(left.to_le_bytes()[0]);
-}
-
 fn field_length(field: Option<&[u8]>) -> usize {
     field.map_or(1, |field| varint_length(as_number(field.len())) + field.len())
 }
 
-fn put_field(bytes: &mut BytesMut, field: Option<&[u8]>) {
+fn put_field(bytes: &mut Vec<u8>, field: Option<&[u8]>) {
     match field {
         Some(field) => {
-            put_varint(bytes, as_number(field.len()));
+            write_signed(bytes, as_number(field.len()));
             bytes.extend_from_slice(field);
         }
-        None => put_varint(bytes, -1),
+        None => write_signed(bytes, -1),
     }
 }
 
@@ -251,8 +243,8 @@ mod tests {
 
         #[test]
         fn varint_length_matches_the_encoding(number: i64) {
-            let mut bytes = BytesMut::new();
-            put_varint(&mut bytes, number);
+            let mut bytes = Vec::new();
+            write_signed(&mut bytes, number);
             prop_assert_eq!(bytes.len(), varint_length(number));
         }
     }

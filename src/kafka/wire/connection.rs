@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange};
 
+use super::buffer::Buffer;
 use super::cut;
 use super::stream::Stream;
 use super::versions::SupportedRequest;
@@ -29,9 +30,8 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// The space to reserve for the length prefix and the request header.
 const HEADER_BYTES: usize = 64;
-/// Buffers of these sizes are reused, because the kernel maps them page by page.
-const REUSED_BYTES: std::ops::Range<usize> = 64 << 10..9 << 20;
-const REUSED_RESPONSES_MAX: usize = 4;
+/// A request buffer up to this size is kept for the next request.
+const KEPT_BYTES_MAX: usize = 8 << 20;
 /// How often a caller that waits for a response checks whether to give up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -276,7 +276,7 @@ impl Connection {
             // The write may have taken long.
             self.shared.queue.lock().active_at = Instant::now();
         }
-        if frame.capacity() < REUSED_BYTES.end {
+        if frame.capacity() <= KEPT_BYTES_MAX {
             sender.buffer = frame;
         }
         Ok(())
@@ -330,9 +330,9 @@ impl Shared {
 
     /// Passes each response to its request until the connection fails.
     fn read_responses(&self) -> RequestError {
-        let (mut reader, mut earlier) = (self.stream.reader(), VecDeque::new());
+        let mut reader = self.stream.reader();
         loop {
-            let response = match self.read_response(&mut reader, &mut earlier) {
+            let response = match self.read_response(&mut reader) {
                 Ok(response) => response,
                 Err(error) => return error,
             };
@@ -343,24 +343,16 @@ impl Shared {
         }
     }
 
-    /// `earlier` holds the last large responses. The buffer of one is reused once no record borrows from it.
-    fn read_response(&self, reader: &mut impl Read, earlier: &mut VecDeque<Bytes>) -> Result<Bytes, RequestError> {
+    fn read_response(&self, reader: &mut impl Read) -> Result<Bytes, RequestError> {
         let mut length = [0; LENGTH_BYTES];
         self.read_exact(reader, &mut length)?;
         let length = u32::from_be_bytes(length) as usize;
         if length == 0 || length > FRAME_BYTES_MAX {
             return Err(self.protocol_error(format!("a length of {length} bytes")));
         }
-        let is_reused = REUSED_BYTES.contains(&length);
-        let free = earlier.iter().position(Bytes::is_unique).and_then(|index| earlier.remove(index));
-        let mut buffer = free.filter(|_| is_reused).map(BytesMut::from).unwrap_or_default();
-        buffer.resize(length, 0);
-        self.read_exact(reader, &mut buffer)?;
-        let response = buffer.freeze();
-        if is_reused && earlier.len() < REUSED_RESPONSES_MAX {
-            earlier.push_back(response.clone());
-        }
-        Ok(response)
+        let mut response = Buffer::with_length(length);
+        self.read_exact(reader, &mut response)?;
+        Ok(response.into())
     }
 
     fn read_exact(&self, reader: &mut impl Read, mut into: &mut [u8]) -> Result<(), RequestError> {

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 
 use super::batch_builder::{GZIP, LZ4, SNAPPY, ZSTD};
+use super::buffer::Buffer;
 
 /// A batch of 1 MB can expand to gigabytes, which would end every replica of its partition.
 const BYTES_MAX: usize = 256 << 20;
@@ -21,8 +22,8 @@ pub(super) fn decompress(compression: i16, compressed: Bytes) -> Result<Bytes> {
     }
 }
 
-fn decompress_up_to(max: usize, compression: i16, compressed: &[u8]) -> Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity((compressed.len() * 4).min(max));
+fn decompress_up_to(max: usize, compression: i16, compressed: &[u8]) -> Result<Buffer> {
+    let mut bytes = Buffer::with_capacity((compressed.len() * 4).min(max));
     let mut read = |decoder: &mut dyn Read| decoder.take(max as u64 + 1).read_to_end(&mut bytes);
     let size = match compression {
         GZIP => read(&mut flate2::bufread::MultiGzDecoder::new(compressed))?,
@@ -85,7 +86,7 @@ mod tests {
             (SNAPPY, block(&plain)),
             (SNAPPY, [XERIAL_HEADER, &length, &half, &length, &half].concat()),
         ] {
-            assert_eq!(decompress_up_to(100_000, compression, &compressed).unwrap(), plain);
+            assert_eq!(*decompress_up_to(100_000, compression, &compressed).unwrap(), plain);
             let error = decompress_up_to(99_999, compression, &compressed).unwrap_err().to_string();
             assert!(error.starts_with("it holds more than 99999 bytes. Repair: "), "{error}");
         }
