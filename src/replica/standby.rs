@@ -1,5 +1,6 @@
 //! The standbys of a node: one thread and one reader that tails the changelog of all of them.
 
+mod restores;
 mod retention;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, PartitionId, Problem, Role, invariants};
 use tokio::sync::oneshot;
 
+use self::restores::Restores;
 use crate::checkpointer::Checkpointer;
 use crate::machine::{Divergence, Replica, SettingsMismatch};
 use crate::status::Statuses;
@@ -87,6 +89,7 @@ impl<M: StateMachine> Standbys<M> {
             requested: BTreeMap::new(),
             lso_refreshed_at: Instant::now(),
             swept_at: Instant::now(),
+            restores: Restores::default(),
         };
         let (alive, ended) = oneshot::channel();
         let run = move || {
@@ -180,6 +183,7 @@ struct Worker<M: StateMachine> {
     requested: BTreeMap<PartitionId, ReplicaRequest<M>>,
     lso_refreshed_at: Instant,
     swept_at: Instant,
+    restores: Restores,
 }
 
 enum FollowError {
@@ -205,6 +209,7 @@ fn follow<M: StateMachine>(
     retained: Option<&Replica<M>>,
     record: &Record<'_>,
     statuses: &Statuses<M>,
+    takes_checkpoints: bool,
 ) -> Result<(), FollowError> {
     if replica.is_unconfirmed() {
         return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
@@ -220,7 +225,9 @@ fn follow<M: StateMachine>(
         if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
     })?;
     if is_commit && retained.is_none() && replica.is_settled() {
-        checkpoints.take_if_due(replica);
+        if takes_checkpoints {
+            checkpoints.take_if_due(replica);
+        }
         statuses.queries().serve(replica);
     }
     Ok(())
@@ -292,6 +299,7 @@ impl<M: StateMachine> Worker<M> {
         let (timeout, linger) = if self.requested.is_empty() { (POLL, LINGER) } else { (POLL_URGENT, Duration::ZERO) };
         self.reader.set_linger(linger);
         let topic_id = self.reader.topic_id();
+        let takes_checkpoints = !self.restores.postpone_checkpoints(Instant::now());
         let (replicas, retained, statuses) = (&mut self.replicas, &mut self.retained, &self.statuses);
         let mut errors: Vec<(PartitionId, FollowError)> = Vec::new();
         let mut touched = Vec::new();
@@ -310,7 +318,9 @@ impl<M: StateMachine> Worker<M> {
                 touched.push(partition);
             }
             let result = match event {
-                Event::Record(_, record) => follow(owned, retained.get(&partition).map(Box::as_ref), &record, statuses),
+                Event::Record(_, record) => {
+                    follow(owned, retained.get(&partition).map(Box::as_ref), &record, statuses, takes_checkpoints)
+                }
                 // Keep waiting: the transaction marker of the replica's last commit may not be written yet.
                 Event::End(_, end) if owned.0.is_unconfirmed() && end < owned.0.next() => Ok(()),
                 Event::End(..) if owned.0.is_unconfirmed() => Err(FollowError::lost_commit()),
@@ -353,7 +363,7 @@ impl<M: StateMachine> Worker<M> {
         for (partition, (replica, checkpoints)) in self.replicas.iter().take_while(|_| is_sweep_due) {
             let retained = self.retained.get(partition);
             // A checkpoint can also become due while the changelog is idle.
-            if retained.is_none() && replica.is_settled() {
+            if takes_checkpoints && retained.is_none() && replica.is_settled() {
                 checkpoints.take_if_due(replica);
             }
             statuses.queries().serve(retained.unwrap_or(replica));
@@ -362,6 +372,9 @@ impl<M: StateMachine> Worker<M> {
         touched.dedup();
         for partition in touched {
             if let Some((replica, _)) = self.replicas.get(&partition) {
+                if !replica.is_following() {
+                    self.restores.advanced(Instant::now());
+                }
                 self.statuses
                     .update(partition, |status| status.observe(self.retained.get(&partition).unwrap_or(replica)));
             }

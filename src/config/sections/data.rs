@@ -105,7 +105,8 @@ section! {
 section! {
     /// `[checkpoint]`: state snapshots on disk, which speed up restarts.
     pub struct CheckpointSection {
-        /// The maximum time between checkpoints of a partition.
+        /// The maximum time between checkpoints of a partition. While the node restores other replicas, a standby waits up to
+        /// 30s longer.
         pub interval: Timespan = Timespan::from_secs(60),
         /// A checkpoint is written early after this many changelog bytes.
         pub changelog_bytes: ByteSize = ByteSize::from_mib(64),
