@@ -4,6 +4,7 @@ pub mod batch;
 pub mod bytes;
 pub mod changelog;
 mod chunk;
+mod huge_pages;
 mod ids;
 pub mod invariants;
 pub mod metrics;

@@ -1,6 +1,7 @@
 //! An open-addressing hash table for millions of small entries. Entries store their own hash, so a lookup usually
 //! touches one cache line where `HashMap` touches two. The table grows by 50 % and rehashes sequentially.
 
+use crate::huge_pages;
 use crate::prefetch::prefetch;
 
 pub trait Entry: Copy {
@@ -49,7 +50,7 @@ impl<T: Entry> Table<T> {
         // Keep the load factor below 75 %, so that probe sequences stay short.
         let slots_for = |entries: usize| entries * 4 / 3 + 1;
         if slots_for(self.len + more) > self.slots.len() {
-            let slots = vec![T::NONE; slots_for(self.len + more.max(self.len / 2))];
+            let slots = huge_pages::filled(T::NONE, slots_for(self.len + more.max(self.len / 2)));
             for entry in &std::mem::replace(&mut self.slots, slots) {
                 if !entry.is_none()
                     && let Err(at) = self.position(entry.hash(), |_| false)
