@@ -36,6 +36,14 @@ pub(crate) fn is_equal(one: &[u8], other: &[u8]) -> bool {
         }
 }
 
+/// Validates UTF-8. For short ASCII text, this is faster than `str::from_utf8`.
+#[inline]
+#[allow(unsafe_code)]
+pub(crate) fn short_text(bytes: &[u8]) -> Option<&str> {
+    // SAFETY: ASCII is valid UTF-8.
+    if bytes.is_ascii() { Some(unsafe { str::from_utf8_unchecked(bytes) }) } else { str::from_utf8(bytes).ok() }
+}
+
 /// The offset after a run of matching bytes. Scans eight bytes at a time, then the remainder one by one.
 fn end_of_run(bytes: &[u8], start: usize, run: impl Fn(u64) -> usize, matches: impl Fn(u8) -> bool) -> usize {
     let mut at = start;
@@ -73,7 +81,19 @@ fn not_digits(word: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::is_equal;
+    use super::{is_equal, short_text};
+
+    #[test]
+    fn every_byte_of_a_short_text_is_validated() {
+        for (length, at) in (1..70).flat_map(|length| (0..length).map(move |at| (length, at))) {
+            let mut text = "a".repeat(length);
+            let mut damaged = text.clone().into_bytes();
+            damaged[at] = 0xC3;
+            assert_eq!((short_text(text.as_bytes()), short_text(&damaged)), (Some(&*text), None));
+            text.insert(at, 'é');
+            assert_eq!(short_text(text.as_bytes()), Some(&*text));
+        }
+    }
 
     #[test]
     fn every_byte_counts_in_a_comparison() {

@@ -7,6 +7,7 @@ use super::series::{self, SeriesKey};
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::{EncodedBasic, PartSet, Parts};
 use crate::formats::Identity;
+use crate::scan::short_text;
 use crate::window::{Accumulator, Shape};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,8 +95,8 @@ impl<'a> EntryKey<'a> {
 fn read_window_key<'a>(reader: &mut Reader<'a>) -> Option<WindowKey<'a>> {
     let key = WindowKey {
         definition: reader.byte()?,
-        device: std::str::from_utf8(reader.bytes()?).ok()?,
-        metric: std::str::from_utf8(reader.bytes()?).ok()?,
+        device: short_text(reader.bytes()?)?,
+        metric: short_text(reader.bytes()?)?,
         start_ms: reader.i64()? ^ i64::MIN,
     };
     if reader.is_at_end() { Some(key) } else { None }

@@ -6,6 +6,7 @@ use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
 use crate::formats::Identity;
+use crate::scan::short_text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeriesKey<'a> {
@@ -145,8 +146,8 @@ fn write_names(out: &mut Vec<u8>, key: SeriesKey<'_>) {
 }
 
 fn read_names<'a>(reader: &mut Reader<'a>) -> Option<SeriesKey<'a>> {
-    let device = std::str::from_utf8(reader.bytes()?).ok()?;
-    let metric = std::str::from_utf8(reader.bytes()?).ok()?;
+    let device = short_text(reader.bytes()?)?;
+    let metric = short_text(reader.bytes()?)?;
     Some(SeriesKey { device, metric })
 }
 

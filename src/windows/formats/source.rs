@@ -12,6 +12,7 @@ use super::tables::{Encoding, Literal};
 use super::timestamp::{self, TimeError};
 use super::value::{Content, trim};
 use super::{InputRecord, number};
+use crate::scan::short_text;
 
 /// The part of a record that holds one device, one time and their values: a JSON object, a SenML record or a line.
 pub(super) trait Body<'d> {
@@ -190,7 +191,7 @@ fn decoded(encoding: Encoding, bytes: &[u8]) -> Result<Cow<'_, str>, Reason> {
         }
         _ => bytes,
     };
-    std::str::from_utf8(content).map(Cow::Borrowed).map_err(|_| Reason::BadDevice)
+    short_text(content).map(Cow::Borrowed).ok_or(Reason::BadDevice)
 }
 
 /// The metric name in the data. `None` if it is absent or empty.

@@ -11,6 +11,7 @@ use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
 use super::ids::{EntryId, Lane};
 use super::work;
+use crate::scan::short_text;
 
 /// Pads a cell after the last entry. No lane has this byte.
 pub(super) const PADDING: u8 = u8::MAX;
@@ -41,7 +42,7 @@ impl<'a> EncodedSeries<'a> {
     }
 
     pub(super) fn device(&self) -> &'a str {
-        std::str::from_utf8(self.device).unwrap_or_default()
+        short_text(self.device).unwrap_or_default()
     }
 
     pub(super) fn is_paged(&self) -> bool {

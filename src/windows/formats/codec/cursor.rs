@@ -25,8 +25,15 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads an unsigned LEB128 integer. Accepts padded encodings, which some serializers write.
-    #[inline]
+    #[inline(always)]
     pub(super) fn varint(&mut self) -> Result<u64, DecodeError> {
+        // Tags and most lengths have one byte.
+        let [byte @ ..0x80, ref rest @ ..] = *self.0 else { return self.long_varint() };
+        self.0 = rest;
+        Ok(byte.into())
+    }
+
+    fn long_varint(&mut self) -> Result<u64, DecodeError> {
         let mut number = 0;
         for index in 0..10 {
             let [byte] = self.array()?;

@@ -8,6 +8,7 @@ use base64::Engine as _;
 use super::parser::{DEPTH_MAX, number_end};
 use super::{BadJson, DecodeRules, Document, KEPT_NODES_MAX, Kind, Node, Scratch};
 use crate::formats::scalar::{self, Decimal};
+use crate::scan::short_text;
 
 /// Avro nulls and Protobuf defaults take no bytes, so a short record can stand for any number of nodes. A document may
 /// have `NODES_FREE` nodes and `NODES_PER_BYTE` more for each byte, up to `NODES_MAX`.
@@ -282,7 +283,7 @@ impl Builder {
 
     #[inline]
     pub(crate) fn string(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        let string = std::str::from_utf8(bytes).map_err(|_| DecodeError::NotUtf8)?;
+        let string = short_text(bytes).ok_or(DecodeError::NotUtf8)?;
         self.push_text(Kind::Text, |text| text.push_str(string));
         Ok(())
     }

@@ -31,6 +31,10 @@ pub(crate) use projection::{PROJECTED_BYTES_MIN, Projection, Projector};
 use super::pointer::{Pointer, Token};
 use super::scalar::{self, Scalar};
 use super::value::Content;
+use crate::scan::short_text;
+
+/// Below this length, `simdutf8` uses the scalar validation of the standard library.
+const SIMD_BYTES_MIN: usize = 64;
 
 /// A node buffer that has grown beyond this size (1 MiB) is freed before the next record.
 const KEPT_NODES_MAX: usize = 65_536;
@@ -171,6 +175,9 @@ impl Scratch {
             *self = Self::default();
         }
         let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        if let Some(text) = Some(bytes).filter(|bytes| bytes.len() < SIMD_BYTES_MIN).and_then(short_text) {
+            return Ok(text);
+        }
         simdutf8::compat::from_utf8(bytes).map_err(|error| BadJson { at: error.valid_up_to(), is_inner: false })
     }
 
