@@ -105,7 +105,8 @@ impl Devices {
             return Vec::new();
         }
         let (partition, mut index, mut found) = (number_of(store.partition()), self.lock(), Vec::new());
-        index.first.reserve(events.iter().filter(|it| it.is_added).count());
+        let devices = events.chunk_by(|one, other| one.device_hash == other.device_hash);
+        index.first.reserve(devices.filter(|events| events[0].is_added).count());
         for events in events.chunks(PREFETCH_BATCH) {
             for SeriesEvent { device_hash, .. } in events {
                 index.first.prefetch(hash_prefix(index.hash(*device_hash)));

@@ -22,8 +22,12 @@ pub(crate) struct MetricWatch {
 impl MetricWatch {
     /// Notes the new series of a commit. Returns the warnings once for each version of the settings.
     pub(crate) fn record(&mut self, store: &Store, events: &[SeriesEvent]) -> Vec<String> {
-        for metric in events.iter().filter(|event| event.is_added).filter_map(|event| store.metric_of(event.series)) {
-            if self.names.len() < NAMES_MAX && !self.names.contains(metric) {
+        let has_grown = events.iter().any(|event| event.is_added);
+        for metric in store.metrics().take_while(|_| has_grown) {
+            if self.names.len() == NAMES_MAX {
+                break;
+            }
+            if !self.names.contains(metric) {
                 self.names.insert(metric.to_owned());
                 self.first_seen.get_or_insert_with(Instant::now);
             }

@@ -179,15 +179,17 @@ impl Run {
     }
 
     fn commit(&mut self, id: PartitionId) -> io::Result<()> {
+        let mut metrics = std::mem::take(&mut self.metrics);
         let Partition { store, next_offset } = self.partition(id);
-        store.watch_devices();
         let batch = store.batch(Epoch(0), *next_offset);
         store.committed();
-        let events = store.take_series_events();
-        let metrics: Vec<_> =
-            events.iter().filter_map(|event| store.metric_of(event.series).map(str::to_owned)).collect();
+        for metric in store.metrics() {
+            if !metrics.contains(metric) {
+                metrics.insert(metric.to_owned());
+            }
+        }
         let is_on_time = store.semantics().emit() == Emit::OnTime;
-        self.metrics.extend(metrics);
+        self.metrics = metrics;
         let Some(results) = &mut self.results else { return Ok(()) };
         let format = self.semantics.output().format;
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());

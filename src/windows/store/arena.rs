@@ -5,7 +5,7 @@ use super::allocator::{Backing, Chunk, ChunkAllocator};
 
 /// Cell sizes up to `STEPPED_MAX` are multiples of this step. Above that, each size is at most one eighth larger than
 /// the previous one.
-const STEP: usize = 8;
+const STEP: usize = 4;
 const STEPPED_MAX: usize = 128;
 const STEPPED: usize = STEPPED_MAX / STEP;
 const CHUNK_BYTES: usize = 16 * 1024;

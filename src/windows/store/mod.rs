@@ -378,9 +378,9 @@ impl Store {
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
     }
 
-    #[must_use]
-    pub fn metric_of(&self, series: SeriesId) -> Option<&str> {
-        self.engine.state.names_of(series).map(|names| names.metric)
+    /// The names of the metrics that have a series.
+    pub fn metrics(&self) -> impl Iterator<Item = &str> {
+        self.engine.state.metrics()
     }
 
     /// The number of series.

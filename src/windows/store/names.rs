@@ -55,6 +55,11 @@ impl MetricNames {
         self.names.get(number as usize).map(|(name, _)| name)
     }
 
+    /// The names that a series uses.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().filter(|(_, uses)| *uses > 0).map(|(name, _)| &**name)
+    }
+
     /// An exclusive upper bound on metric numbers.
     pub(super) fn number_limit(&self) -> u32 {
         self.names.len().try_into().unwrap_or(u32::MAX)

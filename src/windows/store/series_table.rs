@@ -344,6 +344,10 @@ impl SeriesTable {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    pub(super) fn metrics(&self) -> impl Iterator<Item = &str> {
+        self.storage.names.iter()
+    }
+
     pub(super) fn metric_number(&self, metric: &str) -> Option<u32> {
         self.storage.names.find(metric)
     }

@@ -19,7 +19,7 @@ const READINGS_MAX: f64 = 100_000.0;
 /// The number of commits from which each figure is taken.
 const COMMITS: i64 = 200;
 /// The memory of a series besides its content: its slot, its index entry and the padding of its cell.
-const SERIES_OVERHEAD: usize = 28;
+const SERIES_OVERHEAD: usize = 23;
 /// What Kafka adds to the key and the value of a record.
 const RECORD_OVERHEAD: usize = 9;
 

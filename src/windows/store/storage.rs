@@ -28,17 +28,38 @@ const UNUSED_BYTES_MIN: usize = 64 << 10;
 
 /// The location of a series: an arena cell or the index of a working copy.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Slot {
+enum Slot {
     Free,
-    Encoded { size: u8, cell: u32 },
+    Encoded(Location),
     Loaded(u32),
 }
 
-const _: () = assert!(size_of::<Slot>() == 8);
+/// A [`Slot`] in five bytes: a size class or one of two marks that no cell is large enough for, and a number.
+#[derive(Clone, Copy, Debug)]
+#[repr(Rust, packed)]
+pub(super) struct PackedSlot(u8, u32);
 
-impl From<Location> for Slot {
+impl PackedSlot {
+    const FREE: Self = Self(u8::MAX, 0);
+    const LOADED: u8 = u8::MAX - 1;
+
+    fn loaded(index: u32) -> Self {
+        Self(Self::LOADED, index)
+    }
+
+    #[inline(always)]
+    fn unpack(self) -> Slot {
+        match self {
+            Self(Self::LOADED, index) => Slot::Loaded(index),
+            Self(u8::MAX, _) => Slot::Free,
+            Self(size, cell) => Slot::Encoded(Location { size, cell }),
+        }
+    }
+}
+
+impl From<Location> for PackedSlot {
     fn from(Location { size, cell }: Location) -> Self {
-        Self::Encoded { size, cell }
+        Self(size, cell)
     }
 }
 
@@ -47,7 +68,7 @@ pub(super) struct SeriesStorage {
     /// The log time from which series can count as idle, or `None` if series metadata is not written to the changelog.
     pub(super) series_since_ms: Option<i64>,
     pub(super) names: MetricNames,
-    pub(super) slots: Vec<Slot>,
+    pub(super) slots: Vec<PackedSlot>,
     free: Vec<u32>,
     arena: Arena,
     /// The pages of the large series that are not loaded. A working copy holds its own.
@@ -77,7 +98,7 @@ impl SeriesStorage {
 
     /// The allocated memory at the last commit, without the working copies.
     pub(super) fn bytes(&self) -> usize {
-        let slots = self.slots.len() * size_of::<Slot>() + self.free.capacity() * size_of::<u32>();
+        let slots = self.slots.len() * size_of::<PackedSlot>() + self.free.capacity() * size_of::<u32>();
         self.arena.bytes() + self.page_bytes + self.names.bytes() + slots
     }
 
@@ -85,12 +106,17 @@ impl SeriesStorage {
         self.copies.len() * size_of::<Series>() + self.copies_heap_bytes
     }
 
+    #[inline(always)]
+    fn slot(&self, id: SeriesId) -> Option<Slot> {
+        self.slots.get(id.index()).map(|slot| slot.unpack())
+    }
+
     /// Returns the cell of a series as of the last commit.
     #[inline]
     fn cell(&self, id: SeriesId) -> Option<&[u8]> {
-        match *self.slots.get(id.index())? {
+        match self.slot(id)? {
             Slot::Free => None,
-            Slot::Encoded { size, cell } => Some(self.arena.get(Location { size, cell })),
+            Slot::Encoded(location) => Some(self.arena.get(location)),
             Slot::Loaded(index) => Some(&self.copies.get(index as usize)?.stored.cell),
         }
     }
@@ -115,9 +141,9 @@ impl SeriesStorage {
 
     #[inline]
     pub(super) fn prefetch(&self, slot: u32) {
-        match self.slots.get(slot as usize) {
-            Some(Slot::Encoded { size, cell }) => prefetch(self.arena.get(Location { size: *size, cell: *cell })),
-            Some(Slot::Loaded(index)) => prefetch(&self.copies[*index as usize]),
+        match self.slot(SeriesId(slot)) {
+            Some(Slot::Encoded(location)) => prefetch(self.arena.get(location)),
+            Some(Slot::Loaded(index)) => prefetch(&self.copies[index as usize]),
             _ => {}
         }
     }
@@ -137,8 +163,8 @@ impl SeriesStorage {
 
     /// Removes an empty series that is not loaded.
     pub(super) fn remove(&mut self, id: SeriesId) {
-        if let Slot::Encoded { size, cell } = std::mem::replace(&mut self.slots[id.index()], Slot::Free) {
-            self.arena.free(Location { size, cell });
+        if let Slot::Encoded(location) = std::mem::replace(&mut self.slots[id.index()], PackedSlot::FREE).unpack() {
+            self.arena.free(location);
             self.free.push(id.0);
         }
     }
@@ -152,8 +178,8 @@ impl SeriesStorage {
         value: &[u8],
         replaced: impl FnOnce(&[u8]),
     ) -> bool {
-        let Some(&Slot::Encoded { size, cell }) = self.slots.get(id.index()) else { return false };
-        let (location, stored) = (Location { size, cell }, &mut self.transient);
+        let Some(Slot::Encoded(location)) = self.slot(id) else { return false };
+        let stored = &mut self.transient;
         stored.load(self.arena.get(location), || self.pages.remove(&id));
         self.page_bytes -= stored.page_bytes();
         if let Some(entry) = entry {
@@ -173,9 +199,9 @@ impl SeriesStorage {
     /// Loads a series if necessary, and marks it as accessed by the open batch.
     #[inline]
     pub(super) fn load(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
-        let index = match *self.slots.get(id.index())? {
+        let index = match self.slot(id)? {
             Slot::Free => return None,
-            Slot::Encoded { size, cell } => self.make_copy(id, Location { size, cell }, rules)?,
+            Slot::Encoded(location) => self.make_copy(id, location, rules)?,
             Slot::Loaded(index) => index,
         };
         let series = self.copies.get_mut(index as usize)?;
@@ -193,7 +219,7 @@ impl SeriesStorage {
         }
         let (since_ms, series) = (self.since_ms(), &mut self.copies[index as usize]);
         // Register the copy first, so that a rollback after a panic finds the pages.
-        (series.id, series.location, self.slots[id.index()]) = (id, location, Slot::Loaded(index));
+        (series.id, series.location, self.slots[id.index()]) = (id, location, PackedSlot::loaded(index));
         series.load(self.arena.get(location), || self.pages.remove(&id), &self.names, since_ms, rules);
         Some(index)
     }
@@ -205,8 +231,8 @@ impl SeriesStorage {
         rules: &[WindowRules],
         read: impl FnOnce(&Series) -> T,
     ) -> Option<T> {
-        let Slot::Encoded { size, cell } = *self.slots.get(id.index())? else { return self.get(id).map(read) };
-        let index = self.make_copy(id, Location { size, cell }, rules)?;
+        let Slot::Encoded(location) = self.slot(id)? else { return self.get(id).map(read) };
+        let index = self.make_copy(id, location, rules)?;
         let result = read(&self.copies[index as usize]);
         self.unload(index);
         Some(result)
@@ -237,7 +263,7 @@ impl SeriesStorage {
 
     #[inline]
     pub(super) fn get(&self, id: SeriesId) -> Option<&Series> {
-        match *self.slots.get(id.index())? {
+        match self.slot(id)? {
             Slot::Loaded(index) => self.copies.get(index as usize),
             _ => None,
         }
@@ -245,7 +271,7 @@ impl SeriesStorage {
 
     #[inline]
     pub(super) fn get_mut(&mut self, id: SeriesId) -> Option<&mut Series> {
-        match *self.slots.get(id.index())? {
+        match self.slot(id)? {
             Slot::Loaded(index) => self.copies.get_mut(index as usize),
             _ => None,
         }
@@ -313,8 +339,8 @@ impl SeriesStorage {
     /// Unloads all working copies, and frees all but `count` of them.
     fn keep_spare_copies(&mut self, count: usize) {
         for index in (0..).take(self.copies.len()) {
-            let slot = self.slots.get(self.copies[index as usize].id.index());
-            if matches!(slot, Some(Slot::Loaded(copy)) if *copy == index) {
+            let slot = self.slot(self.copies[index as usize].id);
+            if matches!(slot, Some(Slot::Loaded(copy)) if copy == index) {
                 self.unload(index);
             }
         }
@@ -334,9 +360,9 @@ impl SeriesStorage {
         self.arena.compact(|relocate| {
             for slot in &mut self.slots {
                 work::step(0);
-                match *slot {
+                match slot.unpack() {
                     Slot::Free => {}
-                    Slot::Encoded { size, cell } => *slot = relocate(Location { size, cell }).into(),
+                    Slot::Encoded(location) => *slot = relocate(location).into(),
                     Slot::Loaded(index) => copies[index as usize].location = relocate(copies[index as usize].location),
                 }
             }
@@ -344,9 +370,10 @@ impl SeriesStorage {
         if self.copies.len() > 2 * series {
             self.keep_spare_copies(0);
         }
-        while self.slots.pop_if(|slot| matches!(slot, Slot::Free)).is_some() {}
+        while self.slots.pop_if(|slot| matches!(slot.unpack(), Slot::Free)).is_some() {}
         self.slots.shrink_to_fit();
-        self.free = (0..).zip(&self.slots).filter(|(_, slot)| matches!(slot, Slot::Free)).map(|(id, _)| id).collect();
+        self.free =
+            (0..).zip(&self.slots).filter(|(_, slot)| matches!(slot.unpack(), Slot::Free)).map(|(id, _)| id).collect();
         // Reuse low ids first, so that the next compaction can drop the high ones.
         self.free.reverse();
     }

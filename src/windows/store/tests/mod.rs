@@ -175,7 +175,8 @@ fn reported_memory_follows_series_and_aggregates() {
     let ([few, many, fewer], [_, with_squares, _]) = (bytes(""), bytes("[output]\nvariance = \"sample\"\n"));
     // Each series needs memory for at least its name, its entry in the series table and one accumulator.
     assert!((2_000 * 100..2_000 * 250).contains(&(many - few)), "{few} {many}");
-    assert!(with_squares > many + 2_000 * 6, "{many} {with_squares}");
+    // The square of 1.5 is encoded in four bytes.
+    assert!(with_squares > many + 2_000 * 4, "{many} {with_squares}");
     // The series table keeps its capacity for future series.
     assert!(fewer < many / 2, "{many} {fewer}");
 }
