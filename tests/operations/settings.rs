@@ -40,6 +40,13 @@ fn finals(cluster: &TestCluster<'_>) -> Vec<String> {
     outputs.iter().map(text).filter(|text| text.contains("\"final\":true")).collect()
 }
 
+fn wait_for_new_final(cluster: &mut TestCluster<'_>, part: &str) {
+    let known = finals(cluster).len();
+    cluster.wait_until(&format!("a new final output with {part}"), WITHIN, |cluster| {
+        finals(cluster)[known..].iter().any(|text| text.contains(part)).then_some(())
+    });
+}
+
 #[test]
 fn settings_change_at_one_offset_and_an_independent_computation_gives_the_same() {
     let tokens = Tokens::new();
@@ -56,13 +63,13 @@ fn settings_change_at_one_offset_and_an_independent_computation_gives_the_same()
     let mut workload = Workload::new(81, 1);
     let mut changes = Vec::new();
     fed(&mut cluster, &mut workload, |cluster| {
-        for step in &steps {
-            std::thread::sleep(Duration::from_millis(700));
+        wait_for_new_final(cluster, "\"metric\":\"value\"");
+        for (step, part) in steps.iter().zip(["\"metric\":\"value\"", "\"metric\":\"time\"", "\"window\":\"minute\""]) {
             let (code, said) = apply(&tokens, cluster, step);
             assert_eq!((code, offsets(&said).len()), (0, 1), "{said}");
             changes.push((offsets(&said)[0], step.clone()));
+            wait_for_new_final(cluster, part);
         }
-        std::thread::sleep(Duration::from_secs(1));
     });
     cluster.wait_clean();
     let first = format!("[input]\ntopic = \"{}\"\n{INPUT}{}", cluster.topic, window("5s"));
