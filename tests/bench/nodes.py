@@ -157,11 +157,9 @@ emit = "changes"
 """
 
     def start(self):
-        from confluent_kafka.admin import AdminClient, NewTopic
+        from workloads import create_topic
 
-        admin = AdminClient({"bootstrap.servers": self.bootstrap})
-        for done in admin.create_topics([NewTopic(self.input, self.partitions, 1)]).values():
-            done.result()
+        create_topic(self.bootstrap, self.input, self.partitions)
         self.start_nodes()
 
     def start_nodes(self):

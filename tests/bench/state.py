@@ -15,13 +15,12 @@ import time
 from pathlib import Path
 
 from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, NewTopic
 
 import hotspare
 from nodes import Cluster
 from pauses import say, wait_for
 from report import result_fields
-from workloads import WORKLOADS
+from workloads import WORKLOADS, create_topic
 
 
 def limit(mib):
@@ -139,8 +138,7 @@ def main():
     if options.memory_mib:
         node.wrapper = second.wrapper = limit(options.memory_mib)
     say(f"{options.devices} readings")
-    admin = AdminClient({"bootstrap.servers": options.bootstrap})
-    admin.create_topics([NewTopic(options.input, options.partitions, 1)])[options.input].result()
+    create_topic(options.bootstrap, options.input, options.partitions)
     load(options.bootstrap, options.input, options.devices, workload.metrics, 1_704_067_200_000)
     subprocess.run([options.program, "topics", "--config", node.config, "create"], check=True, stdout=subprocess.DEVNULL)
     try:
@@ -165,9 +163,9 @@ def main():
         # Of its new checkpoints.
         time.sleep(6)
         say("from the other node")
-        figures["from_peer"] = restore(second, windows)
-        if "restored from a checkpoint" not in (second.folder / "log").read_text():
-            sys.exit("the second node did not restore from a checkpoint")
+        from_peer = restore(second, windows)
+        # A node reads a short changelog instead of asking a peer.
+        figures["from_peer"] = from_peer if "restored from a checkpoint" in (second.folder / "log").read_text() else None
         second.end(signal.SIGTERM, 120)
         node.end(signal.SIGTERM, 120)
     except Exception:

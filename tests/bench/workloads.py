@@ -130,9 +130,9 @@ def schedule(records: int, chance: random.Random) -> Iterator[tuple[int, int, bo
         yield device, end_ms + 3 * WINDOW_MS, True
 
 
-def create_topic(bootstrap: str, topic: str) -> None:
+def create_topic(bootstrap: str, topic: str, partitions: int = PARTITIONS) -> None:
     admin = AdminClient({"bootstrap.servers": bootstrap})
-    admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(60)
+    admin.create_topics([NewTopic(topic, partitions, 1)])[topic].result(60)
 
 
 def delete_topics(bootstrap: str, prefix: str) -> None:
