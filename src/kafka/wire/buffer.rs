@@ -1,4 +1,4 @@
-//! Reuses the large buffers of responses and record batches, because the kernel maps each new one page by page.
+//! A process-wide pool of large buffers for responses and record batches. A new buffer causes a page fault for each page.
 
 use std::ops::{Deref, DerefMut, Range};
 use std::time::{Duration, Instant};
@@ -9,14 +9,14 @@ use hotspare_system::sync::Mutex;
 /// The capacities that are worth keeping.
 const REUSED_BYTES: Range<usize> = 64 << 10..17 << 20;
 const FREE_BYTES_MAX: usize = 32 << 20;
-/// A process that has caught up gives its free buffers back after this time.
+/// A buffer that has been idle for this long is freed at the next allocation.
 const KEPT_FOR: Duration = Duration::from_secs(1);
-/// A buffer is not used for less than this fraction of its capacity.
+/// The maximum ratio of a reused buffer's capacity to the requested capacity.
 const OVERSIZE_MAX: usize = 4;
 
 static FREE: Mutex<FreeBuffers> = Mutex::new(FreeBuffers(Vec::new()));
 
-/// The unused buffers of the process, each with the time of its return.
+/// The idle buffers, each with the time at which it was released.
 struct FreeBuffers(Vec<(Vec<u8>, Instant)>);
 
 impl FreeBuffers {
@@ -54,7 +54,7 @@ impl Buffer {
 
     fn take(capacity: usize) -> Self {
         let free = FREE.lock().take(capacity, Instant::now());
-        // Round up, so that the buffer also fits a slightly larger successor. Untouched pages take no memory.
+        // Round up, so that a slightly larger allocation can reuse the buffer. Untouched pages take no memory.
         let rounded = if REUSED_BYTES.contains(&capacity) { capacity.next_power_of_two() } else { capacity };
         Self(free.unwrap_or_else(|| Vec::with_capacity(rounded)))
     }

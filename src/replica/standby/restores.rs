@@ -8,7 +8,7 @@ const STALLED_AFTER: Duration = Duration::from_millis(200);
 /// A replica that never catches up must not stop the checkpoints of the others.
 const POSTPONED_MAX: Duration = Duration::from_secs(30);
 
-/// The current run of polls in which a restore has advanced: the times of the first and of the last.
+/// When the running restores first and last made progress, or `None` if they have finished or stalled.
 #[derive(Debug, Default)]
 pub(super) struct Restores(Option<(Instant, Instant)>);
 

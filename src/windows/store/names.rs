@@ -55,7 +55,7 @@ impl MetricNames {
         self.names.get(number as usize).map(|(name, _)| name)
     }
 
-    /// The names that a series uses.
+    /// Iterates over the names that at least one series references.
     pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
         self.names.iter().filter(|(_, uses)| *uses > 0).map(|(name, _)| &**name)
     }

@@ -34,7 +34,7 @@ enum Slot {
     Loaded(u32),
 }
 
-/// A [`Slot`] in five bytes: a size class or one of two marks that no cell is large enough for, and a number.
+/// A [`Slot`] packed into five bytes: a tag and an index. The tag is the size class, except for two reserved values.
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed)]
 pub(super) struct PackedSlot(u8, u32);
