@@ -22,6 +22,9 @@ from pauses import say, wait_for
 from report import result_fields
 from workloads import WORKLOADS, create_topic
 
+# As in src/replica/fetch.rs: a node replays a shorter changelog instead of fetching a checkpoint from a peer.
+FETCH_RECORDS_MIN = 10_000
+
 
 def limit(mib):
     """Words before a command that let it have so much memory, with what the kernel keeps of files for it."""
@@ -164,8 +167,10 @@ def main():
         time.sleep(6)
         say("from the other node")
         from_peer = restore(second, windows)
-        # A node reads a short changelog instead of asking a peer.
-        figures["from_peer"] = from_peer if "restored from a checkpoint" in (second.folder / "log").read_text() else None
+        used_peer = "restored from a checkpoint" in (second.folder / "log").read_text()
+        if not used_peer and windows >= FETCH_RECORDS_MIN:
+            sys.exit("the second node did not restore from a checkpoint")
+        figures["from_peer"] = from_peer if used_peer else None
         second.end(signal.SIGTERM, 120)
         node.end(signal.SIGTERM, 120)
     except Exception:
