@@ -9,11 +9,12 @@ use hotspare_types::PartitionId;
 /// How long a batch without outputs stays open. A successor reads its input again, so [`REPLAY_RECORDS_MAX`] limits it too.
 pub const QUIET_INTERVAL: Duration = Duration::from_secs(3);
 pub const REPLAY_RECORDS_MAX: u64 = 10_000;
+/// Multiplies the interval while the input lags. Outputs are already late then, and fewer commits write fewer changelog records.
+const BACKLOG_FACTOR: u32 = 5;
 /// The interval grows to this multiple of the time that commits spend in the queues of a busy broker.
 const SLOWDOWN_FACTOR: u32 = 20;
-/// The limit of that growth for each active of the node, but at least the minimum and at most [`QUIET_INTERVAL`].
+/// The limit of that growth for each active of the node. A few actives cannot relieve a broker, so they keep their pace.
 const SLOWDOWN_PER_ACTIVE: Duration = Duration::from_millis(25);
-const SLOWDOWN_LIMIT_MIN: Duration = Duration::from_secs(1);
 /// One slow commit adds at most this to the samples, so that a broker restart is soon forgotten.
 const QUEUEING_MAX: Duration = Duration::from_millis(150);
 /// The fastest commit is remembered for one to two of these periods.
@@ -46,6 +47,16 @@ pub(crate) struct Pacer {
     pub(crate) is_drill_running: bool,
 }
 
+/// The properties of an open batch that decide how long it may wait.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BatchKind {
+    /// The batch is small and has nothing for a consumer.
+    Quiet,
+    /// More input is waiting.
+    Backlog,
+    Usual,
+}
+
 /// What one commit showed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CommitSample {
@@ -76,18 +87,22 @@ impl Pacer {
         self.actives.len().max(1)
     }
 
-    /// The time between two commits of an active. `is_quiet` means that the open batch is small and has nothing for a consumer.
-    pub(crate) fn interval(&self, base: Duration, is_quiet: bool, now: Instant) -> Duration {
-        let usual = if is_quiet && !self.is_drill_running { QUIET_INTERVAL } else { base };
-        let interval = usual.max(self.slowdown());
+    /// The time between two commits of an active.
+    pub(crate) fn interval(&self, base: Duration, batch: BatchKind, now: Instant) -> Duration {
+        let usual = match batch {
+            BatchKind::Quiet if !self.is_drill_running => QUIET_INTERVAL,
+            BatchKind::Backlog => base * BACKLOG_FACTOR,
+            BatchKind::Quiet | BatchKind::Usual => base,
+        };
+        let limit = SLOWDOWN_PER_ACTIVE * u32::try_from(self.actives()).unwrap_or(u32::MAX);
+        let interval = usual.max(self.slowdown().min(limit));
         let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
         if is_recent && !self.promoting.is_empty() { interval + GIVE_WAY_MAX } else { interval }
     }
 
-    /// The commit interval that the broker's load calls for.
+    /// The commit interval that the broker's load calls for. It is at most 3 s.
     pub(crate) fn slowdown(&self) -> Duration {
-        let limit = SLOWDOWN_PER_ACTIVE * u32::try_from(self.actives()).unwrap_or(u32::MAX);
-        (self.queueing * SLOWDOWN_FACTOR).min(limit.clamp(SLOWDOWN_LIMIT_MIN, QUIET_INTERVAL))
+        self.queueing * SLOWDOWN_FACTOR
     }
 
     fn budget(&self, now: Instant) -> usize {
@@ -130,26 +145,45 @@ mod tests {
 
     const BASE: Duration = Duration::from_millis(100);
 
+    fn with_actives(count: u32) -> Pacer {
+        Pacer { actives: (0..count).map(PartitionId).collect(), ..Pacer::default() }
+    }
+
     fn commit(pacer: &mut Pacer, count: usize, ms: u64, now: Instant) -> u128 {
         let sample = CommitSample { duration: Duration::from_millis(ms), bytes: 100, is_throttled_hard: None };
         (0..count).for_each(|_| pacer.record(sample, now));
-        pacer.interval(BASE, false, now).as_millis()
+        pacer.interval(BASE, BatchKind::Usual, now).as_millis()
     }
 
     #[test]
     fn commits_slow_down_for_a_busy_broker_but_not_for_a_distant_one() {
-        let (mut near, mut distant, now) = (Pacer::default(), Pacer::default(), Instant::now());
+        let (mut near, mut distant, now) = (with_actives(40), with_actives(40), Instant::now());
         assert_eq!([commit(&mut distant, 100, 60, now), commit(&mut distant, 100, 90, now)], [100, 100]);
         assert_eq!([commit(&mut near, 100, 3, now), commit(&mut near, 200, 31, now)], [100, 499]);
         assert_eq!([commit(&mut near, 100, 9_000, now), commit(&mut near, 30, 3, now)], [1_000, 100]);
     }
 
     #[test]
+    fn only_a_node_with_many_actives_slows_down() {
+        let slowest = |actives| {
+            let (mut pacer, now) = (with_actives(actives), Instant::now());
+            commit(&mut pacer, 1, 3, now);
+            commit(&mut pacer, 200, 9_000, now)
+        };
+        assert_eq!([1, 4, 16, 100, 500].map(slowest), [100, 100, 400, 2_500, 2_999]);
+    }
+
+    #[test]
+    fn a_backlog_is_committed_less_often() {
+        assert_eq!(Pacer::default().interval(BASE, BatchKind::Backlog, Instant::now()).as_millis(), 500);
+    }
+
+    #[test]
     fn a_quiet_batch_waits_except_during_a_drill() {
         let (mut pacer, now) = (Pacer::default(), Instant::now());
-        assert_eq!(pacer.interval(BASE, true, now), QUIET_INTERVAL);
+        assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now), QUIET_INTERVAL);
         pacer.is_drill_running = true;
-        assert_eq!(pacer.interval(BASE, true, now), BASE);
+        assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now), BASE);
     }
 
     #[test]
@@ -157,9 +191,12 @@ mod tests {
         let (mut pacer, now) = (Pacer::default(), Instant::now());
         [0, 1].into_iter().for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
         pacer.end_promotion(PartitionId(0), now);
-        assert_eq!([now, now + GIVE_WAY_MAX].map(|at| pacer.interval(BASE, false, at)), [BASE + GIVE_WAY_MAX, BASE]);
+        assert_eq!(
+            [now, now + GIVE_WAY_MAX].map(|at| pacer.interval(BASE, BatchKind::Usual, at)),
+            [BASE + GIVE_WAY_MAX, BASE]
+        );
         pacer.end_tenure(PartitionId(1));
-        assert_eq!((pacer.interval(BASE, false, now), pacer.actives()), (BASE, 1));
+        assert_eq!((pacer.interval(BASE, BatchKind::Usual, now), pacer.actives()), (BASE, 1));
     }
 
     #[test]

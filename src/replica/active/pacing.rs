@@ -5,15 +5,13 @@ use std::time::{Duration, Instant};
 use hotspare_types::state_machine::StateMachine;
 
 use super::{ActiveLoop, POLL};
-use crate::pacer::REPLAY_RECORDS_MAX;
+use crate::pacer::{BatchKind, REPLAY_RECORDS_MAX};
 
 /// Idle actives wake less often when a node has more than this many, up to the maximum.
 const ACTIVES_PER_POLL: u32 = 16;
 const POLL_MAX: Duration = Duration::from_millis(100);
 /// While consumers wait for outputs, the input reader pauses for the commit interval divided by this.
 const LINGER_DIVISOR: u32 = 20;
-/// Multiplies the commit interval while the input lags. Outputs are already late then, and fewer commits write fewer changelog records.
-const BACKLOG_FACTOR: u32 = 5;
 
 impl<M: StateMachine> ActiveLoop<M> {
     /// How long to wait for input before looking for tasks and queries.
@@ -36,9 +34,14 @@ impl<M: StateMachine> ActiveLoop<M> {
             if is_quiet { rules.commit_interval } else { rules.commit_interval.min(POLL_MAX) / LINGER_DIVISOR };
         self.input.set_linger(self.linger);
         let interval = if rules.is_interval_flexible {
-            let may_wait = is_quiet && pending.records < REPLAY_RECORDS_MAX;
-            let base = rules.commit_interval * if self.idle_clock.is_at_end() { 1 } else { BACKLOG_FACTOR };
-            self.tenure.statuses.pacer().interval(base, may_wait, Instant::now())
+            let batch = if is_quiet && pending.records < REPLAY_RECORDS_MAX {
+                BatchKind::Quiet
+            } else if self.idle_clock.is_at_end() {
+                BatchKind::Usual
+            } else {
+                BatchKind::Backlog
+            };
+            self.tenure.statuses.pacer().interval(rules.commit_interval, batch, Instant::now())
         } else {
             rules.commit_interval
         };
