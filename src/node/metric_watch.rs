@@ -22,15 +22,9 @@ pub(crate) struct MetricWatch {
 impl MetricWatch {
     /// Notes the new series of a commit. Returns the warnings once for each version of the settings.
     pub(crate) fn record(&mut self, store: &Store, events: &[SeriesEvent]) -> Vec<String> {
-        let has_grown = events.iter().any(|event| event.is_added);
-        for metric in store.metrics().take_while(|_| has_grown) {
-            if self.names.len() == NAMES_MAX {
-                break;
-            }
-            if !self.names.contains(metric) {
-                self.names.insert(metric.to_owned());
-                self.first_seen.get_or_insert_with(Instant::now);
-            }
+        if self.names.len() < NAMES_MAX && events.iter().any(|event| event.is_added) {
+            self.names.extend(store.metrics().take(NAMES_MAX).map(str::to_owned));
+            self.first_seen.get_or_insert_with(Instant::now);
         }
         let settings = store.semantics();
         let is_due = store.counters().counted >= JUDGED_AFTER.0

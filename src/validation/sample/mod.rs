@@ -179,17 +179,15 @@ impl Run {
     }
 
     fn commit(&mut self, id: PartitionId) -> io::Result<()> {
-        let mut metrics = std::mem::take(&mut self.metrics);
-        let Partition { store, next_offset } = self.partition(id);
+        let Some(Partition { store, next_offset }) = self.partitions.get_mut(&id) else { return Ok(()) };
         let batch = store.batch(Epoch(0), *next_offset);
         store.committed();
-        for metric in store.metrics() {
-            if !metrics.contains(metric) {
-                metrics.insert(metric.to_owned());
-            }
+        store.watch_devices();
+        if store.take_series_events().iter().any(|event| event.is_added) {
+            let new: Vec<_> = store.metrics().filter(|name| !self.metrics.contains(*name)).collect();
+            self.metrics.extend(new.into_iter().map(str::to_owned));
         }
         let is_on_time = store.semantics().emit() == Emit::OnTime;
-        self.metrics = metrics;
         let Some(results) = &mut self.results else { return Ok(()) };
         let format = self.semantics.output().format;
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());
@@ -273,6 +271,24 @@ mod tests {
         let mut out = Vec::new();
         let note = run(config.path(), Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
         Ok((String::from_utf8(out).expect("UTF-8"), note))
+    }
+
+    #[test]
+    fn a_misspelt_metric_is_named_beside_those_of_the_sample() {
+        let record = |(offset, name)| {
+            let value = format!(r#"{{"device_id":"a","ts":1700000000,"v":{{"{name}":1}}}}"#);
+            format!("{{\"partition\":0,\"offset\":{offset},\"timestamp\":1700000000000,\"value\":{value:?}}}\n")
+        };
+        let records: String = ["volts", "volts", "kwh"].into_iter().enumerate().map(record).collect();
+        for emit in ["final", "on_time"] {
+            let config = format!(
+                "{CONFIG}value = [{{ pointer = '/v', members = true }}]\n\
+                 [output]\nemit = '{emit}'\nincrease.metrics = ['kwh', 'kWh']"
+            );
+            let note = try_with_note(&config, &records).expect("a result").1.expect("a warning");
+            assert_eq!(note.lines().count(), 1, "{note}");
+            assert!(note.contains(r#""kWh" matches no metric"#) && note.contains(r#"["kwh", "volts"]"#), "{note}");
+        }
     }
 
     #[test]
