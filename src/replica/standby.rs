@@ -356,17 +356,16 @@ impl<M: StateMachine> Worker<M> {
             };
             errors.extend(result.err().map(|error| (partition, error)));
         });
-        let is_sweep_due = statuses.queries().are_waiting() || self.swept_at.elapsed() >= SWEEP_EVERY;
-        if is_sweep_due {
+        if statuses.queries().are_waiting() || self.swept_at.elapsed() >= SWEEP_EVERY {
             self.swept_at = Instant::now();
-        }
-        for (partition, (replica, checkpoints)) in self.replicas.iter().take_while(|_| is_sweep_due) {
-            let retained = self.retained.get(partition);
-            // A checkpoint can also become due while the changelog is idle.
-            if takes_checkpoints && retained.is_none() && replica.is_settled() {
-                checkpoints.take_if_due(replica);
+            for (partition, (replica, checkpoints)) in &self.replicas {
+                let retained = self.retained.get(partition);
+                // A checkpoint can also become due while the changelog is idle.
+                if takes_checkpoints && retained.is_none() && replica.is_settled() {
+                    checkpoints.take_if_due(replica);
+                }
+                statuses.queries().serve(retained.unwrap_or(replica));
             }
-            statuses.queries().serve(retained.unwrap_or(replica));
         }
         touched.sort_unstable();
         touched.dedup();

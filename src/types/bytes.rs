@@ -12,10 +12,17 @@ pub fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Writes a zigzag varint: 0, -1, 1, -2, ... become 0, 1, 2, 3, ...
+/// Maps 0, -1, 1, -2, ... to 0, 1, 2, 3, ...
+#[inline]
+#[must_use]
+pub fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)).cast_unsigned()
+}
+
+/// Writes a [`zigzag`] varint.
 #[inline]
 pub fn write_signed(out: &mut Vec<u8>, number: i64) {
-    write_varint(out, ((number << 1) ^ (number >> 63)).cast_unsigned());
+    write_varint(out, zigzag(number));
 }
 
 #[inline]

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use hotspare_types::bytes::write_signed;
+use hotspare_types::bytes::{write_signed, zigzag};
 use kafka_protocol::compression::{Compressor, Gzip, Snappy};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
@@ -175,10 +175,6 @@ impl BatchBuilder {
 
 fn as_number(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
-}
-
-fn zigzag(number: i64) -> u64 {
-    ((number << 1) ^ (number >> 63)).cast_unsigned()
 }
 
 fn varint_length(number: i64) -> usize {

@@ -1,0 +1,260 @@
+//! The status of one replica, and its report for a heartbeat.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
+use hotspare_types::state_machine::{LimitUsage, StateMachine};
+use hotspare_types::{
+    Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
+};
+
+use crate::machine::{DigestChecks, Replica};
+use crate::rate::Rate;
+
+/// The bucket length of `RecentMax` values. A sample expires after one to two of these periods.
+pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
+
+/// The max number of characters of a problem text in a heartbeat.
+const PROBLEM_CHARS_MAX: usize = 1_000;
+
+/// The status that a replica's thread last reported.
+#[derive(Debug, Clone)]
+pub struct ReplicaStatus<C> {
+    pub role: Role,
+    /// The epoch of the replica's tenure, or the highest epoch that it has seen.
+    pub epoch: Epoch,
+    /// Next changelog offset to apply.
+    pub applied: Offset,
+    /// Last stable offset as last seen.
+    pub lso: Offset,
+    /// When everything before the last stable offset was last known to be applied.
+    pub caught_up_at: Option<Instant>,
+    /// The end offset of the changelog when the replica last reached it.
+    pub end_seen: Option<Offset>,
+    /// When the last commit was applied or written.
+    pub commit_at: Option<Instant>,
+    /// The last progress record.
+    pub progress: Option<Progress<C>>,
+    /// The changelog offset of that record, if it is known.
+    pub progress_offset: Option<Offset>,
+    /// The total number of input items consumed; one record can hold several. Counted separately, to check that the outcome
+    /// counters add up.
+    pub consumed: u64,
+    /// Readings per second in this partition, across tenures.
+    pub rate: Rate,
+    /// The number of series in the state.
+    pub series: usize,
+    /// About how many bytes of memory the state takes.
+    pub state_bytes: u64,
+    /// The size of the copy of the state from which a checkpoint is being written, or 0.
+    pub snapshot_bytes: u64,
+    /// The limit of the state that is nearest to being reached.
+    pub limit: Option<LimitUsage>,
+    /// The number of unread input records. Set only for an active.
+    pub input_lag_records: Option<i64>,
+    /// Whether the digest equals the active's.
+    pub digest_equal: Option<bool>,
+    pub checks: DigestChecks,
+    /// Changelog records that cannot be read and were not replaced yet.
+    pub unreadable_records: usize,
+    /// When the replica's thread last completed a loop iteration or a Kafka call.
+    pub looped_at: Instant,
+    /// Whether the replica's thread is blocked in a Kafka call.
+    pub in_kafka_call: bool,
+    /// Since when input has been waiting for the active to commit, or `None` if no input waits.
+    pub waiting_since: Option<Instant>,
+    /// Whether the input gate holds the next record. That counts as waiting only once the gate reports a problem.
+    pub is_held: bool,
+    /// The longest time that input has recently waited for a commit.
+    pub waited: RecentMax<Instant>,
+    /// When the last checkpoint was written.
+    pub checkpoint_at: Option<Instant>,
+    /// The size of the last checkpoint.
+    pub checkpoint_bytes: Option<u64>,
+    /// The start time and the source of a running restore.
+    pub restoring: Option<(Instant, &'static str)>,
+    /// The error of the last checkpoint write, if it failed.
+    pub checkpoint_problem: Option<String>,
+    /// The problem that currently blocks the replica.
+    pub problem: Option<ProblemReport>,
+    /// Why this node's last tenure failed. Cleared by the next commit of any node.
+    pub failure: Option<String>,
+    /// Why the replica must not be promoted.
+    pub barred: Option<PromotionBar>,
+    /// The replica is writing its whole state into the changelog. Ignored unless the role is `Promoting` or `Active`.
+    pub reseeding: bool,
+    /// The origin in the last progress record.
+    pub origin: Option<Arc<Origin>>,
+    /// The offset of a producer's open transaction that blocks the active's input, and when it was noticed.
+    pub open_transaction: Option<(Offset, Instant)>,
+    /// The hash of the replica's settings, or `None` until the replica is restored.
+    pub settings_hash: Option<u64>,
+}
+
+/// Why a replica must not be promoted. The bar holds until an operator changes the changelog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PromotionBar {
+    pub why: String,
+    pub code: Problem,
+    /// The changelog's origin when the promotion was refused.
+    pub origin: Option<Arc<Origin>>,
+    /// The committed input offset, if the promotion was refused because of it.
+    pub next_input: Option<Offset>,
+}
+
+impl PromotionBar {
+    fn still_applies<M: StateMachine>(&self, replica: &Replica<M>) -> bool {
+        if self.origin.is_none() && self.next_input.is_none() {
+            // The promotion was refused because the changelog was empty. Any progress record allows it again, even one without an
+            // origin.
+            return replica.progress().is_none();
+        }
+        let of = |origin: Option<&Arc<Origin>>| {
+            let origin = origin.map(|origin| (origin.cluster_id.clone(), origin.input_topic_id.clone()));
+            origin.unwrap_or_default()
+        };
+        of(self.origin.as_ref()) == of(replica.origin())
+            && self.next_input.is_none_or(|next| replica.next_input() == Some(next))
+    }
+}
+
+impl<C: ProgressCounters> ReplicaStatus<C> {
+    pub(super) fn new() -> Self {
+        Self {
+            role: Role::Restoring,
+            epoch: Epoch(0),
+            applied: Offset(0),
+            lso: Offset(0),
+            caught_up_at: None,
+            end_seen: None,
+            commit_at: None,
+            progress: None,
+            progress_offset: None,
+            consumed: 0,
+            rate: Rate::default(),
+            series: 0,
+            state_bytes: 0,
+            snapshot_bytes: 0,
+            limit: None,
+            input_lag_records: None,
+            digest_equal: None,
+            checks: DigestChecks::default(),
+            unreadable_records: 0,
+            looped_at: Instant::now(),
+            in_kafka_call: false,
+            waiting_since: None,
+            is_held: false,
+            waited: RecentMax::new(RECENT_PERIOD, Instant::now()),
+            checkpoint_at: None,
+            checkpoint_bytes: None,
+            restoring: None,
+            checkpoint_problem: None,
+            problem: None,
+            failure: None,
+            barred: None,
+            reseeding: false,
+            origin: None,
+            open_transaction: None,
+            settings_hash: None,
+        }
+    }
+
+    /// Updates the status from the replica.
+    pub fn observe<M: StateMachine<Counters = C>>(&mut self, replica: &Replica<M>) {
+        let summary = replica.state().summary();
+        let commit =
+            |progress: Option<&Progress<M::Counters>>| progress.map(|progress| (progress.epoch, progress.commit));
+        if commit(self.progress.as_ref()) != commit(replica.progress()) {
+            self.progress = replica.progress().cloned();
+            self.commit_at = Some(Instant::now());
+            self.consumed = summary.consumed;
+            self.failure = None;
+        }
+        self.barred.take_if(|bar| !bar.still_applies(replica));
+        self.origin = replica.origin().cloned();
+        self.progress_offset = replica.progress_offset();
+        if self.progress.is_some() {
+            self.rate.record(Instant::now(), self.consumed);
+        }
+        self.settings_hash = Some(summary.settings_hash);
+        self.epoch = self.epoch.max(replica.epoch_seen());
+        self.applied = replica.next();
+        self.lso = self.lso.max(self.applied);
+        self.series = summary.keys;
+        self.state_bytes = summary.bytes;
+        self.limit = summary.limit;
+        self.digest_equal = replica.digest_equal();
+        self.checks = replica.checks();
+        self.unreadable_records = replica.unreadable_records();
+        self.looped_at = Instant::now();
+    }
+
+    /// The replica's most important problem.
+    #[must_use]
+    pub fn main_problem(&self) -> Option<ProblemReport> {
+        let barred = self.barred.as_ref().map(|bar| bar.code.report(&bar.why));
+        let failure = || self.failure.as_ref().map(|text| Problem::TenureFailed.report(text));
+        barred.or_else(|| self.problem.clone()).or_else(failure)
+    }
+
+    /// The time since the thread's last loop iteration, or zero during a Kafka call.
+    #[must_use]
+    pub fn loop_age(&self) -> Duration {
+        if self.in_kafka_call { Duration::ZERO } else { self.looped_at.elapsed() }
+    }
+
+    /// For how long input has waited without a commit.
+    #[must_use]
+    pub fn waiting(&self) -> Duration {
+        let since =
+            self.waiting_since.filter(|_| self.role == Role::Active && (!self.is_held || self.problem.is_some()));
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Records that the waiting input has been committed.
+    pub(crate) fn end_wait(&mut self) {
+        let waited = self.waiting();
+        self.waited.record(Instant::now(), waited);
+        self.waiting_since = None;
+    }
+
+    /// Records between the position and the last stable offset.
+    #[must_use]
+    pub fn lag_records(&self) -> i64 {
+        (self.lso.0 - self.applied.0).max(0)
+    }
+
+    pub(super) fn report(&self, partition: PartitionId) -> ReplicaReport {
+        let age_ms = |at: Instant| i64::try_from(at.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let lag_ms = if self.lag_records() == 0 { 0 } else { self.caught_up_at.map_or(i64::MAX, age_ms) };
+        let problem = self.main_problem();
+        ReplicaReport {
+            partition,
+            role: self.role,
+            epoch: self.epoch,
+            applied: self.applied,
+            lso: self.lso,
+            lag_records: self.lag_records(),
+            lag_ms,
+            commit: self.progress.as_ref().map_or(0, |progress| progress.commit),
+            commit_age_ms: self.commit_at.map(|at| at.elapsed().as_millis().try_into().unwrap_or(u64::MAX)),
+            input_lag_records: self.input_lag_records,
+            digest_equal: self.digest_equal,
+            loop_age_ms: self.loop_age().as_millis().try_into().unwrap_or(u64::MAX),
+            waiting_ms: self.waiting().as_millis().try_into().unwrap_or(u64::MAX),
+            waited_ms: self.waited.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX),
+            next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
+            readings_per_s: self.rate.per_s(),
+            problem_code: problem.as_ref().map(|problem| problem.code),
+            problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
+            barred: self.barred.is_some(),
+            awaits_first_commit: self.role == Role::Active
+                && self.progress.as_ref().is_none_or(|progress| progress.epoch < self.epoch),
+            reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
+            open_transaction: self.open_transaction.filter(|_| self.role == Role::Active).map(|(offset, since)| {
+                OpenTransaction { offset, for_ms: since.elapsed().as_millis().try_into().unwrap_or(u64::MAX) }
+            }),
+        }
+    }
+}
