@@ -27,6 +27,8 @@ use crate::worker::Worker;
 
 /// The sleep between send rounds. It lets batches form and keeps CPU use low.
 const TICK: Duration = Duration::from_millis(2);
+/// The longest wait for acknowledgements between two rounds.
+const ACKNOWLEDGEMENT_WAIT_MAX: Duration = Duration::from_millis(50);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const NEW_TOPIC_PARTITIONS: u32 = 4;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -95,9 +97,10 @@ pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<FeedReport
     let start = Instant::now();
     let mut record = Record::default();
     let mut has_more = source.next(&mut record);
-    let is_over = |start: Instant| options.duration.is_some_and(|duration| start.elapsed() >= duration);
     let behind = |due: Duration| start.elapsed().checked_sub(due);
-    while has_more && !options.stop.load(Ordering::Relaxed) && !is_over(start) {
+    while has_more && !options.stop.load(Ordering::Relaxed) {
+        // The last round still sends the records that became due during the wait.
+        let is_last_round = options.duration.is_some_and(|duration| start.elapsed() >= duration);
         let now_ms = wall_clock_ms();
         let mut burst = 0;
         while has_more && burst < BURST {
@@ -113,15 +116,39 @@ pub fn feed(source: &mut dyn Source, options: &FeedOptions) -> Result<FeedReport
             has_more = source.next(&mut record);
             burst += 1;
         }
-        producer.poll(Duration::ZERO);
-        if burst < BURST {
-            std::thread::sleep(TICK);
+        has_more &= !is_last_round;
+        handle_deliveries(&producer);
+        if has_more && burst < BURST {
+            await_acknowledgements(&producer);
         }
     }
     report.elapsed_s = start.elapsed().as_secs_f64();
     // Records that are still unacknowledged after the timeout count as failed.
     let _ = producer.flush(FLUSH_TIMEOUT);
     finish(&producer, options, report)
+}
+
+/// Waits before the next round, because librdkafka's idempotent producer spins while records queue behind unacknowledged ones.
+fn await_acknowledgements(producer: &Producer) {
+    let start = Instant::now();
+    loop {
+        std::thread::sleep(TICK);
+        handle_deliveries(producer);
+        if producer.in_flight_count() == 0 || start.elapsed() >= ACKNOWLEDGEMENT_WAIT_MAX {
+            return;
+        }
+    }
+}
+
+/// Handles the delivery reports that have arrived. One poll handles only one batch.
+fn handle_deliveries(producer: &Producer) {
+    loop {
+        let in_flight = producer.in_flight_count();
+        producer.poll(Duration::ZERO);
+        if producer.in_flight_count() >= in_flight {
+            return;
+        }
+    }
 }
 
 /// Feeds a cluster's input topic in the background.
