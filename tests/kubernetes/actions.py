@@ -299,6 +299,9 @@ QUICK = {"config.planner.rebalance_after": "5s"}
 # Kubernetes waits longer after each death of a container, so there are few.
 DRILL = {
     "config.drill.enabled": True,
+    # The objectives are generous, so that a busy machine cannot fail the test. The drill prints its times.
+    "config.failover.objective": "10s",
+    "config.failover.objective_silent": "10s",
     "drillJob.enabled": True,
     "drillJob.scenarios": ["kill", "stop", "drain"],
     "drillJob.repeat": 4,

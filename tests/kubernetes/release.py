@@ -184,6 +184,8 @@ def prepare(values):
     # The configuration of the nodes also serves the load and what judges the outputs, with the Secret's files beside it.
     config = render(values)["ConfigMap"]["data"]["hotspare.toml"]
     (WORK / "hotspare.toml").write_text(config.replace("/etc/hotspare/kafka", str(files)))
+    # The load sends batches. A request for each record would keep the broker busy, and it shares two cores with the whole cluster.
+    (WORK / "load.toml").write_text((WORK / "hotspare.toml").read_text() + '\n[kafka.producer]\n"linger.ms" = "30"\n')
     inside(PROGRAM, "generate", "--config", WORK / "hotspare.toml", "--rate", "100", "--duration", "1s")  # makes the topic
     begin = time.monotonic()
     install(values)
@@ -202,7 +204,7 @@ class Load:
 
     def __enter__(self):
         Load.seed += 1
-        command = [UP, "exec", PROGRAM, "generate", "--config", WORK / "hotspare.toml"]
+        command = [UP, "exec", PROGRAM, "generate", "--config", WORK / "load.toml"]
         command += ["--devices", "400", "--rate", "400", "--late", "0.005", "--duplicates", "0.01", "--seed", str(Load.seed)]
         self.process = subprocess.Popen(command, start_new_session=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         time.sleep(4)
