@@ -22,8 +22,8 @@ pub(crate) struct MetricWatch {
 impl MetricWatch {
     /// Notes the new series of a commit. Returns the warnings once for each version of the settings.
     pub(crate) fn record(&mut self, store: &Store, events: &[SeriesEvent]) -> Vec<String> {
-        if self.names.len() < NAMES_MAX && events.iter().any(|event| event.is_added) {
-            self.names.extend(store.metrics().take(NAMES_MAX).map(str::to_owned));
+        if events.iter().any(|event| event.is_added) {
+            store.collect_metrics(&mut self.names, NAMES_MAX);
             self.first_seen.get_or_insert_with(Instant::now);
         }
         let settings = store.semantics();

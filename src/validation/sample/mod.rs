@@ -184,8 +184,7 @@ impl Run {
         store.committed();
         store.watch_devices();
         if store.take_series_events().iter().any(|event| event.is_added) {
-            let new: Vec<_> = store.metrics().filter(|name| !self.metrics.contains(*name)).collect();
-            self.metrics.extend(new.into_iter().map(str::to_owned));
+            store.collect_metrics(&mut self.metrics, usize::MAX);
         }
         let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };

@@ -46,6 +46,7 @@ mod value;
 mod windows;
 mod work;
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
@@ -378,9 +379,16 @@ impl Store {
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
     }
 
-    /// The names of the metrics that have a series.
-    pub fn metrics(&self) -> impl Iterator<Item = &str> {
-        self.engine.state.metrics()
+    /// Adds the names of the metrics that have a series to `names`, until it holds `max` names.
+    pub fn collect_metrics(&self, names: &mut BTreeSet<String>, max: usize) {
+        for metric in self.engine.state.metrics() {
+            if names.len() >= max {
+                break;
+            }
+            if !names.contains(metric) {
+                names.insert(metric.to_owned());
+            }
+        }
     }
 
     /// The number of series.
