@@ -13,7 +13,7 @@ pub const REPLAY_RECORDS_MAX: u64 = 10_000;
 const BACKLOG_FACTOR: u32 = 5;
 /// The interval grows to this multiple of the time that commits spend in the queues of a busy broker.
 const SLOWDOWN_FACTOR: u32 = 20;
-/// The limit of that growth for each active of the node. A few actives cannot relieve a broker, so they keep their pace.
+/// The limit of that growth for each active of the node. A node with few actives adds little load, so it does not slow down.
 const SLOWDOWN_PER_ACTIVE: Duration = Duration::from_millis(25);
 /// One slow commit adds at most this to the samples, so that a broker restart is soon forgotten.
 const QUEUEING_MAX: Duration = Duration::from_millis(150);
