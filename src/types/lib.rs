@@ -45,4 +45,5 @@ pub use wall_time::WallTime;
 ///   several window definitions, time-ordered aggregates, percentiles and labels. Only a configuration that older
 ///   programs reject writes those records.
 /// - 5: reseeded changelogs, versioned rules, and incidents in the history.
-pub const FORMAT_LEVEL: u32 = 5;
+/// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`.
+pub const FORMAT_LEVEL: u32 = 6;

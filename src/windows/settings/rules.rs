@@ -16,11 +16,14 @@ use crate::window::Shape;
 
 /// The newest version of the computation. To correct a rule, raise this number and [`RULES_FORMAT_LEVEL`], and branch on
 /// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
-const RULES_VERSION: u32 = 2;
+const RULES_VERSION: u32 = 3;
 
 /// The cluster-wide format level required to switch to this release's computation version and time zone data. Releases that lack
 /// them cannot join at that level.
-pub const RULES_FORMAT_LEVEL: u32 = 5;
+pub const RULES_FORMAT_LEVEL: u32 = 6;
+
+/// The format level that introduced rules version 2.
+const VERSION_2_FORMAT_LEVEL: u32 = 5;
 
 /// The rules version and the zone database of this program, such as `1/2027a`.
 #[must_use]
@@ -100,8 +103,9 @@ impl Semantics {
         if level >= RULES_FORMAT_LEVEL {
             return Ok(Arc::clone(self));
         }
-        self.check_rules_version(1)?;
-        let baseline = self.without_lineage().and_then(|settings| settings.with_rules(Rules::default()));
+        let rules = Rules { version: if level >= VERSION_2_FORMAT_LEVEL { 2 } else { 1 }, ..Rules::default() };
+        self.check_rules_version(rules.version)?;
+        let baseline = self.without_lineage().and_then(|settings| settings.with_rules(rules));
         baseline.map(Arc::new).ok_or_else(|| ReconfigureError::RulesVersion(vec!["a new time zone".to_owned()]))
     }
 
@@ -135,11 +139,11 @@ impl Semantics {
     }
 
     /// Finds the settings for a commit or checkpoint that records only a hash. Tries the change history, then these settings with
-    /// computation version 1 and `baseline-zones.txt.zst`.
+    /// each older rules version and `baseline-zones.txt.zst`.
     #[must_use]
     pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
-        let baseline =
-            || self.without_lineage()?.with_rules(Rules::default()).filter(|it| it.hash == hash).map(Arc::new);
+        let older = |version| self.without_lineage()?.with_rules(Rules { version, ..Rules::default() });
+        let baseline = || (1..RULES_VERSION).filter_map(older).find(|it| it.hash == hash).map(Arc::new);
         self.lineage().find(|settings| settings.hash == hash).cloned().or_else(baseline)
     }
 
