@@ -22,7 +22,8 @@ pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
-    Chunk, CommitResult, Event, FenceResult, FirstReads, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Topics, Writer,
+    BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry, LogIdentity,
+    ObservedEnd, OffsetSpec, Reader, Topics, Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{Message, OwnedRecord, Producer, Record, Topic, TopicNames};

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_types::{Offset, PartitionId};
 
@@ -18,6 +18,33 @@ pub enum Event<'a> {
     Undecided(PartitionId, Offset),
     /// A partition cannot be read. The client keeps retrying.
     Error(PartitionId, LogError),
+}
+
+/// A log end offset that a leader reported. Every record that was acknowledged before `sent_at` is below `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ObservedEnd {
+    /// When the request was sent.
+    pub sent_at: Instant,
+    /// The high watermark.
+    pub end: Offset,
+}
+
+/// What the successful fetches of a partition have shown, whether or not they returned records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchStatus {
+    /// The latest time at which the next response should arrive.
+    pub next_due_at: Instant,
+    /// The newest end that the leader reported. A follower's high watermark may be stale, so it does not count.
+    pub observed: Option<ObservedEnd>,
+}
+
+/// A reading of a broker's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BrokerTime {
+    /// The `LogAppendTime` of a batch, in Unix milliseconds.
+    pub time_ms: i64,
+    /// When the response arrived. The broker's clock showed at least `time_ms` then.
+    pub seen_at: Instant,
 }
 
 /// Reads partitions of one topic at offsets that the caller gives (no consumer group membership), committed records only.
@@ -46,6 +73,11 @@ pub trait Reader: Send {
     /// Like [`Reader::poll`]. Once the sink sets `pause`, the reader may keep the remaining events for the next poll.
     fn poll_until(&mut self, timeout: Duration, _pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) {
         self.poll(timeout, sink);
+    }
+
+    /// The state of fetching since the last assignment, or `None` if no fetch has succeeded or the reader does not track it.
+    fn fetch_status(&self, _partition: PartitionId) -> Option<FetchStatus> {
+        None
     }
 
     /// Lets the reader pause for this long after records have arrived at the end of a partition, to fetch more with one request.
@@ -86,6 +118,11 @@ pub trait Writer: Send {
     /// The longest pause that a broker's quota asked for during the last transaction.
     fn throttle(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// The broker's clock at the last write, if the topic uses `LogAppendTime`.
+    fn broker_time(&self) -> Option<BrokerTime> {
+        None
     }
 
     fn producer_id(&self) -> i64;

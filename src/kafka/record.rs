@@ -22,6 +22,8 @@ pub struct Record<'a> {
     pub offset: Offset,
     /// Unix time in milliseconds; negative if the record has no timestamp.
     pub timestamp_ms: i64,
+    /// Whether the broker set the timestamp (`LogAppendTime`). Otherwise it comes from the producer's clock.
+    pub is_append_time: bool,
     pub key: Option<&'a [u8]>,
     /// The record's value; `None` is a tombstone in a compacted topic.
     pub value: Option<&'a [u8]>,
@@ -37,13 +39,13 @@ impl<'a> Record<'a> {
     #[must_use]
     pub fn observed(
         offset: Offset,
-        timestamp_ms: i64,
+        (timestamp_ms, is_append_time): (i64, bool),
         key: Option<&'a [u8]>,
         value: Option<&'a [u8]>,
         headers: &'a [(String, Option<Vec<u8>>)],
     ) -> Self {
         let (producer, headers) = (Producer::default(), Headers::Decoded(headers));
-        Self { offset, timestamp_ms, key, value, later_key: None, producer, headers }
+        Self { offset, timestamp_ms, is_append_time, key, value, later_key: None, producer, headers }
     }
 
     /// Decodes the headers on each call, so avoid it in hot paths.

@@ -181,8 +181,9 @@ fn deliver(message: &BorrowedMessage<'_>, sink: &mut dyn FnMut(Event<'_>)) {
     let (partition, offset) = (PartitionId(message.partition().unsigned_abs()), Offset(message.offset()));
     match headers(message) {
         Some(headers) => {
-            let timestamp_ms = message.timestamp().to_millis().unwrap_or(-1);
-            let record = Record::observed(offset, timestamp_ms, message.key(), message.payload(), &headers);
+            let is_append_time = matches!(message.timestamp(), rdkafka::Timestamp::LogAppendTime(_));
+            let timestamp = (message.timestamp().to_millis().unwrap_or(-1), is_append_time);
+            let record = Record::observed(offset, timestamp, message.key(), message.payload(), &headers);
             sink(Event::Record(partition, record));
         }
         None => {

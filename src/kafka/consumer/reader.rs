@@ -17,7 +17,7 @@ use super::request::Records;
 use super::session::{Input, Session, SessionOptions};
 use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
 use crate::error::LogError;
-use crate::log::{Event, OffsetSpec, Reader};
+use crate::log::{Event, FetchStatus, OffsetSpec, Reader};
 use crate::wire::offsets::bounds;
 use crate::wire::partition_index;
 
@@ -48,6 +48,8 @@ struct Position {
     reported_end: Option<i64>,
     /// The offset of the last [`Event::Undecided`].
     reported_undecided: Option<i64>,
+    /// Shared with the subscription.
+    status: Arc<Mutex<Option<FetchStatus>>>,
 }
 
 pub(crate) struct SessionReader {
@@ -85,6 +87,7 @@ impl SessionReader {
         let Some(position) = self.positions.get(&partition) else { return };
         let (inbox, from) = (Arc::clone(&self.inbox), (position.next, position.epochs.before(position.next)));
         let mut subscription = Subscription::new(assignment, inbox, self.topic_id, partition_index(partition), from);
+        subscription.status = Arc::clone(&position.status);
         subscription.paused = (!after.is_zero()).then(|| (Instant::now() + after, None));
         self.session.send(Input::Assign(assignment, Box::new(subscription)));
     }
@@ -231,6 +234,10 @@ impl Reader for SessionReader {
                 sink(error);
             }
         }
+    }
+
+    fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {
+        *self.positions.get(&partition)?.status.lock()
     }
 
     fn set_linger(&mut self, linger: Duration) {

@@ -9,12 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
+use hotspare_types::Offset;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use uuid::Uuid;
 
 use super::request::{Fetch, PartitionResponse};
 use super::subscription::{AssignmentId, RETRY_BACKOFF, Subscription};
 use crate::error::RequestError;
+use crate::log::ObservedEnd;
 use crate::record::Topic;
 use crate::wire::brokers::Brokers;
 use crate::wire::connection::Connection;
@@ -103,6 +105,7 @@ enum LaneState {
 
 struct InFlight {
     number: u64,
+    sent_at: Instant,
     connection: Arc<Connection>,
     topic_id: Uuid,
     wait: Duration,
@@ -277,7 +280,8 @@ impl Worker {
         if let Err(error) = sent {
             drop(self.inputs.send(Input::Response(lane.clone(), number, Err(error))));
         }
-        self.lanes.insert(lane, LaneState::InFlight(InFlight { number, connection, topic_id, wait, assignments }));
+        let request = InFlight { number, sent_at: now, connection, topic_id, wait, assignments };
+        self.lanes.insert(lane, LaneState::InFlight(request));
     }
 
     fn on_response(&mut self, lane: (String, Lane), number: u64, result: Result<Vec<PartitionData>, RequestError>) {
@@ -301,6 +305,11 @@ impl Worker {
             let Some(subscription) = id.and_then(|id| self.subscriptions.get_mut(id)) else { continue };
             if found.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.delivered_at.insert(address.clone(), now);
+            }
+            let is_success = found.error_code == 0 && found.diverging_epoch.end_offset < 0 && found.high_watermark >= 0;
+            if is_success && subscription.is_running(name, request.topic_id) {
+                let observed = ObservedEnd { sent_at: request.sent_at, end: Offset(found.high_watermark) };
+                subscription.on_success(&address, observed, self.options.wait);
             }
             let response = |from| PartitionResponse::of(found, from);
             self.needs_metadata |= !subscription.on_response(brokers, (name, request.topic_id), &address, response);

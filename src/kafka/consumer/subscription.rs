@@ -5,19 +5,22 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
+use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use uuid::Uuid;
 
 use super::request::{PartitionResponse, Records};
 use crate::error::{LogError, RequestError, is_stale_metadata};
+use crate::log::{FetchStatus, ObservedEnd};
 use crate::wire::brokers::Brokers;
 use crate::wire::metadata::TopicMetadata;
 
 /// How long to fetch from the leader after fetching from a follower has failed.
 const LEADER_ONLY: Duration = Duration::from_secs(10);
-/// After this time the leader chooses the follower again, because a follower that falls behind does not say so.
-const FOLLOWER_AGE_MAX: Duration = Duration::from_secs(60);
+/// After this time the leader chooses the follower again, because a follower that falls behind does not say so. The leader's
+/// response also reports the true end of the log.
+const FOLLOWER_AGE_MAX: Duration = Duration::from_secs(3);
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Identifies one call of `Reader::assign`, so that results for earlier ones are ignored.
@@ -72,6 +75,7 @@ pub(super) struct Subscription {
     reported_error: Option<ResponseError>,
     /// Set after a result that the reader can only answer with a new assignment.
     is_stopped: bool,
+    pub(super) status: Arc<Mutex<Option<FetchStatus>>>,
 }
 
 impl Subscription {
@@ -98,6 +102,7 @@ impl Subscription {
             leader_only_until,
             reported_error,
             is_stopped: false,
+            status: Arc::default(),
         }
     }
 
@@ -177,6 +182,14 @@ impl Subscription {
             }
         }
         true
+    }
+
+    /// Records a successful fetch from the broker at `address`. The next one may take as long as `wait`.
+    pub(super) fn on_success(&self, address: &str, observed: ObservedEnd, wait: Duration) {
+        let is_leader = self.follower.as_ref().is_none_or(|(follower, ..)| follower != address);
+        let mut status = self.status.lock();
+        let observed = if is_leader { Some(observed) } else { status.and_then(|status| status.observed) };
+        *status = Some(FetchStatus { next_due_at: Instant::now() + self.linger() + wait, observed });
     }
 
     fn on_records(&mut self, topic_id: Uuid, records: Records) {

@@ -95,6 +95,10 @@ impl Kafka {
             .collect()
     }
 
+    pub(super) fn has_append_time(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some_and(|topic| topic.config.log_append_time)
+    }
+
     pub(super) fn partition(&self, topic: &str, partition: u32) -> Result<&Partition, Code> {
         let topic = self.topics.get(topic).ok_or(Code::UnknownTopicOrPartition)?;
         topic.partitions.get(partition as usize).ok_or(Code::UnknownTopicOrPartition)

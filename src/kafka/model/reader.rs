@@ -1,7 +1,7 @@
 //! Implements [`Reader`] for the in-memory Kafka.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
@@ -10,7 +10,7 @@ use super::link::{Failure, Link};
 use super::{Bounds, Choice, Code, Entry, Isolation, Kafka};
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
-use crate::log::{Event, Reader};
+use crate::log::{Event, FetchStatus, ObservedEnd, Reader};
 use crate::record::{Headers, Producer, Record};
 
 #[derive(Debug, Default)]
@@ -29,6 +29,7 @@ struct Position {
     reported_undecided: Option<i64>,
     /// The last reported error. After an offset out of range, fetching stops until the next assignment.
     reported_error: Option<Code>,
+    status: Option<FetchStatus>,
 }
 
 enum Response {
@@ -118,7 +119,9 @@ impl ModelReader {
         if matches!(position.reported_error, Some(Code::OffsetOutOfRange | Code::UnknownTopicId)) {
             return 0;
         }
+        let (sent_at, mut is_append_time) = (Instant::now(), false);
         let response = self.link.call(|kafka| {
+            is_append_time = kafka.has_append_time(&self.topic);
             let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
             if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
                 return Err(Code::UnknownTopicId);
@@ -152,8 +155,12 @@ impl ModelReader {
         };
         position.next = next;
         position.reported_error = None;
+        let observed = Some(ObservedEnd { sent_at, end: Offset(end) });
+        position.status = Some(FetchStatus { next_due_at: Instant::now(), observed });
         let mut events = found.len();
-        found.iter().filter_map(record).for_each(|record| sink(Event::Record(partition, record)));
+        for record in found.iter().filter_map(|entry| record(entry, is_append_time)) {
+            sink(Event::Record(partition, record));
+        }
         if next == stable && events < max && position.reported_end != Some(stable) {
             position.reported_end = Some(stable);
             events += 1;
@@ -172,11 +179,12 @@ impl ModelReader {
     }
 }
 
-fn record(entry: &Entry) -> Option<Record<'_>> {
+fn record(entry: &Entry, is_append_time: bool) -> Option<Record<'_>> {
     let data = entry.data()?;
     Some(Record {
         offset: Offset(entry.offset),
         timestamp_ms: data.timestamp_ms,
+        is_append_time,
         key: data.key.as_deref(),
         value: data.value.as_deref(),
         later_key: None,
@@ -220,6 +228,10 @@ impl Reader for ModelReader {
             self.link.world.wait(timeout);
             self.deliver(sink);
         }
+    }
+
+    fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {
+        self.positions.get(&partition)?.status
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {

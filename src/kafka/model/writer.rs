@@ -8,7 +8,7 @@ use hotspare_types::{Offset, PartitionId};
 use super::link::{Failure, Link};
 use super::{Bounds, Code, ModelOptions, NewRecord, Producer};
 use crate::error::{CommitError, LogError};
-use crate::log::{CommitResult, Writer};
+use crate::log::{BrokerTime, CommitResult, Writer};
 use crate::producer::transaction::{WRITTEN_TOPICS, is_fence_complete};
 use crate::record::{Message, Topic};
 
@@ -29,6 +29,7 @@ pub(super) struct ModelWriter {
     /// The lowest offset that the next record in each topic may get; see [`Writer::end`].
     ends: ByTopic<i64>,
     broken: Option<CommitError>,
+    broker_time: Option<BrokerTime>,
 }
 
 fn index_of(topic: Topic) -> usize {
@@ -39,8 +40,9 @@ impl ModelWriter {
     /// Fences every earlier writer, and aborts the records that still hang because a marker was lost.
     pub(super) fn fence(link: Link, options: Arc<ModelOptions>, partition: PartitionId) -> Result<Self, LogError> {
         let (transactional_id, producer) = (options.transactional_id(partition), Producer::NONE);
-        let (sequences, ends, broken) = Default::default();
-        let mut writer = Self { link, options, partition, transactional_id, producer, sequences, ends, broken };
+        let (sequences, ends, broken, broker_time) = Default::default();
+        let mut writer =
+            Self { link, options, partition, transactional_id, producer, sequences, ends, broken, broker_time };
         writer.producer = writer.init_producer()?;
         for aborts in 0..ABORTS_MAX {
             let open =
@@ -121,6 +123,9 @@ impl ModelWriter {
                 "topic \"{name}\" appended at offset {first}, but it had reached {expected}"
             ))),
             Ok(first) => {
+                let kafka = self.link.kafka.lock();
+                let time = BrokerTime { time_ms: kafka.now_ms(), seen_at: std::time::Instant::now() };
+                self.broker_time = kafka.has_append_time(name).then_some(time);
                 let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
                 self.sequences[index_of(topic)] = sequence.saturating_add(count);
                 Ok(first + i64::from(count))
@@ -221,6 +226,10 @@ impl Writer for ModelWriter {
 
     fn end(&self, topic: Topic) -> Offset {
         Offset(self.ends[index_of(topic)])
+    }
+
+    fn broker_time(&self) -> Option<BrokerTime> {
+        self.broker_time
     }
 
     fn producer_id(&self) -> i64 {

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use super::coordinator::Coordinator;
 use crate::error::{RequestError, check};
+use crate::log::BrokerTime;
 use crate::log::OffsetSpec;
 use crate::wire::brokers::topic_name;
 use crate::wire::connection::{Connection, Pending};
@@ -35,13 +36,14 @@ pub(super) struct Leaders {
     may_be_stale: bool,
     /// The longest pause that a quota has asked for in this transaction.
     pub(super) throttle: Duration,
+    pub(super) broker_time: Option<BrokerTime>,
 }
 
 impl Leaders {
     pub(super) fn new(coordinator: Coordinator, topics: &[&str], partition: i32) -> Self {
         let (connections, topics) = (vec![None; topics.len()], topics.iter().map(|it| (*it).to_owned()).collect());
         let (in_flight, may_be_stale, throttle) = Default::default();
-        Self { coordinator, topics, partition, connections, in_flight, may_be_stale, throttle }
+        Self { coordinator, topics, partition, connections, in_flight, may_be_stale, throttle, broker_time: None }
     }
 
     /// Discards the responses in flight. The next request looks the leaders up again.
@@ -145,6 +147,10 @@ impl Leaders {
             self.refresh().is_err() || self.cached_leader(first).is_none_or(|it| it == pending.connection.address())
         })?;
         self.throttle = self.throttle.max(Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)));
+        let appended = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        if let Some(time_ms) = appended.map(|result| result.log_append_time_ms).find(|time_ms| *time_ms > 0) {
+            self.broker_time = Some(BrokerTime { time_ms, seen_at: std::time::Instant::now() });
+        }
         let base = |topic: &usize| {
             let name = &self.topics[*topic];
             let result = response.responses.iter().find(|found| **found.name == **name);

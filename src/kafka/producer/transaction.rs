@@ -12,7 +12,7 @@ use kafka_protocol::error::ResponseError;
 use super::coordinator::{Coordinator, EarlyTransaction};
 use super::leaders::{EndOffsets, Leaders};
 use crate::error::{CommitError, RequestError};
-use crate::log::{CommitResult, Writer};
+use crate::log::{BrokerTime, CommitResult, Writer};
 use crate::record::{Message, Producer, Topic};
 use crate::wire::batch_builder::{BatchBuilder, BatchCompressor};
 use crate::wire::partition_index;
@@ -462,6 +462,10 @@ impl Writer for TransactionWriter {
 
     fn throttle(&self) -> Duration {
         self.leaders.throttle
+    }
+
+    fn broker_time(&self) -> Option<BrokerTime> {
+        self.leaders.broker_time
     }
 
     fn producer_id(&self) -> i64 {

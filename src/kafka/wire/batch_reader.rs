@@ -299,7 +299,8 @@ fn read_record<'a>(reader: &mut Reader<'a>, batch: &OpenBatch, later_key: Option
     let count = usize::try_from(record.signed()?).ok()?;
     let headers = Headers::Encoded { bytes: record.rest(), count };
     let timestamp_ms = batch.appended_ms.unwrap_or(timestamp_ms);
-    Some(Record { offset, timestamp_ms, key, value, later_key, producer: batch.producer, headers })
+    let is_append_time = batch.appended_ms.is_some();
+    Some(Record { offset, timestamp_ms, is_append_time, key, value, later_key, producer: batch.producer, headers })
 }
 
 #[cfg(test)]
