@@ -13,6 +13,7 @@ struct Topic {
     id: Uuid,
     config: TopicConfig,
     partitions: Vec<Partition>,
+    refusals: BTreeMap<Access, Code>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,14 @@ pub struct Bounds {
     pub stable: i64,
     /// The offset that the next record gets.
     pub end: i64,
+}
+
+/// What a client does with a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Access {
+    Fetch,
+    /// `Produce` in a transaction.
+    Produce,
 }
 
 /// A Kafka cluster with one broker and no background work. The caller triggers markers, transaction timeouts and
@@ -64,6 +73,19 @@ impl Kafka {
         !self.unavailable
     }
 
+    /// Makes a topic refuse an access with this code, or with `None` allow it again. A reader reports
+    /// [`Code::TopicAuthorizationFailed`], and retries [`Code::NotLeaderOrFollower`] silently.
+    pub fn refuse(&mut self, topic: &str, access: Access, code: Option<Code>) {
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.refusals.remove(&access);
+            topic.refusals.extend(code.map(|code| (access, code)));
+        }
+    }
+
+    pub(super) fn check_access(&self, topic: &str, access: Access) -> Result<(), Code> {
+        self.topics.get(topic).and_then(|topic| topic.refusals.get(&access)).map_or(Ok(()), |code| Err(*code))
+    }
+
     /// Creates a topic with a new id.
     pub fn create_topic(&mut self, name: &str, partitions: u32, config: TopicConfig) -> Result<(), Code> {
         if self.topics.contains_key(name) {
@@ -71,7 +93,8 @@ impl Kafka {
         }
         self.topics_created += 1;
         let partitions = (0..partitions).map(|_| Partition::new()).collect();
-        self.topics.insert(name.to_owned(), Topic { id: Uuid::from_u128(self.topics_created), config, partitions });
+        let id = Uuid::from_u128(self.topics_created);
+        self.topics.insert(name.to_owned(), Topic { id, config, partitions, refusals: BTreeMap::new() });
         Ok(())
     }
 
@@ -142,6 +165,7 @@ impl Kafka {
         partition: u32,
         (sequence, records): (i32, &[NewRecord]),
     ) -> Result<i64, Code> {
+        self.check_access(topic, Access::Produce)?;
         let is_open = self.partition(topic, partition)?.is_open(producer.id);
         if !is_open {
             self.coordinator.verify(transactional_id, producer, &(topic.to_owned(), partition))?;

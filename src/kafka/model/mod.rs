@@ -20,6 +20,7 @@
 //!   deletion of records from the start of the log;
 //! - expiry of idle transactional ids;
 //! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;
+//! - a topic that refuses fetches or writes, while everything else works;
 //! - leader epochs, and log truncation, which also rolls back the producer state (KIP-101, KIP-320);
 //! - lost requests, lost responses and outages.
 //!
@@ -41,7 +42,7 @@ mod tests;
 mod world;
 mod writer;
 
-pub use self::broker::{Bounds, Kafka};
+pub use self::broker::{Access, Bounds, Kafka};
 pub use self::log::{ModelLog, ModelOptions};
 pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};
 pub use self::world::{Choice, SeededWorld, World};
@@ -52,7 +53,9 @@ pub use self::world::{Choice, SeededWorld, World};
 pub enum Code {
     OffsetOutOfRange = 1,
     UnknownTopicOrPartition = 3,
+    NotLeaderOrFollower = 6,
     MessageTooLarge = 10,
+    TopicAuthorizationFailed = 29,
     InvalidTimestamp = 32,
     TopicAlreadyExists = 36,
     OutOfOrderSequence = 45,

@@ -7,7 +7,7 @@ use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
 use super::link::{Failure, Link};
-use super::{Bounds, Choice, Code, Entry, Isolation, Kafka};
+use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka};
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, ObservedEnd, Reader};
@@ -71,6 +71,7 @@ fn fetch(
     position: &Position,
     max: usize,
 ) -> Result<Response, Code> {
+    kafka.check_access(topic, Access::Fetch)?;
     let (log, from) = (kafka.partition(topic, partition.0)?, position.next);
     let last_epoch = if position.has_fetched { position.epochs.before(from) } else { position.first_epoch };
     if let Some(last_epoch) = last_epoch.filter(|_| from >= log.start) {
@@ -138,6 +139,7 @@ impl ModelReader {
                 let Response::Records { found, next, bounds, .. } = response else { return 0 };
                 (found, next, bounds)
             }
+            Err(Failure::Refused(Code::NotLeaderOrFollower)) => return 0,
             Err(Failure::Refused(code)) if position.reported_error != Some(code) => {
                 (position.reported_error, position.has_fetched) = (Some(code), true);
                 let error = match code {

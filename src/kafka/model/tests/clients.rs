@@ -8,7 +8,7 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 use proptest::prelude::*;
 
-use super::super::{Kafka, ModelLog, ModelOptions, SeededWorld, TopicConfig};
+use super::super::{Access, Code, Kafka, ModelLog, ModelOptions, SeededWorld, TopicConfig};
 use crate::error::CommitError;
 use crate::log::{Event, Log, Reader, Topics as _, Writer};
 use crate::record::{Message, Topic, TopicNames};
@@ -184,4 +184,28 @@ fn a_message_is_not_blamed_for_the_size_of_its_neighbours() {
     let refused = writer.transact(&messages);
     assert!(matches!(refused, Err(CommitError::TooLarge { index: 30, bytes: 1101 })), "{refused:?}");
     assert_eq!(read_all(&log, Topic::DeadLetters).len(), 50, "nothing of that transaction is seen");
+}
+
+#[test]
+fn a_topic_that_refuses_fetches_is_reported_or_silent_and_is_read_afterwards() {
+    for (code, errors_expected) in [(Code::TopicAuthorizationFailed, 1), (Code::NotLeaderOrFollower, 0)] {
+        let kafka = broker();
+        let log = node(&kafka, 1, 0);
+        let mut writer = log.fence(P0).expect("a fence").writer;
+        kafka.lock().refuse("windows", Access::Produce, Some(code));
+        assert!(matches!(writer.transact(&[message(Topic::Output, "refused")]), Err(CommitError::Aborted(_))));
+        kafka.lock().refuse("windows", Access::Produce, None);
+        kafka.lock().refuse("windows", Access::Fetch, Some(code));
+        writer.transact(&[message(Topic::Output, "written")]).expect("a commit");
+        let mut reader = log.reader(Topic::Output, "test").expect("a reader");
+        reader.assign(P0, Offset(0)).expect("a partition");
+        let mut errors = 0;
+        reader.poll(TIMEOUT, &mut |event| {
+            assert!(matches!(event, Event::Error(..)));
+            errors += 1;
+        });
+        assert_eq!(errors, errors_expected);
+        kafka.lock().refuse("windows", Access::Fetch, None);
+        assert_eq!(read(&mut *reader).0, ["written"]);
+    }
 }
