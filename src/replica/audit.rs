@@ -91,7 +91,7 @@ impl Auditor<'_> {
         Ok(self.log.read_back(self.partition, &[(topic, from)])?.pop().unwrap_or_default())
     }
 
-    /// Describes what Kafka has lost of the last commit, or returns `None` if the commit is intact.
+    /// Describes how the topics differ from the last commit, or returns `None` if they all end with it.
     pub(super) fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
         let mut chunks = self.log.read_back(self.partition, &expected.offsets())?;
         let changelog = chunks.pop().unwrap_or_default();
@@ -102,8 +102,14 @@ impl Auditor<'_> {
             return Ok(Some("the changelog does not end with the last commit".to_owned()));
         }
         for ((topic, receipt), chunk) in expected.receipts.iter().zip(chunks) {
-            if is_replaced(receipt, &chunk) || self.outcome(*topic, receipt, chunk, &mut |_| {})? != Outcome::Kept {
+            let mut is_ahead = false;
+            if is_replaced(receipt, &chunk)
+                || self.outcome(*topic, receipt, chunk, &mut |_| is_ahead = true)? != Outcome::Kept
+            {
                 return Ok(Some(format!("the {topic} topic does not end with the last commit")));
+            }
+            if is_ahead {
+                return Ok(Some(format!("the {topic} topic has committed records that the state lacks")));
             }
         }
         Ok(None)
@@ -235,4 +241,27 @@ pub(super) fn is_replaced(receipt: &Receipt, chunk: &Chunk) -> bool {
 /// The receipt of the output topic or of the dead-letter topic.
 pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<Receipt> {
     if topic == Topic::Output { &mut receipts.output } else { &mut receipts.dead_letters }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::counter::{Counter, NoSettings};
+    use crate::testing::{Node, P0, broker};
+
+    #[test]
+    fn outputs_that_were_committed_without_their_state_are_damage() {
+        let log = Node::<Counter>::start(&broker(), NoSettings, 0, 0).log;
+        let mut writer = log.fence(P0).unwrap().writer;
+        let output = |value| Message { topic: Topic::Output, key: None, value: Some(value), headers: &[] };
+        let receipt = Receipt { records: 1, last_hash: hash(&output(b"1")), ..Receipt::default() };
+        let (progress_from, changelog_start, receipts) = (Offset(0), Offset(0), vec![(Topic::Output, receipt)]);
+        let expected = Expectation { progress: None, progress_from, changelog_start, receipts };
+        let [kept, ahead] = [b"1", b"2"].map(|value| {
+            writer.transact(&[output(value)]).unwrap();
+            Auditor { log: &*log, partition: P0, writer: &*writer }.find_damage(&expected).unwrap()
+        });
+        assert_eq!(kept, None);
+        assert!(ahead.unwrap().contains("records that the state lacks"));
+    }
 }

@@ -10,6 +10,7 @@ use hotspare_types::{Offset, PartitionId};
 
 /// A timeout that is generous enough for a busy machine.
 pub const WITHIN: Duration = Duration::from_secs(20);
+pub const TRANSACTION_TIMEOUT_MS: i32 = 200_000;
 pub const HOUR_MS: i64 = 3_600_000;
 /// The transactional id with which a log fences partition 0.
 pub const OURS: &str = "0";
@@ -43,6 +44,8 @@ pub trait Cluster {
     fn create_topic(&mut self, topic: &str, settings: Settings);
     fn delete_topic(&mut self, topic: &str);
     fn init(&mut self, id: &str, timeout: Duration) -> Result<Owner, i16>;
+    /// `InitProducerId` with the current producer.
+    fn bump(&mut self, id: &str, owner: Owner) -> Result<Owner, i16>;
     fn add(&mut self, id: &str, owner: Owner, topic: &str) -> Result<(), i16>;
     fn produce(&mut self, id: &str, owner: Owner, topic: &str, sequence: i32, records: &[Rec]) -> Result<i64, i16>;
     /// Produces without a transaction.
@@ -129,6 +132,14 @@ impl<'a> Trace<'a> {
         let name = self.name_of(owner);
         self.line(format!("init {id}: {name}"));
         owner
+    }
+
+    /// Asks for the epoch after `owner`. Returns `owner` if the coordinator refuses.
+    pub fn bump(&mut self, id: &str, owner: Owner) -> Owner {
+        let answer = self.until_decided(|cluster| cluster.bump(id, owner));
+        let name = answer.map(|owner| self.name_of(owner));
+        self.line(format!("bump {id}: {name:?}"));
+        answer.unwrap_or(owner)
     }
 
     /// Retries while the coordinator is completing the previous transaction.

@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, reason = "a test")]
 
 mod cluster;
+mod late;
 mod losses;
 mod model;
 mod real;

@@ -11,7 +11,7 @@ use hotspare_kafka::model::{
 use hotspare_kafka::{Log, TopicNames};
 use hotspare_system::sync::Mutex;
 
-use super::cluster::{Cluster, Ends, Owner, Settings};
+use super::cluster::{Cluster, Ends, Owner, Settings, TRANSACTION_TIMEOUT_MS};
 
 /// Injects no faults. Pending markers are written before each retry.
 pub struct Model {
@@ -78,6 +78,12 @@ impl Cluster for Model {
     fn init(&mut self, id: &str, timeout: Duration) -> Result<Owner, i16> {
         let timeout_ms = i64::try_from(timeout.as_millis()).expect("a timeout");
         let producer = self.ask(|kafka| kafka.init_producer_id(&transactional_id(id), timeout_ms))?;
+        Ok(Owner { id: producer.id, epoch: producer.epoch })
+    }
+
+    fn bump(&mut self, id: &str, owner: Owner) -> Result<Owner, i16> {
+        let timeout_ms = TRANSACTION_TIMEOUT_MS.into();
+        let producer = self.ask(|kafka| kafka.bump_epoch(&transactional_id(id), timeout_ms, producer(owner)))?;
         Ok(Owner { id: producer.id, epoch: producer.epoch })
     }
 

@@ -8,7 +8,7 @@ use hotspare_harness::records::{Isolation, Rec};
 use hotspare_harness::{unique_name, wait_until};
 use hotspare_kafka::{KafkaLog, KafkaOptions, Log, Properties, TopicNames};
 
-use super::cluster::{Cluster, Ends, Owner, Settings, WITHIN};
+use super::cluster::{Cluster, Ends, Owner, Settings, TRANSACTION_TIMEOUT_MS, WITHIN};
 use super::wire::Wire;
 
 /// A shared broker with short intervals for its background work.
@@ -112,6 +112,10 @@ impl Cluster for Real<'_> {
             let answer = self.wire.init(&self.full(id), timeout_ms);
             (!answer.is_err_and(|code| NOT_READY.contains(&code))).then_some(answer)
         })
+    }
+
+    fn bump(&mut self, id: &str, owner: Owner) -> Result<Owner, i16> {
+        self.wire.bump(&self.full(id), owner, TRANSACTION_TIMEOUT_MS)
     }
 
     fn add(&mut self, id: &str, owner: Owner, topic: &str) -> Result<(), i16> {

@@ -74,6 +74,17 @@ impl Wire {
         checked(answer.error_code, Owner { id: answer.producer_id.0, epoch: answer.producer_epoch })
     }
 
+    /// Version 3 is the first with the current producer, and the last that reports fencing as `INVALID_PRODUCER_EPOCH`.
+    pub fn bump(&mut self, id: &str, owner: Owner, timeout_ms: i32) -> Result<Owner, i16> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(TransactionalId(string(id))))
+            .with_transaction_timeout_ms(timeout_ms)
+            .with_producer_id(owner.id.into())
+            .with_producer_epoch(owner.epoch);
+        let answer = self.ask(3, &request);
+        checked(answer.error_code, Owner { id: answer.producer_id.0, epoch: answer.producer_epoch })
+    }
+
     pub fn add(&mut self, id: &str, owner: Owner, topic: &str) -> Result<(), i16> {
         let place = AddPartitionsToTxnTopic::default().with_name(topic_name(topic)).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()

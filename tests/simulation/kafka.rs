@@ -65,6 +65,8 @@ impl World for Way {
             Choice::Request if weather.cut_off.contains(&self.host) => return 1,
             Choice::Request if self.follows && weather.stalled.contains(&self.host) => return 1,
             Choice::Request => u64::from(weather.trouble_permille),
+            Choice::Delay => 500,
+            Choice::Delivery => 150,
             Choice::Marker => 100 + u64::from(weather.trouble_permille),
             Choice::Compaction => 10,
             Choice::Partition => 500,

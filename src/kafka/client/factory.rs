@@ -49,11 +49,8 @@ impl ClientFactory {
     }
 
     pub(super) fn coordinator(&self, partition: PartitionId) -> Coordinator {
-        Coordinator {
-            brokers: Arc::clone(&self.writing),
-            transactional_id: self.options.transactional_id(partition),
-            transaction_timeout: self.options.transaction_timeout,
-        }
+        let options = &self.options;
+        Coordinator::new(Arc::clone(&self.writing), options.transactional_id(partition), options.transaction_timeout)
     }
 
     /// Periodically measures round trips and commits the input offsets. Both serve monitoring only.

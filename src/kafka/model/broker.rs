@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::Code;
 use super::coordinator::{Coordinator, Marker, TopicPartition};
+use super::late::LateRequests;
 use super::partition::{Entry, Isolation, NewRecord, Partition, Producer, TopicConfig};
 
 #[derive(Debug, Clone)]
@@ -45,6 +46,7 @@ pub struct Kafka {
     /// Partitions that will miss their next commit marker (true) or abort marker (false).
     markers_to_lose: BTreeSet<(TopicPartition, bool)>,
     markers_lost: u64,
+    pub(super) late: LateRequests,
 }
 
 impl Kafka {
@@ -136,12 +138,17 @@ impl Kafka {
     /// `InitProducerId` of a new producer. Returns the retriable [`Code::ConcurrentTransactions`] until the previous
     /// producer's transaction is complete.
     pub fn init_producer_id(&mut self, transactional_id: &str, timeout_ms: i64) -> Result<Producer, Code> {
-        self.coordinator.init(transactional_id, timeout_ms)
+        self.coordinator.init(transactional_id, timeout_ms, None)
     }
 
     /// `InitProducerId` of a client that wants the next epoch of its producer (KIP-360).
-    pub(super) fn bump_epoch(&mut self, transactional_id: &str, producer: Producer) -> Result<Producer, Code> {
-        self.coordinator.bump_epoch(transactional_id, producer)
+    pub fn bump_epoch(
+        &mut self,
+        transactional_id: &str,
+        timeout_ms: i64,
+        producer: Producer,
+    ) -> Result<Producer, Code> {
+        self.coordinator.init(transactional_id, timeout_ms, Some(producer))
     }
 
     /// `AddPartitionsToTxn` with one partition.

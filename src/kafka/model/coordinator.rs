@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Code;
 use super::partition::Producer;
+use crate::producer::coordinator::LAST_EPOCH;
 
 /// Transactions refer to topics by name, so they outlive the recreation of a topic.
 pub(super) type TopicPartition = (String, u32);
@@ -26,6 +27,8 @@ enum State {
 #[derive(Debug, Clone)]
 struct Transaction {
     producer: Producer,
+    /// The producer that asked for the current epoch. Its retry gets the same response.
+    bumped_from: Option<Producer>,
     timeout_ms: i64,
     state: State,
     /// The partitions of the transaction. After a commit or abort, only those that still lack the marker.
@@ -45,55 +48,53 @@ pub(super) struct Marker {
 pub(super) struct Coordinator {
     transactions: BTreeMap<String, Transaction>,
     next_producer_id: i64,
-    /// For each transactional id, the producer id and epoch before and after the last `bump_epoch`, so that a retry gets the same
-    /// response.
-    bumps: BTreeMap<String, (Producer, Producer)>,
 }
 
 impl Coordinator {
-    /// `InitProducerId` of a new producer, which fences the previous one. The caller must retry until any open
-    /// transaction is complete.
-    pub(super) fn init(&mut self, transactional_id: &str, timeout_ms: i64) -> Result<Producer, Code> {
+    /// `InitProducerId`. A new producer fences the previous one. With `current`, the client's producer id and epoch (KIP-360), the
+    /// request fails if a newer producer exists. The caller must retry until any open transaction is complete.
+    pub(super) fn init(
+        &mut self,
+        transactional_id: &str,
+        timeout_ms: i64,
+        current: Option<Producer>,
+    ) -> Result<Producer, Code> {
         let fresh = Producer { id: self.next_producer_id, epoch: 0 };
         let Some(transaction) = self.transactions.get_mut(transactional_id) else {
             self.next_producer_id += 1;
-            let transaction =
-                Transaction { producer: fresh, timeout_ms, state: State::Empty, partitions: BTreeSet::new() };
+            let (state, partitions) = (State::Empty, BTreeSet::new());
+            let transaction = Transaction { producer: fresh, bumped_from: None, timeout_ms, state, partitions };
             self.transactions.insert(transactional_id.to_owned(), transaction);
             return Ok(fresh);
         };
+        let is_retry = current.is_some() && current == transaction.bumped_from;
+        if !is_retry && current.is_some_and(|current| current.id != transaction.producer.id) {
+            return Err(Code::InvalidProducerEpoch);
+        }
         match transaction.state {
+            // Kafka aborts before it looks at the client's epoch.
             State::Ongoing { .. } => {
                 transaction.abort_and_fence();
-                Err(Code::ConcurrentTransactions)
+                return Err(Code::ConcurrentTransactions);
             }
-            State::Prepared { .. } => Err(Code::ConcurrentTransactions),
-            State::Empty | State::Complete { .. } => {
-                // Switch to a new producer id before the epoch overflows. The highest epoch is reserved for aborting a fenced
-                // transaction.
-                if transaction.producer.epoch >= i16::MAX - 1 {
-                    transaction.producer = fresh;
-                    self.next_producer_id += 1;
-                } else {
-                    transaction.producer.epoch += 1;
-                }
-                transaction.timeout_ms = timeout_ms;
-                transaction.state = State::Empty;
-                Ok(transaction.producer)
+            State::Prepared { .. } => return Err(Code::ConcurrentTransactions),
+            State::Empty | State::Complete { .. } => {}
+        }
+        if !is_retry {
+            if current.is_some_and(|current| current != transaction.producer) {
+                return Err(Code::InvalidProducerEpoch);
+            }
+            transaction.bumped_from = current;
+            if transaction.producer.epoch >= LAST_EPOCH {
+                transaction.producer = fresh;
+                self.next_producer_id += 1;
+            } else {
+                transaction.producer.epoch += 1;
             }
         }
-    }
-
-    /// `InitProducerId` with the client's current producer id and epoch (KIP-360). Fails if a newer producer exists, instead of
-    /// fencing it.
-    pub(super) fn bump_epoch(&mut self, transactional_id: &str, producer: Producer) -> Result<Producer, Code> {
-        if let Some((_, after)) = self.bumps.get(transactional_id).copied().filter(|(before, _)| *before == producer) {
-            return self.owned(transactional_id, after).map(|_| after);
-        }
-        let timeout_ms = self.owned(transactional_id, producer)?.timeout_ms;
-        let after = self.init(transactional_id, timeout_ms)?;
-        self.bumps.insert(transactional_id.to_owned(), (producer, after));
-        Ok(after)
+        transaction.timeout_ms = timeout_ms;
+        transaction.state = State::Empty;
+        Ok(transaction.producer)
     }
 
     fn owned(&mut self, transactional_id: &str, producer: Producer) -> Result<&mut Transaction, Code> {
@@ -209,6 +210,7 @@ impl Transaction {
     /// The marker carries the new epoch, so that the partitions refuse the old producer too.
     fn abort_and_fence(&mut self) {
         self.producer.epoch += 1;
+        self.bumped_from = None;
         self.state = State::Prepared { commit: false };
     }
 }

@@ -1,10 +1,12 @@
 //! The unreliable network between a client and the modelled broker.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
 
+use super::late::LateRequest;
 use super::{Choice, Code, Kafka, World};
 use crate::error::LogError;
 
@@ -40,27 +42,40 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
+        self.round_trip(request, None)
+    }
+
+    /// `copy` is what may arrive late if the request is lost.
+    fn round_trip<T>(
+        &self,
+        request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
+        copy: Option<&LateRequest>,
+    ) -> Result<T, Failure> {
         self.world.travel();
-        let response = self.handle(request);
+        let response = self.handle(request, copy);
         self.world.travel();
         response
     }
 
-    fn handle<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
+    fn handle<T>(
+        &self,
+        request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
+        copy: Option<&LateRequest>,
+    ) -> Result<T, Failure> {
         let mut kafka = self.kafka.lock();
         kafka.advance_to(self.world.now_ms());
         if !kafka.is_available() {
             return Err(Failure::NoResponse);
         }
+        kafka.deliver_late(copy, &*self.world);
         self.work_in_background(&mut kafka);
-        match self.world.choose(Choice::Request, 3) {
-            0 => Ok(request(&mut kafka)?),
-            1 => Err(Failure::NoResponse),
-            _ => {
-                let _lost = request(&mut kafka);
-                Err(Failure::NoResponse)
-            }
+        match (self.world.choose(Choice::Request, 3), copy) {
+            (0, _) => return Ok(request(&mut kafka)?),
+            (1, Some(copy)) => kafka.delay(copy, &*self.world),
+            (1, None) => {}
+            _ => drop(request(&mut kafka)),
         }
+        Err(Failure::NoResponse)
     }
 
     pub(super) fn retry_until_deadline<T>(
@@ -68,9 +83,31 @@ impl Link {
         within: Duration,
         mut request: impl FnMut(&mut Kafka) -> Result<T, Code>,
     ) -> Result<T, Failure> {
+        self.retry(within, || self.call(&mut request))
+    }
+
+    /// Retries a request of a transactional producer. Sets `unanswered` if an attempt may still arrive.
+    pub(super) fn retry_transactional<T>(
+        &self,
+        transactional_id: &str,
+        within: Duration,
+        unanswered: &Cell<bool>,
+        request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
+    ) -> Result<T, Failure> {
+        let (request, id) = (Arc::new(request), transactional_id.to_owned());
+        let late = Arc::clone(&request);
+        let copy = LateRequest { transactional_id: id.clone(), deliver: Arc::new(move |kafka| drop(late(kafka, &id))) };
+        self.retry(within, || {
+            let response = self.round_trip(|kafka| request(kafka, transactional_id), Some(&copy));
+            unanswered.set(unanswered.get() || matches!(response, Err(Failure::NoResponse)));
+            response
+        })
+    }
+
+    fn retry<T>(&self, within: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
         let begin_ms = self.world.now_ms();
         loop {
-            match self.call(&mut request) {
+            match attempt() {
                 Err(failure @ (Failure::NoResponse | Failure::Refused(Code::ConcurrentTransactions))) => {
                     if u128::try_from(self.world.now_ms() - begin_ms).is_ok_and(|waited| waited > within.as_millis()) {
                         return Err(failure);

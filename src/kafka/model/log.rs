@@ -33,12 +33,19 @@ impl ModelOptions {
 pub struct ModelLog {
     link: Link,
     options: Arc<ModelOptions>,
+    keeps_epoch: bool,
 }
 
 impl ModelLog {
     #[must_use]
     pub fn new(kafka: Arc<Mutex<Kafka>>, world: Arc<dyn World>, options: ModelOptions) -> Self {
-        Self { link: Link { kafka, world }, options: Arc::new(options) }
+        Self { link: Link { kafka, world }, options: Arc::new(options), keeps_epoch: false }
+    }
+
+    /// Injects a bug: writers keep their epoch after an unanswered request, so a late `EndTxn` can commit part of a later transaction.
+    #[must_use]
+    pub fn keeping_epoch(self) -> Self {
+        Self { keeps_epoch: true, ..self }
     }
 }
 
@@ -94,7 +101,7 @@ impl Log for ModelLog {
     }
 
     fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        let writer = ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition)?;
+        let writer = ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, self.keeps_epoch)?;
         Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
     }
 

@@ -22,7 +22,8 @@
 //! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;
 //! - a topic that refuses fetches or writes, while everything else works;
 //! - leader epochs, and log truncation, which also rolls back the producer state (KIP-101, KIP-320);
-//! - lost requests, lost responses and outages.
+//! - lost requests, lost responses and outages;
+//! - requests of a producer that arrive late, after the producer has repeated them (KAFKA-17754).
 //!
 //! # What is not modelled
 //!
@@ -33,6 +34,7 @@
 mod broker;
 mod compaction;
 mod coordinator;
+mod late;
 mod link;
 mod log;
 mod partition;

@@ -11,11 +11,15 @@ use rand_chacha::ChaCha8Rng;
 pub enum Choice {
     /// 0: the request succeeds. 1: the request is lost. 2: the request takes effect, but the response is lost.
     Request,
+    /// 0: a lost request of a writer never arrives. 1: it arrives late. Needs [`Kafka::set_late_requests`](super::Kafka).
+    Delay,
+    /// 0: a late request stays in transit. 1: it arrives just before this request of the same transactional id.
+    Delivery,
     /// 0: a pending marker is written now. 1: it is delayed.
     Marker,
     /// 0: the cleaner is idle. n: it cleans the nth compacted partition.
     Compaction,
-    /// The partition that a reader fetches first.
+    /// The partition that a reader fetches first, or that a writer's batches reach first.
     Partition,
     /// 0: a response holds all available events. n: it holds n events.
     ResponseSize,

@@ -1,14 +1,17 @@
 //! Implements [`Writer`] for the in-memory Kafka, with the same steps as the real producer.
 
+use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
-use super::{Bounds, Code, ModelOptions, NewRecord, Producer};
+use super::{Bounds, Choice, Code, Kafka, ModelOptions, NewRecord, Producer};
 use crate::error::{CommitError, LogError};
 use crate::log::{BrokerTime, CommitResult, Writer};
+use crate::producer::coordinator::LAST_EPOCH;
 use crate::producer::transaction::{WRITTEN_TOPICS, is_fence_complete};
 use crate::record::{Message, Topic};
 
@@ -30,6 +33,10 @@ pub(super) struct ModelWriter {
     ends: ByTopic<i64>,
     broken: Option<CommitError>,
     broker_time: Option<BrokerTime>,
+    /// Whether a request of this epoch may still reach the coordinator.
+    unanswered: Cell<bool>,
+    /// See [`ModelLog::keeping_epoch`](super::ModelLog::keeping_epoch).
+    keeps_epoch: bool,
 }
 
 fn index_of(topic: Topic) -> usize {
@@ -38,11 +45,27 @@ fn index_of(topic: Topic) -> usize {
 
 impl ModelWriter {
     /// Fences every earlier writer, and aborts the records that still hang because a marker was lost.
-    pub(super) fn fence(link: Link, options: Arc<ModelOptions>, partition: PartitionId) -> Result<Self, LogError> {
+    pub(super) fn fence(
+        link: Link,
+        options: Arc<ModelOptions>,
+        partition: PartitionId,
+        keeps_epoch: bool,
+    ) -> Result<Self, LogError> {
         let (transactional_id, producer) = (options.transactional_id(partition), Producer::NONE);
-        let (sequences, ends, broken, broker_time) = Default::default();
-        let mut writer =
-            Self { link, options, partition, transactional_id, producer, sequences, ends, broken, broker_time };
+        let (sequences, ends, broken, broker_time, unanswered) = Default::default();
+        let mut writer = Self {
+            link,
+            options,
+            partition,
+            transactional_id,
+            producer,
+            sequences,
+            ends,
+            broken,
+            broker_time,
+            unanswered,
+            keeps_epoch,
+        };
         writer.producer = writer.init_producer()?;
         for aborts in 0..ABORTS_MAX {
             let open =
@@ -58,11 +81,22 @@ impl ModelWriter {
         Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")))
     }
 
+    fn timeout_ms(&self) -> i64 {
+        i64::try_from(self.options.transaction_timeout.as_millis()).unwrap_or(i64::MAX)
+    }
+
     fn init_producer(&self) -> Result<Producer, Failure> {
-        let timeout_ms = i64::try_from(self.options.transaction_timeout.as_millis()).unwrap_or(i64::MAX);
-        self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
-            kafka.init_producer_id(&self.transactional_id, timeout_ms)
-        })
+        let timeout_ms = self.timeout_ms();
+        self.call_coordinator(self.options.operation_timeout, move |kafka, id| kafka.init_producer_id(id, timeout_ms))
+            .inspect(|_| self.unanswered.set(false))
+    }
+
+    fn call_coordinator<T>(
+        &self,
+        within: Duration,
+        request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
+    ) -> Result<T, Failure> {
+        self.link.retry_transactional(&self.transactional_id, within, &self.unanswered, request)
     }
 
     fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
@@ -78,10 +112,10 @@ impl ModelWriter {
     }
 
     fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
-        self.link.retry_until_deadline(self.options.transaction_timeout, |kafka| {
-            let mut names = topics.iter().map(|topic| self.options.topics.of(*topic));
-            names
-                .try_for_each(|name| kafka.add_partition(&self.transactional_id, self.producer, name, self.partition.0))
+        let names: Vec<_> = topics.iter().map(|topic| self.options.topics.of(*topic).to_owned()).collect();
+        let (producer, partition) = (self.producer, self.partition.0);
+        self.call_coordinator(self.options.transaction_timeout, move |kafka, id| {
+            names.iter().try_for_each(|name| kafka.add_partition(id, producer, name, partition))
         })
     }
 
@@ -115,8 +149,12 @@ impl ModelWriter {
         };
         let records: Vec<_> = batch.iter().map(record).collect();
         let sequence = self.sequences[index_of(topic)];
-        let response = self.link.retry_until_deadline(self.options.transaction_timeout / 2, |kafka| {
-            kafka.produce(&self.transactional_id, self.producer, name, self.partition.0, (sequence, &records))
+        let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
+        let (producer, to, partition) = (self.producer, name.to_owned(), self.partition.0);
+        // The sequence number makes a late copy harmless.
+        let (within, unanswered) = (self.options.transaction_timeout / 2, Cell::default());
+        let response = self.link.retry_transactional(&self.transactional_id, within, &unanswered, move |kafka, id| {
+            kafka.produce(id, producer, &to, partition, (sequence, &records))
         });
         match response {
             Ok(first) if first < expected => Err(CommitError::Aborted(format!(
@@ -126,7 +164,6 @@ impl ModelWriter {
                 let kafka = self.link.kafka.lock();
                 let time = BrokerTime { time_ms: kafka.now_ms(), seen_at: std::time::Instant::now() };
                 self.broker_time = kafka.has_append_time(name).then_some(time);
-                let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
                 self.sequences[index_of(topic)] = sequence.saturating_add(count);
                 Ok(first + i64::from(count))
             }
@@ -146,9 +183,13 @@ impl ModelWriter {
     /// Writes all messages into a transaction that stays open. Returns the offset after the last one in each topic.
     fn send(&mut self, messages: &[Message<'_>]) -> Result<ByTopic<Option<i64>>, CommitError> {
         let is_written = |topic: &Topic| messages.iter().any(|message| message.topic == *topic);
-        let topics: Vec<_> = WRITTEN_TOPICS.into_iter().filter(is_written).collect();
+        let mut topics: Vec<_> = WRITTEN_TOPICS.into_iter().filter(is_written).collect();
         self.begin(&topics).map_err(classify)?;
-        // The real writer sends to all topics before it reads a response.
+        // The real writer sends to all topics before it reads a response. Only a late request can tell which batch arrives first.
+        if topics.len() > 1 && self.link.kafka.lock().has_late_requests() {
+            let first = self.link.world.choose(Choice::Partition, topics.len());
+            topics.rotate_left(first);
+        }
         let (mut next, mut first_error) = (ByTopic::default(), None);
         for topic in topics {
             let batch: Vec<_> = messages.iter().enumerate().filter(|(_, message)| message.topic == topic).collect();
@@ -161,9 +202,8 @@ impl ModelWriter {
     }
 
     fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
-        let within = 2 * self.options.transaction_timeout;
-        self.link
-            .retry_until_deadline(within, |kafka| kafka.end_transaction(&self.transactional_id, self.producer, commit))
+        let (within, producer) = (2 * self.options.transaction_timeout, self.producer);
+        self.call_coordinator(within, move |kafka, id| kafka.end_transaction(id, producer, commit))
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
@@ -173,10 +213,18 @@ impl ModelWriter {
             Ok(()) | Err(Failure::Refused(Code::InvalidTxnState)) => {}
             Err(failure) => return Err(failure),
         }
-        let within = 2 * self.options.transaction_timeout;
-        self.producer =
-            self.link.retry_until_deadline(within, |kafka| kafka.bump_epoch(&self.transactional_id, self.producer))?;
+        self.bump_epoch()
+    }
+
+    fn bump_epoch(&mut self) -> Result<(), Failure> {
+        let (within, timeout_ms, before) = (2 * self.options.transaction_timeout, self.timeout_ms(), self.producer);
+        let after = self.call_coordinator(within, move |kafka, id| kafka.bump_epoch(id, timeout_ms, before))?;
+        if after.id != before.id && before.epoch < LAST_EPOCH {
+            return Err(Code::InvalidProducerIdMapping.into());
+        }
+        self.producer = after;
         self.sequences = Default::default();
+        self.unanswered.set(false);
         Ok(())
     }
 
@@ -184,6 +232,9 @@ impl ModelWriter {
         match self.send(messages) {
             Ok(next) => {
                 self.end_transaction(true).map_err(fatal)?;
+                if self.unanswered.get() && !self.keeps_epoch {
+                    self.bump_epoch().map_err(fatal)?;
+                }
                 // The commit marker follows the last record.
                 self.ends = std::array::from_fn(|index| next[index].map_or(self.ends[index], |next| next + 1));
                 Ok(CommitResult { changelog_next: Offset(next[index_of(Topic::Changelog)].unwrap_or(0)) })

@@ -1,6 +1,7 @@
 //! The requests of one transactional id to its coordinator.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -18,6 +19,8 @@ use crate::wire::versions::SupportedRequest;
 
 /// From this time on, each retry looks up the coordinator again.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(500);
+/// The producer epoch after which the coordinator assigns a new producer id. It keeps the highest epoch for fencing.
+pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
 #[derive(Clone)]
 pub(crate) struct Coordinator {
@@ -25,9 +28,21 @@ pub(crate) struct Coordinator {
     pub(crate) transactional_id: String,
     /// Also the timeout of each request.
     pub(crate) transaction_timeout: Duration,
+    /// Shared with the thread of an early transaction.
+    unanswered: Arc<AtomicBool>,
 }
 
 impl Coordinator {
+    pub(crate) fn new(brokers: Arc<Brokers>, transactional_id: String, transaction_timeout: Duration) -> Self {
+        Self { brokers, transactional_id, transaction_timeout, unanswered: Arc::default() }
+    }
+
+    /// Whether a request of the current producer epoch got no response, and so may still reach the coordinator. Requests name no
+    /// transaction: a late `EndTxn` would end whichever one is open, half written (KAFKA-17754).
+    pub(super) fn has_unanswered(&self) -> bool {
+        self.unanswered.load(Ordering::Relaxed)
+    }
+
     pub(super) fn id(&self) -> TransactionalId {
         TransactionalId(StrBytes::from_string(self.transactional_id.clone()))
     }
@@ -43,6 +58,12 @@ impl Coordinator {
             .with_producer_id(id.into())
             .with_producer_epoch(epoch);
         let response = self.call(within, &request, |response| response.error_code)?;
+        if before.is_some() && response.producer_id.0 != id && epoch < LAST_EPOCH {
+            // The transactional id had expired, so the coordinator could not know whether this producer was fenced.
+            let (of, error) = (self.transactional_id.clone(), ResponseError::InvalidProducerIdMapping);
+            return Err(RequestError::Refused { what: InitProducerIdRequest::NAME, of, error });
+        }
+        self.unanswered.store(false, Ordering::Relaxed);
         Ok(Producer { id: response.producer_id.0, epoch: response.producer_epoch })
     }
 
@@ -73,7 +94,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Commits or aborts the transaction. The request is idempotent.
+    /// Commits or aborts the open transaction. A repetition succeeds until the next transaction begins.
     pub(super) fn end(&self, producer: Producer, committed: bool) -> Result<(), RequestError> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id())
@@ -92,7 +113,7 @@ impl Coordinator {
             // Abort in time if the messages are slow to come, because the coordinator fences a producer whose transaction expires.
             let is_claimed = claimed.recv_timeout(this.transaction_timeout / 4).is_ok();
             if is_begun && !is_claimed {
-                // After a failure, the next transaction or fence takes over the open one.
+                // After a failure, the writer aborts again or takes the open transaction over.
                 let _ = this.end(producer, false);
             }
             is_begun && is_claimed
@@ -122,19 +143,23 @@ impl Coordinator {
                     // Stop waiting if another broker has become the coordinator: this one may be dead.
                     let mut is_coordinator = || !matches!(self.find(), Ok(Ok(now)) if now != address);
                     let sent = pool.connection(&address, Lane::Coordinator)?.send(request);
-                    let response =
-                        match sent.and_then(|it| it.wait_while(self.transaction_timeout, &mut is_coordinator)) {
-                            Ok(response) => response,
-                            Err(error)
-                                if was_ready
-                                    || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within) =>
-                            {
-                                tracing::debug!(%error, "looking up the coordinator again");
-                                continue;
-                            }
-                            Err(error) => return Err(error),
-                        };
-                    match ResponseError::try_from_code(code(&response)) {
+                    let response = sent.and_then(|it| it.wait_while(self.transaction_timeout, &mut is_coordinator));
+                    self.unanswered.fetch_or(response.is_err(), Ordering::Relaxed);
+                    let response = match response {
+                        Ok(response) => response,
+                        Err(error)
+                            if was_ready
+                                || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within) =>
+                        {
+                            tracing::debug!(%error, "looking up the coordinator again");
+                            continue;
+                        }
+                        Err(error) => return Err(error),
+                    };
+                    let error = ResponseError::try_from_code(code(&response));
+                    // A proxy may respond with a timeout while the request is still on its way.
+                    self.unanswered.fetch_or(error == Some(ResponseError::RequestTimedOut), Ordering::Relaxed);
+                    match error {
                         None => return Ok(response),
                         Some(error @ (ResponseError::NotCoordinator | ResponseError::CoordinatorNotAvailable)) => error,
                         Some(

@@ -187,12 +187,18 @@ impl TransactionWriter {
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
     fn end_aborted(&mut self) -> Result<(), CommitError> {
-        let (producer, timeout) = (self.producer, self.coordinator.transaction_timeout);
-        self.retry_until_resolved("abort", |coordinator| match coordinator.end(producer, false) {
+        self.retry_until_resolved("abort", |coordinator| match coordinator.end(self.producer, false) {
             // The coordinator never saw the transaction.
             Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
             ended => ended,
         })?;
+        self.bump_epoch()
+    }
+
+    /// Makes the coordinator refuse all earlier requests. Call it only right after a response to `EndTxn`, which shows that this writer
+    /// is the newest: a deposed writer gets no epoch, but its request would abort its successor's open transaction.
+    fn bump_epoch(&mut self) -> Result<(), CommitError> {
+        let (producer, timeout) = (self.producer, self.coordinator.transaction_timeout);
         self.producer =
             self.retry_until_resolved("new epoch", |coordinator| coordinator.fence(Some(producer), timeout))?;
         self.sequences = [0; WRITTEN_TOPICS.len()];
@@ -233,8 +239,10 @@ impl TransactionWriter {
     /// Begins a transaction. An expired transactional id (`transactional.id.expiration.ms`) causes the same error as
     /// fencing. If no other writer has written since, this writer registers the id again.
     fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
-        if self.early.take().is_some_and(EarlyTransaction::claim) && topics.iter().all(|topic| *topic < EARLY_TOPICS) {
-            return Ok(());
+        match self.early.take().map(EarlyTransaction::claim) {
+            Some(true) if topics.iter().all(|topic| *topic < EARLY_TOPICS) => return Ok(()),
+            Some(false) if self.coordinator.has_unanswered() => self.end_aborted()?,
+            _ => {}
         }
         let begun = self.add_partitions(topics);
         let is_forgotten = |error: &RequestError| {
@@ -416,6 +424,9 @@ impl TransactionWriter {
         let next = self.send_all(messages)?;
         fail_point!("before_commit");
         self.retry_until_resolved("commit", |coordinator| coordinator.end(self.producer, true))?;
+        if self.coordinator.has_unanswered() {
+            self.bump_epoch()?;
+        }
         // The commit marker follows the last record.
         self.ends = std::array::from_fn(|topic| next[topic].map_or(self.ends[topic], |next| next + 1));
         fail_point!("after_commit");

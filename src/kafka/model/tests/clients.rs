@@ -1,4 +1,4 @@
-//! Two nodes share one broker while requests and responses get lost.
+//! Two nodes share one broker while requests and responses get lost or arrive late.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,6 +83,7 @@ enum Outcome {
 /// changelog's values.
 fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3], Vec<String>) {
     let kafka = broker();
+    kafka.lock().set_late_requests(true);
     let nodes = [node(&kafka, seed, trouble_permille), node(&kafka, seed + 1, trouble_permille)];
     let mut writers: [Option<Box<dyn Writer>>; 2] = [None, None];
     let (mut producer, mut outcomes) = (None, BTreeMap::new());
@@ -110,6 +111,7 @@ fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3]
         };
         outcomes.insert(name, outcome);
     }
+    kafka.lock().set_late_requests(false);
     let calm = node(&kafka, 0, 0);
     calm.fence(P0).expect("nothing is lost any more");
     let topics = OURS.map(|topic| read_all(&calm, topic));
@@ -141,6 +143,36 @@ proptest! {
     ) {
         run(seed, trouble_permille, &turns);
     }
+}
+
+/// Commits 30 numbers to all topics, and repeats aborted transactions. Returns whether a topic has a number twice or lacks one.
+fn is_torn_by_late_requests(seed: u64, keeps_epoch: bool) -> bool {
+    let kafka = broker();
+    let log = node(&kafka, seed, 200);
+    let log = if keeps_epoch { log.keeping_epoch() } else { log };
+    let Ok(mut fenced) = log.fence(P0) else { return false };
+    kafka.lock().set_late_requests(true);
+    let mut number = 0;
+    while number < 30 {
+        let name = number.to_string();
+        match fenced.writer.transact(&OURS.map(|topic| message(topic, &name))) {
+            Ok(_) => number += 1,
+            Err(CommitError::Aborted(_)) => {}
+            Err(_) => break,
+        }
+    }
+    kafka.lock().set_late_requests(false);
+    let calm = node(&kafka, 0, 0);
+    calm.fence(P0).expect("nothing is lost any more");
+    let [changelog, others @ ..] = OURS.map(|topic| read_all(&calm, topic));
+    others.iter().any(|other| *other != changelog) || changelog.windows(2).any(|pair| pair[0] == pair[1])
+}
+
+#[test]
+fn a_late_commit_tears_a_transaction_unless_the_writer_takes_a_new_epoch() {
+    let torn = |keeps_epoch| (0..200).filter(|seed| is_torn_by_late_requests(*seed, keeps_epoch)).count();
+    assert_eq!(torn(false), 0);
+    assert!(torn(true) > 20, "{}", torn(true));
 }
 
 #[test]
