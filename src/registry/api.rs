@@ -24,19 +24,30 @@ struct Schema {
     references: Vec<(String, String)>,
 }
 
-/// Tries the instances of the registry in order, until one answers.
-pub(crate) fn fetch(settings: &SchemaRegistrySection, id: SchemaId) -> Result<Lookup, RegistryError> {
+/// The subject that Confluent's deserializers send with an id. `ids` are those of the record's value and key.
+pub(crate) fn subject(topic: &str, id: SchemaId, [of_value, _]: [Option<SchemaId>; 2]) -> String {
+    format!("{topic}-{}", if of_value == Some(id) { "value" } else { "key" })
+}
+
+/// Tries the instances of the registry in order, until one has the schema. An instance may lag behind the others, so the id is
+/// unknown only if all of them say so.
+pub(crate) fn fetch(settings: &SchemaRegistrySection, id: SchemaId, subject: &str) -> Result<Lookup, RegistryError> {
     let client = Client::new(settings)?;
-    let mut result = Err(RegistryError::NotConfigured);
+    let (mut unknown, mut failure) = (None, None);
     for url in settings.urls() {
-        result = result.or_else(|_| Instance { client: &client, url }.bundle(id));
+        match (Instance { client: &client, url, subject }).bundle(id) {
+            Ok(Ok(bundle)) => return Ok(Ok(bundle)),
+            Ok(Err(reason)) => unknown = Some(reason),
+            Err(error) => failure = Some(error),
+        }
     }
-    result
+    failure.map_or_else(|| unknown.map(Err).ok_or(RegistryError::NotConfigured), Err)
 }
 
 struct Instance<'a> {
     client: &'a Client,
     url: &'a str,
+    subject: &'a str,
 }
 
 impl Instance<'_> {
@@ -65,7 +76,15 @@ impl Instance<'_> {
             // Registries take ids as signed numbers, and respond to a larger one as to a wrong path.
             SchemaId::Number(number) if i32::try_from(number).is_err() => Ok(None),
             SchemaId::Global(number) if i64::try_from(number).is_err() => Ok(None),
-            SchemaId::Number(number) => self.confluent(&format!("/schemas/ids/{number}")),
+            SchemaId::Number(number) => {
+                // The subject selects the context. Producers may name their subjects otherwise, and some registries then deny the id.
+                match self.confluent(&format!("/schemas/ids/{number}?subject={}", escaped(self.subject))) {
+                    Ok(None) | Err(RegistryError::Refused { status: 403, .. }) => {
+                        self.confluent(&format!("/schemas/ids/{number}"))
+                    }
+                    other => other,
+                }
+            }
             SchemaId::Global(number) => self.apicurio(&format!("/ids/globalIds/{number}")),
             SchemaId::Guid(_) => match self.confluent(&format!("/schemas/guids/{id}")) {
                 // A working registry without this route has no GUIDs.

@@ -27,8 +27,8 @@ pub struct Registry {
 
 #[derive(Default)]
 struct RecentLookups {
-    /// The id, the start and the result of each request, newest first.
-    results: VecDeque<(SchemaId, Instant, LookupResult)>,
+    /// The id and subject, the start and the result of each request, newest first.
+    results: VecDeque<((SchemaId, String), Instant, LookupResult)>,
     warned_at: Option<Instant>,
 }
 
@@ -38,11 +38,11 @@ impl Registry {
         Self { settings: settings.clone(), recent: Mutex::default() }
     }
 
-    /// Returns the schema, or `None` if the registry lacked it at some moment after this call began.
-    pub(crate) fn lookup(&self, id: SchemaId) -> LookupResult {
-        let called_at = Instant::now();
+    /// Returns the schema, or `None` if each instance lacked it at some moment after this call began.
+    pub(crate) fn lookup(&self, id: SchemaId, subject: &str) -> LookupResult {
+        let (called_at, key) = (Instant::now(), (id, subject.to_owned()));
         let mut recent = self.recent.lock();
-        if let Some((_, at, result)) = recent.results.iter().find(|(other, ..)| *other == id)
+        if let Some((_, at, result)) = recent.results.iter().find(|(other, ..)| *other == key)
             && (*at > called_at || matches!(result, Ok(Some(_))))
         {
             return result.clone();
@@ -50,15 +50,15 @@ impl Registry {
         if let Some((_, at, Ok(None) | Err(_))) = recent.results.front() {
             thread::sleep(PAUSE_AFTER_MISS.saturating_sub(at.elapsed()));
         }
-        let (at, result) = (Instant::now(), api::fetch(&self.settings, id));
+        let (at, result) = (Instant::now(), api::fetch(&self.settings, id, subject));
         if let Ok(Err(reason)) = &result
             && recent.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
         {
-            tracing::warn!(%id, reason, "no usable schema; its records become dead letters");
+            tracing::warn!(%id, reason, "no usable schema; unless it appears within seconds, its records become dead letters");
             recent.warned_at = Some(at);
         }
         let result = result.map(|lookup| lookup.ok().map(Arc::new));
-        recent.results.push_front((id, at, result.clone()));
+        recent.results.push_front((key, at, result.clone()));
         recent.results.truncate(CACHED_MAX);
         result
     }

@@ -13,8 +13,9 @@ use hotspare_types::{Offset, Problem};
 use hotspare_windows::formats::{SchemaBundle, SchemaId};
 use hotspare_windows::store::Store;
 
+use crate::api::subject;
 use crate::cache::{LookupResult, Registry};
-use crate::unknown::UnknownIds;
+use crate::unknown::{RecentEnds, UnknownIds};
 
 /// The min time between consecutive requests for the same id.
 const REPEAT_AFTER: Duration = Duration::from_millis(250);
@@ -28,6 +29,7 @@ pub struct SchemaGate {
     /// The schemas of the held record that have arrived.
     fetched: BTreeMap<SchemaId, Arc<SchemaBundle>>,
     unknown: UnknownIds,
+    pub(crate) ends: RecentEnds,
     /// The running request, or else the last one.
     request: Option<Request>,
     /// Why the previous request for the held record failed.
@@ -37,31 +39,41 @@ pub struct SchemaGate {
 
 struct Request {
     id: SchemaId,
+    subject: String,
     /// The offset of the held record.
     offset: Offset,
     starts_at: Instant,
-    /// Receives the end offset of the input before the lookup, and the result.
-    response: Receiver<(Option<Offset>, LookupResult)>,
+    /// Receives the start of the lookup, the end offset of the input before it, and the result.
+    response: Receiver<(Instant, Option<Offset>, LookupResult)>,
 }
 
 impl SchemaGate {
     /// `input_end` requests the end offset of the input partition from Kafka.
     pub fn new(registry: Arc<Registry>, input_end: impl Fn() -> Option<Offset> + Send + Sync + 'static) -> Self {
-        let (fetched, unknown) = Default::default();
-        Self { registry, input_end: Arc::new(input_end), fetched, unknown, request: None, error: None, is_full: false }
+        let (fetched, unknown, ends) = Default::default();
+        Self {
+            registry,
+            input_end: Arc::new(input_end),
+            fetched,
+            unknown,
+            ends,
+            request: None,
+            error: None,
+            is_full: false,
+        }
     }
 
-    fn start_request(&mut self, id: SchemaId, offset: Offset) {
+    fn start_request(&mut self, id: SchemaId, subject: String, offset: Offset) {
         let previous = self.request.as_ref().filter(|previous| previous.id == id);
         let delay = previous.map_or(Duration::ZERO, |it| REPEAT_AFTER.saturating_sub(it.starts_at.elapsed()));
         let (registry, input_end) = (Arc::clone(&self.registry), Arc::clone(&self.input_end));
-        let (sender, response) = channel();
+        let ((sender, response), requested) = (channel(), subject.clone());
         thread::spawn(move || {
             thread::sleep(delay);
             let end = input_end();
-            drop(sender.send((end, registry.lookup(id))));
+            drop(sender.send((Instant::now(), end, registry.lookup(id, &requested))));
         });
-        self.request = Some(Request { id, offset, starts_at: Instant::now() + delay, response });
+        self.request = Some(Request { id, subject, offset, starts_at: Instant::now() + delay, response });
     }
 }
 
@@ -85,7 +97,8 @@ impl InputGate<Store> for SchemaGate {
             |id| self.fetched.contains_key(&id) || self.unknown.covers(id, record.offset, store.schema_ids());
         if let Some(id) = missing.iter().copied().find(|id| !is_answered(*id)) {
             self.error = None;
-            self.start_request(id, record.offset);
+            let settings = store.semantics();
+            self.start_request(id, subject(settings.topic(), id, settings.input().schema_ids(record)), record.offset);
             return false;
         }
         for (id, bundle) in std::mem::take(&mut self.fetched).into_iter().filter(|(id, _)| missing.contains(id)) {
@@ -98,16 +111,23 @@ impl InputGate<Store> for SchemaGate {
     fn wait(&mut self, timeout: Duration) -> GateState {
         let Some(request) = &self.request else { return GateState::Open };
         let Request { id, offset, starts_at, .. } = *request;
+        let subject = request.subject.clone();
         let failure = match request.response.recv_timeout(timeout) {
-            Ok((_, Ok(Some(bundle)))) => {
+            Ok((_, _, Ok(Some(bundle)))) => {
                 self.fetched.insert(id, bundle);
                 return GateState::Open;
             }
-            Ok((end, Ok(None))) => {
-                self.unknown.insert(id, end.unwrap_or(offset).max(Offset(offset.0 + 1)));
-                return GateState::Open;
+            Ok((at, end, Ok(None))) => {
+                let settled = self.ends.settle(at, end.unwrap_or(offset).max(Offset(offset.0 + 1)));
+                if offset < settled {
+                    self.unknown.insert(id, settled);
+                    return GateState::Open;
+                }
+                self.error = None;
+                self.start_request(id, subject, offset);
+                return GateState::Closed(None);
             }
-            Ok((_, Err(error))) => Some(error.to_string()),
+            Ok((_, _, Err(error))) => Some(error.to_string()),
             Err(RecvTimeoutError::Disconnected) => Some("the request ended without a result".to_owned()),
             Err(RecvTimeoutError::Timeout) => None,
         };
@@ -116,7 +136,7 @@ impl InputGate<Store> for SchemaGate {
                 tracing::error!(%id, %offset, error, "input waits for the schema registry");
             }
             self.error = Some(error);
-            self.start_request(id, offset);
+            self.start_request(id, subject, offset);
         }
         let overdue = (starts_at.elapsed() >= OVERDUE_AFTER).then_some("the schema registry has not responded");
         let report = |cause| Problem::SchemaRegistryUnavailable.report(format!("waits for schema {id}: {cause}"));

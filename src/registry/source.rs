@@ -8,6 +8,7 @@ use hotspare_types::record::InputRecord;
 use hotspare_windows::formats::{SchemaBundle, SchemaId};
 use hotspare_windows::store::{Store, StoredSchemas};
 
+use crate::api::subject;
 use crate::cache::Registry;
 use crate::http::RegistryError;
 use crate::unknown::UnknownIds;
@@ -26,12 +27,17 @@ impl SchemaSource {
         Self { stored, registry: Registry::new(settings), unknown: UnknownIds::default(), highest_known: None }
     }
 
-    /// Returns `None` for an unknown id.
-    pub fn get(&mut self, id: SchemaId) -> Result<Option<SchemaBundle>, RegistryError> {
+    /// Returns `None` for an unknown id. `ids` are those of the value and the key of a record in `topic`.
+    pub fn get(
+        &mut self,
+        id: SchemaId,
+        topic: &str,
+        ids: [Option<SchemaId>; 2],
+    ) -> Result<Option<SchemaBundle>, RegistryError> {
         let found = match self.stored.get(id) {
             Some(bundle) => Some(bundle.clone()),
             None if self.unknown.covers(id, Offset(0), self.highest_known.into_iter()) => return Ok(None),
-            None => self.registry.lookup(id)?.map(Arc::unwrap_or_clone),
+            None => self.registry.lookup(id, &subject(topic, id, ids))?.map(Arc::unwrap_or_clone),
         };
         match found {
             Some(_) => self.highest_known = self.highest_known.max(Some(id)),
@@ -44,7 +50,8 @@ impl SchemaSource {
     pub fn supply(&mut self, store: &mut Store, record: &InputRecord<'_>) -> Result<(), RegistryError> {
         for id in store.missing_schemas(record) {
             if store.accepts_schemas()
-                && let Some(bundle) = self.get(id)?
+                && let Some(bundle) =
+                    self.get(id, store.semantics().topic(), store.semantics().input().schema_ids(record))?
             {
                 store.add_schema(id, record.offset, &bundle);
             }

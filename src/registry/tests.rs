@@ -78,8 +78,8 @@ fn record(offset: i64) -> InputRecord<'static> {
 /// Applies a record as an active does, or returns the problem that holds it.
 fn apply(gate: &mut SchemaGate, store: &mut Store, offset: i64) -> Result<(), String> {
     while !gate.admit(store, &record(offset)) {
-        if let GateState::Closed(problem) = gate.wait(Duration::from_secs(90)) {
-            return Err(problem.unwrap().text);
+        while let GateState::Closed(problem) = gate.wait(Duration::from_secs(90)) {
+            problem.map_or(Ok(()), |problem| Err(problem.text))?;
         }
     }
     store.apply(&record(offset));
@@ -87,7 +87,51 @@ fn apply(gate: &mut SchemaGate, store: &mut Store, offset: i64) -> Result<(), St
 }
 
 fn gate(settings: &SchemaRegistrySection) -> SchemaGate {
-    SchemaGate::new(Arc::new(Registry::new(settings)), || Some(Offset(1000)))
+    let mut gate = SchemaGate::new(Arc::new(Registry::new(settings)), || Some(Offset(1000)));
+    gate.ends.lag_max = Duration::ZERO;
+    gate
+}
+
+#[test]
+fn a_record_waits_for_an_instance_that_lags() {
+    let (mock, settings) = Mock::start(None);
+    let (mut gate, mut store) = (gate(&settings), store());
+    gate.ends.lag_max = Duration::from_secs(3600);
+    assert!(!gate.admit(&mut store, &record(0)));
+    assert_eq!(gate.wait(Duration::from_secs(90)), GateState::Closed(None));
+    mock.set("/schemas/ids/7", 200, json!({"schema": SCHEMA}));
+    while gate.wait(Duration::from_secs(90)) != GateState::Open {}
+    apply(&mut gate, &mut store, 0).unwrap();
+    assert_eq!(store.counters().counted, 1);
+    let requests = mock.requests.lock();
+    assert_eq!(requests[0][0], "GET /schemas/ids/7?subject=t-value HTTP/1.1");
+    assert_eq!(requests[1][0], "GET /schemas/ids/7 HTTP/1.1");
+}
+
+#[test]
+fn different_unknown_ids_share_one_wait() {
+    let (_mock, settings) = Mock::start(None);
+    let (mut gate, mut store) = (gate(&settings), store());
+    gate.ends.lag_max = Duration::from_millis(300);
+    apply(&mut gate, &mut store, 0).unwrap();
+    for id in 8..12 {
+        assert!(!gate.admit(&mut store, &InputRecord { value: Some(&[0, 0, 0, 0, id, 42]), ..record(id.into()) }));
+        assert_eq!(gate.wait(Duration::from_secs(90)), GateState::Open, "the first response settles id {id}");
+    }
+}
+
+#[test]
+fn an_id_is_unknown_only_if_every_instance_says_so() {
+    let ((failing, first), (second, mut settings)) = (Mock::start(None), Mock::start(None));
+    settings.url = format!("{},{}", first.url, settings.url);
+    let lookup = || fetch(&settings, Number(7), "t-value").map(|lookup| lookup.is_ok()).ok();
+    assert_eq!(lookup(), Some(false));
+    second.set("/schemas/ids/7", 503, Value::Null);
+    assert_eq!(lookup(), None);
+    second.set("/schemas/ids/7", 200, json!({"schema": SCHEMA}));
+    assert_eq!(lookup(), Some(true));
+    failing.set("/schemas/ids/7", 503, Value::Null);
+    assert_eq!(lookup(), Some(true));
 }
 
 #[test]
@@ -99,7 +143,7 @@ fn an_id_that_is_registered_later_works_from_then_on_and_a_replay_agrees() {
     mock.set("/schemas/ids/7", 200, json!({"schema": SCHEMA}));
     (1000..1003).for_each(|offset| apply(&mut gate, &mut active, offset).unwrap());
     let batch = active.seal(Epoch(1), Offset(1003));
-    assert_eq!((batch.dead_letters.len(), active.counters().counted, mock.requests.lock().len()), (1000, 3, 2));
+    assert_eq!((batch.dead_letters.len(), active.counters().counted, mock.requests.lock().len()), (1000, 3, 3));
 
     let (mut standby, mut replay) = (store(), store());
     active.for_each_entry(|key, value| drop(standby.restore(key, Some(value)).unwrap()));
@@ -145,15 +189,13 @@ fn a_failing_registry_holds_the_record() {
 
 #[test]
 fn references_are_fetched_once_and_within_limits() {
-    let ((failing, first), (mock, mut settings)) = (Mock::start(None), Mock::start(None));
-    settings.url = format!("{}, {}", first.url, settings.url);
+    let (mock, settings) = Mock::start(None);
     let schema =
         |text: &str, to: &str| json!({"schema": text, "references": [{"name": to, "subject": to, "version": 2}]});
     let path = "/schemas/guids/abababab-abab-abab-abab-abababababab";
-    failing.set(path, 503, Value::Null);
     mock.set(path, 200, schema("root", "a/b c"));
     mock.set("/subjects/a%2Fb%20c/versions/2", 200, schema("one", "d"));
-    let lookup = || fetch(&settings, Guid([0xab; 16])).unwrap();
+    let lookup = || fetch(&settings, Guid([0xab; 16]), "t-value").unwrap();
     assert!(lookup().unwrap_err().contains("/subjects/d/versions/2"));
     mock.set("/subjects/d/versions/2", 200, schema("two", "a/b c"));
     assert_eq!(json!(lookup().unwrap().references), json!({"a/b c": "one", "d": "two"}));
@@ -176,7 +218,7 @@ fn logins_and_certificates_are_read_from_files() {
         std::fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name)
     };
-    let error = |settings: &SchemaRegistrySection| fetch(settings, Number(1)).unwrap_err().to_string();
+    let error = |settings: &SchemaRegistrySection| fetch(settings, Number(1), "t-value").unwrap_err().to_string();
     assert!(error(&settings).contains("invalid peer certificate"));
     settings.ca_file = file("ca", &server.cert.pem());
     settings.certificate_file = file("certificate", &client.cert.pem());
@@ -185,7 +227,7 @@ fn logins_and_certificates_are_read_from_files() {
     file("key", &client.signing_key.serialize_pem());
 
     let sends = |settings: &SchemaRegistrySection, login: &str| {
-        assert!(fetch(settings, Number(1)).is_ok());
+        assert!(fetch(settings, Number(1), "t-value").is_ok());
         mock.requests.lock().pop().unwrap().contains(&format!("authorization: {login}"))
     };
     (settings.username, settings.password_file) = ("me".to_owned(), file("password", "secret\r\n"));

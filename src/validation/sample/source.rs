@@ -1,6 +1,6 @@
 //! Takes sample records from a file or from the input topic.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -101,9 +101,11 @@ impl Source<'_> {
         }
         if !settings.schema_registry.url.is_empty() {
             let mut registry = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
-            let ids = sample.records.iter().flat_map(|record| possible_schema_ids(&record.at(0))).flatten();
-            for id in BTreeSet::from_iter(ids) {
-                sample.schemas.extend(registry.get(id)?.map(|bundle| (id, bundle)));
+            let pairs = sample.records.iter().map(|record| possible_schema_ids(&record.at(0)));
+            for (id, ids) in
+                BTreeMap::from_iter(pairs.flat_map(|ids| ids.into_iter().flatten().map(move |id| (id, ids))))
+            {
+                sample.schemas.extend(registry.get(id, &settings.input.topic, ids)?.map(|bundle| (id, bundle)));
             }
         }
         Ok((sample, layout.notes))
