@@ -51,7 +51,7 @@ pub use operation::{
     PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Pause, Preflight, Step, StepState, Task, TokenHash,
 };
 pub use options::{Options, Settings};
-pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings};
+pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
 pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
 pub use view::{ControlPlaneMetrics, Liveness, NodeView, PartitionView, View, WithheldView};

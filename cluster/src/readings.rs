@@ -1,7 +1,8 @@
 //! The outcomes of recent readings, which each node reports for its actives.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use hotspare_types::PartitionId;
 use serde::{Deserialize, Serialize};
 
 /// Fewer readings say too little about the share of refused ones.
@@ -62,9 +63,30 @@ pub struct RecentReadings {
     pub current: ReadingCounts,
     /// The newest readings before that period, of partitions with little input. At most an hour old.
     pub earlier: ReadingCounts,
+    /// The partitions that refuse most of their readings. Programs before format level 6 ignore it and do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusing: Option<RefusingPartitions>,
+}
+
+/// Partitions, with the sum of their samples.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusingPartitions {
+    pub partitions: BTreeSet<PartitionId>,
+    pub sample: ReadingCounts,
 }
 
 impl RecentReadings {
+    /// Adds the readings of other partitions.
+    pub fn add(&mut self, other: &Self) {
+        self.current.add(&other.current);
+        self.earlier.add(&other.earlier);
+        if let Some(other) = &other.refusing {
+            let refusing = self.refusing.get_or_insert_default();
+            refusing.partitions.extend(&other.partitions);
+            refusing.sample.add(&other.sample);
+        }
+    }
+
     /// The readings by which the input is judged. Earlier ones count only if there are too few current ones.
     #[must_use]
     pub fn sample(&self) -> ReadingCounts {

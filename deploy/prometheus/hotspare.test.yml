@@ -345,6 +345,14 @@ tests:
       - {expr: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing"}', eval_time: 500s}
       - {expr: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing"}', eval_time: 700s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing",cluster="a",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing"}', eval_time: 900s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing",cluster="a",severity="warning"}', value: 1}]}
+  - name: 'HotspareReadingsRefused fires for a small partition that rejects most of its readings'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_readings_total{cluster="a",slot="s1",partition="0",outcome="counted"}', values: '0+9000x120'}
+      - {series: 'hotspare_readings_total{cluster="a",slot="s1",partition="1",outcome="counted"}', values: '0+4x120'}
+      - {series: 'hotspare_readings_total{cluster="a",slot="s1",partition="1",outcome="rejected"}', values: '0+6x120'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing"}', eval_time: 900s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing",cluster="a",severity="warning"}', value: 1}]}
   - name: 'HotspareReadingsRefused does not fire below'
     interval: 10s
     input_series:

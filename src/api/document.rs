@@ -163,6 +163,17 @@ pub struct ReadingsDoc {
     pub complete: bool,
     /// Null if no recent reading was late or rejected.
     pub refusals: Option<RefusalsDoc>,
+    /// Null unless some partitions refuse most of their own readings, which degrades the cluster.
+    pub refusing: Option<RefusingDoc>,
+}
+
+/// The partitions in which most readings are late or rejected.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RefusingDoc {
+    /// The numbers of the partitions, in ascending order.
+    pub partitions: Vec<PartitionId>,
+    /// The readings of these partitions together.
+    pub refusals: RefusalsDoc,
 }
 
 /// The late and rejected readings of the last minute. With little input, of the newest readings within an hour.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings};
+use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 use hotspare_system::sync::Mutex;
 use hotspare_types::rejection::repair;
 use hotspare_types::{Epoch, PartitionId, Role};
@@ -29,13 +29,14 @@ pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
             tokio::time::sleep(SAMPLE_EVERY).await;
             let Some(latest) = shared.upgrade() else { return };
             let recent = sampler.sample(&statuses.all(), Instant::now());
-            let sample = recent.sample();
-            if let Some(reason) = recent.current.leading_reason()
-                && sample.is_mostly_refused()
+            // Old refusals of a quiet partition need no further warning.
+            if let Some(RefusingPartitions { partitions, sample }) = &recent.refusing
+                && let Some(reason) = sample.leading_reason().filter(|_| recent.current.refused_total() > 0)
                 && warned_at.is_none_or(|at| at.elapsed() >= PERIOD)
             {
                 let (refused, total) = (sample.refused_total(), sample.total());
-                tracing::warn!(refused, total, reason, repair = repair(reason), "most readings are late or rejected");
+                let (partitions, repair) = (Vec::from_iter(partitions.iter().map(|it| it.0)), repair(reason));
+                tracing::warn!(?partitions, refused, total, reason, repair, "most readings are late or rejected");
                 warned_at = Some(Instant::now());
             }
             *latest.lock() = recent;
@@ -76,9 +77,8 @@ impl Sampler {
             let samples =
                 self.partitions.entry(*partition).or_insert(PartitionSamples { previous, increases: VecDeque::new() });
             samples.record(status.progress.as_ref().map(|progress| progress.counters.clone()).unwrap_or_default(), now);
-            for (at, counts) in samples.increases.iter().filter(|_| is_active) {
-                let sum = if now - *at < PERIOD { &mut recent.current } else { &mut recent.earlier };
-                sum.add(counts);
+            if is_active {
+                recent.add(&samples.recent(*partition, now));
             }
         }
         recent
@@ -86,6 +86,17 @@ impl Sampler {
 }
 
 impl PartitionSamples {
+    fn recent(&self, partition: PartitionId, now: Instant) -> RecentReadings {
+        let mut recent = RecentReadings::default();
+        for (at, counts) in &self.increases {
+            let sum = if now - *at < PERIOD { &mut recent.current } else { &mut recent.earlier };
+            sum.add(counts);
+        }
+        let sample = Some(recent.sample()).filter(ReadingCounts::is_mostly_refused);
+        recent.refusing = sample.map(|sample| RefusingPartitions { partitions: [partition].into(), sample });
+        recent
+    }
+
     fn record(&mut self, counters: Counters, now: Instant) {
         if let Some(previous) = self.previous.as_ref().filter(|previous| **previous != counters) {
             self.increases.push_back((now, increase(previous, &counters)));
@@ -121,6 +132,19 @@ mod tests {
         for reason in Reason::ALL {
             assert_ne!(repair(reason.name()), GENERIC_REPAIR, "{reason}");
         }
+    }
+
+    #[test]
+    fn a_partition_is_judged_by_its_own_readings() {
+        let (now, mut all) = (Instant::now(), RecentReadings::default());
+        for (partition, counted, late) in [(0, 10_000, 50), (1, 5, 6), (2, 0, 9), (3, 1, 20)] {
+            let mut samples = PartitionSamples { previous: Some(Counters::default()), ..PartitionSamples::default() };
+            samples.record(Counters { counted, late, ..Counters::default() }, now);
+            all.add(&samples.recent(PartitionId(partition), now));
+        }
+        assert!(!all.sample().is_mostly_refused());
+        let RefusingPartitions { partitions, sample } = all.refusing.unwrap();
+        assert_eq!((partitions, sample.late(), sample.total()), ([1, 3].map(PartitionId).into(), 26, 32));
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Adds up the recent readings that the nodes report.
 
-use hotspare_cluster::{Liveness, RecentReadings, View};
+use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings, View};
 use hotspare_types::rejection::repair;
 
-use crate::document::{ReadingsDoc, RefusalsDoc};
+use crate::document::{ReadingsDoc, RefusalsDoc, RefusingDoc};
 
 /// Returns `None` if no live node reports its readings.
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
@@ -16,18 +16,23 @@ pub(super) fn readings(view: &View) -> Option<ReadingsDoc> {
         document.late_per_s += per_s(recent.current.late());
         document.rejected_per_s += per_s(recent.current.refused_total() - recent.current.late());
         document.skipped_per_s += per_s(recent.current.skipped);
-        all.current.add(&recent.current);
-        all.earlier.add(&recent.earlier);
+        all.add(recent);
         reporters.push(Some(node.node_id));
     }
     document.complete = view.partitions.iter().all(|partition| reporters.contains(&partition.active));
-    let sample = all.sample();
-    document.refusals = sample.leading_reason().map(|reason| RefusalsDoc {
+    document.refusals = refusals(&all.sample());
+    document.refusing = all.refusing.and_then(|it| {
+        Some(RefusingDoc { refusals: refusals(&it.sample)?, partitions: it.partitions.into_iter().collect() })
+    });
+    (!reporters.is_empty()).then_some(document)
+}
+
+fn refusals(sample: &ReadingCounts) -> Option<RefusalsDoc> {
+    sample.leading_reason().map(|reason| RefusalsDoc {
         refused: sample.refused_total(),
         total: sample.total(),
         degraded: sample.is_mostly_refused(),
         reason: reason.to_owned(),
         repair: repair(reason).to_owned(),
-    });
-    (!reporters.is_empty()).then_some(document)
+    })
 }

@@ -1,4 +1,4 @@
-use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings};
+use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings, RefusingPartitions};
 use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, Problem, ReplicaReport, Role};
 use serde_json::Value;
 
@@ -396,6 +396,20 @@ fn a_cluster_that_refuses_most_of_its_input_is_degraded() {
     assert_eq!((readings.counted_per_s, readings.late_per_s, readings.rejected_per_s), (0.1, 0.1, 976.7));
     assert!(!readings.complete, "the active of partition 1 reports nothing");
     assert_eq!([with(100, 99).health, with(0, 3).health], [HealthState::Ok; 2]);
+}
+
+#[test]
+fn a_partition_that_refuses_most_of_its_input_degrades_the_cluster() {
+    let status = status_after(|s| {
+        let sample = ReadingCounts { counted: 1, skipped: 0, refused: [("late".to_owned(), 19)].into() };
+        let current = ReadingCounts { counted: 10_000, ..sample.clone() };
+        let refusing = Some(RefusingPartitions { partitions: [PartitionId(0)].into(), sample });
+        let recent = RecentReadings { period_ms: 10_000, current, refusing, ..RecentReadings::default() };
+        s.view.nodes[0].report.as_mut().unwrap().readings = Some(recent);
+    });
+    assert_eq!((status.health, status.findings[0].code), (HealthState::Degraded, Some(Problem::InputRefused)));
+    assert!(status.summary.starts_with("partition 0: 19 of the last 20 readings"), "{}", status.summary);
+    assert!(!status.readings.unwrap().refusals.unwrap().degraded);
 }
 
 #[test]

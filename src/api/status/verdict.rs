@@ -92,8 +92,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     let warnings = live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.warnings);
     findings.extend(warnings.map(|warning| Finding::new(warning.code, warning.text.clone())));
     losses(&snapshot.view, &mut findings);
-    let refusals = document.readings.iter().flat_map(|readings| &readings.refusals).filter(|it| it.degraded);
-    findings.extend(refusals.map(|refusals| Finding::new(Problem::InputRefused, refusals.to_string())));
+    findings.extend(refused_input(document).map(|text| Finding::new(Problem::InputRefused, text)));
     kafka::report(&snapshot.view, &mut findings);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
@@ -115,6 +114,18 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     document.summary = format!("{what}; {survives}{}", predicted(document));
     document.problems = findings.iter().map(|finding| finding.text.clone()).collect();
     document.findings = findings;
+}
+
+/// Says that the cluster, or else some partitions, refuse most of their readings.
+fn refused_input(document: &StatusDoc) -> Option<String> {
+    let readings = document.readings.as_ref()?;
+    if let Some(refusals) = readings.refusals.as_ref().filter(|it| it.degraded) {
+        return Some(refusals.to_string());
+    }
+    let refusing = readings.refusing.as_ref()?;
+    let partitions = list(&document.partitions, |it| refusing.partitions.contains(&it.partition))?;
+    let plural = if refusing.partitions.len() == 1 { "" } else { "s" };
+    Some(format!("partition{plural} {partitions}: {}", refusing.refusals))
 }
 
 fn predicted(document: &StatusDoc) -> String {

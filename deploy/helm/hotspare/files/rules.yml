@@ -232,10 +232,14 @@ groups:
         expr: |
           sum by (cluster) (cluster_partition_outcome:hotspare_readings:rate1m{outcome=~"late|rejected"})
           > 0.01 * sum by (cluster) (cluster_partition_outcome:hotspare_readings:rate1m)
+          or count by (cluster) (
+            sum by (cluster, partition) (cluster_partition_outcome:hotspare_readings:rate1m{outcome=~"late|rejected"})
+            > 0.5 * sum by (cluster, partition) (cluster_partition_outcome:hotspare_readings:rate1m{outcome=~"counted|late|rejected"})
+          )
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: More than one in a hundred readings is late or rejected.
+          summary: More than one in a hundred readings is late or rejected, or most readings of a partition are.
           runbook_url: http://localhost:7401/runbooks#hotsparereadingsrefused
       - alert: HotspareKafkaUnreachable
         expr: |

@@ -9,7 +9,7 @@ const rate = (perSecond) => (perSecond > 0 && perSecond < 10 ? perSecond.toFixed
 /** @param {import("hotspare-api").StatusDoc} status */
 export function readings({ readings }) {
   if (!readings) return [h("p", { class: "quiet" }, "No node reports its readings yet.")];
-  const { refusals } = readings;
+  const { refusals, refusing } = readings;
   const rates = Object.entries({
     Counted: readings.counted_per_s,
     Late: readings.late_per_s,
@@ -23,6 +23,10 @@ export function readings({ readings }) {
       h("p", null, share, h("code", null, shown(refusals.reason)), `. Repair: ${shown(refusals.repair)}.`),
       h("p", { class: "quiet" }, h("code", null, "hotspare dead-letters"), " shows them."),
     );
+  }
+  if (refusing && !refusals?.degraded) {
+    const where = `${refusing.partitions.length === 1 ? "partition" : "partitions"} ${refusing.partitions.join(", ")}`;
+    parts.push(h("p", null, `Most readings of ${where} did not count.`));
   }
   if (!readings.complete) parts.push(h("p", { class: "quiet" }, "Some partitions do not report."));
   return parts;
