@@ -18,7 +18,8 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::records::Rec;
 use hotspare_harness::unique_name;
 use hotspare_kafka::{
-    CommitError, CommitResult, Event, KafkaLog, KafkaOptions, Log, Message, Properties, Topic, Topics, Writer,
+    CommitError, CommitResult, Event, KafkaLog, KafkaOptions, Log, Message, OffsetSpec, Properties, Topic, Topics,
+    Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 use model::Model;
@@ -219,4 +220,18 @@ fn a_partition_that_had_no_leader_is_found_as_soon_as_it_has_one() {
     // The client must not keep its cached "no leader" result.
     let bounds = log.bounds(Topic::Changelog, P0).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(bounds, (Offset(0), Offset(0)));
+
+    // The same broker under a new leader epoch refuses the cached one, until the client has fetched the metadata.
+    let elect = || brokers.partition_leader(&options.topics.changelog, 0, Some(1)).expect("a leader");
+    let look_up = || log.offsets(&[(Topic::Changelog, P0)], OffsetSpec::End).remove(0).map_err(|it| it.to_string());
+    elect();
+    assert!(look_up().is_err_and(|error| error.contains("FencedLeaderEpoch")));
+    assert_eq!(look_up(), Ok(Offset(0)));
+    elect();
+    log.bounds(Topic::Changelog, P0).expect("retried");
+    elect();
+    let (mut reader, mut is_at_end) = (log.reader(Topic::Changelog, "test").expect("a reader"), false);
+    reader.assign(P0, Offset(0)).expect("assigned");
+    reader.poll(WITHIN, &mut |event| is_at_end |= matches!(event, Event::End(..)));
+    assert!(is_at_end && look_up().is_ok(), "the refused fetch has renewed the metadata");
 }

@@ -32,14 +32,13 @@ pub(crate) fn read_back(
     for (leader, indexes) in by_leader {
         let topics = indexes.iter().map(|index| {
             let (topic, from) = wanted[*index];
+            let metadata = brokers.cached(topic);
             let fetch = FetchPartition::default()
                 .with_partition(partition)
+                .with_current_leader_epoch(metadata.leader_epoch(partition))
                 .with_fetch_offset(from.0)
                 .with_partition_max_bytes(CHUNK_BYTES);
-            FetchTopic::default()
-                .with_topic(topic_name(topic))
-                .with_topic_id(brokers.cached(topic).id)
-                .with_partitions(vec![fetch])
+            FetchTopic::default().with_topic(topic_name(topic)).with_topic_id(metadata.id).with_partitions(vec![fetch])
         });
         // A default `FetchRequest` is `read_uncommitted`, uses no fetch session and does not wait for records.
         let request = FetchRequest::default().with_topics(topics.collect());

@@ -147,7 +147,7 @@ impl Worker {
             self.wake_at = now + CHECK_INTERVAL;
             self.check_responses();
             for (address, ready) in self.ready_by_broker(&metadata, now) {
-                self.fetch_from(&address, metadata.id, &ready, now);
+                self.fetch_from(&address, &metadata, &ready, now);
             }
             self.refresh_if_needed(&metadata, now);
         }
@@ -197,7 +197,7 @@ impl Worker {
         ready.into_iter().map(|(address, ids)| (address.to_owned(), ids)).collect()
     }
 
-    fn fetch_from(&mut self, address: &str, topic_id: Uuid, ready: &[AssignmentId], now: Instant) {
+    fn fetch_from(&mut self, address: &str, metadata: &TopicMetadata, ready: &[AssignmentId], now: Instant) {
         let (mut at_end, mut urgent): (Vec<_>, Vec<_>) =
             ready.iter().partition(|id| self.subscriptions[id].is_at_end());
         let long_poll = (address.to_owned(), Lane::LongPoll(self.options.topic));
@@ -206,7 +206,7 @@ impl Worker {
         {
             let at = self.delivered_at.get(address).map_or(now, |at| *at + linger);
             if self.is_due(at, now) {
-                self.send(long_poll.clone(), connection, topic_id, self.options.wait, &at_end);
+                self.send(long_poll.clone(), connection, metadata, self.options.wait, &at_end);
             }
             at_end.clear();
         }
@@ -226,7 +226,7 @@ impl Worker {
         let Some(connection) = self.free_connection(&lane, now) else { return self.connect(&lane) };
         // If the broker has records, it responds as soon as it has read them. That takes a while from tiered storage.
         let is_behind = urgent.iter().any(|id| self.subscriptions[id].is_behind());
-        self.send(lane, connection, topic_id, if is_behind { self.options.wait } else { Duration::ZERO }, &urgent);
+        self.send(lane, connection, metadata, if is_behind { self.options.wait } else { Duration::ZERO }, &urgent);
     }
 
     /// The connection of a lane, unless the lane is busy, throttled or not connected.
@@ -253,11 +253,12 @@ impl Worker {
         &mut self,
         lane: (String, Lane),
         connection: Arc<Connection>,
-        topic_id: Uuid,
+        metadata: &TopicMetadata,
         wait: Duration,
         ids: &[AssignmentId],
     ) {
         self.requests += 1;
+        let topic_id = metadata.id;
         let (number, now, options) = (self.requests, Instant::now(), &*self.options);
         let (mut assignments, mut partitions, mut rack) = (BTreeMap::new(), Vec::new(), options.rack.as_str());
         // The order rotates, because a broker fills the response in order and returns an oversized batch only for the first
@@ -271,7 +272,7 @@ impl Worker {
                 continue;
             }
             subscription.in_flight = Some((number, lane.0.clone()));
-            partitions.push(subscription.request());
+            partitions.push(subscription.request(metadata));
             rack = if subscription.may_use_follower(now) { rack } else { "" };
         }
         let fetch = Fetch { topic: &options.name, topic_id, wait, bytes_max: options.bytes_max, rack, partitions };

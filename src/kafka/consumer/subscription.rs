@@ -143,9 +143,10 @@ impl Subscription {
         Some(follower.map_or(leader, |(follower, ..)| follower))
     }
 
-    pub(super) fn request(&self) -> FetchPartition {
+    pub(super) fn request(&self, metadata: &TopicMetadata) -> FetchPartition {
         FetchPartition::default()
             .with_partition(self.partition)
+            .with_current_leader_epoch(metadata.leader_epoch(self.partition))
             .with_fetch_offset(self.next)
             .with_last_fetched_epoch(self.last_epoch.unwrap_or(-1))
             .with_log_start_offset(-1)

@@ -24,6 +24,12 @@ impl TopicMetadata {
         self.leaders.get(&partition).map(|(_, address)| address.as_str())
     }
 
+    /// The `current_leader_epoch` of a request, or -1 if it is unknown. A broker with another epoch refuses the request, instead of
+    /// responding from a log that may be outdated (KIP-320).
+    pub(crate) fn leader_epoch(&self, partition: i32) -> i32 {
+        self.leaders.get(&partition).map_or(-1, |(epoch, _)| *epoch)
+    }
+
     pub(crate) fn leaders(&self) -> impl Iterator<Item = &str> {
         self.leaders.values().map(|(_, address)| address.as_str())
     }
@@ -78,7 +84,7 @@ mod tests {
     #[test]
     fn the_highest_leader_epoch_wins_unless_that_leader_reports_a_lower_one() {
         let moved = merge(&merge(&TopicMetadata::default(), "b", 1, 2, 4), "a", 1, 1, 5);
-        assert_eq!(moved.leader(0), Some("a"));
+        assert_eq!((moved.leader(0), moved.leader_epoch(0), moved.leader_epoch(1)), (Some("a"), 5, -1));
         assert_eq!(merge(&moved, "b", 1, 2, 4).leader(0), Some("a"));
         assert_eq!(merge(&moved, "a", 1, 2, 4).leader(0), Some("b"));
     }

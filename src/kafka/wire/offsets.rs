@@ -59,7 +59,7 @@ fn send_queued(brokers: &Brokers, key: (String, OffsetSpec)) {
         queues.insert(key.clone(), LookupQueue { newest, ..LookupQueue::default() });
     }
     drop(queues);
-    let response = brokers.call(&key.0, &request(&partitions, key.1)).map(|response| {
+    let response = brokers.call(&key.0, &request(brokers, &partitions, key.1)).map(|response| {
         let mut offsets = BTreeMap::new();
         for topic in &response.topics {
             let found = topic.partitions.iter();
@@ -142,7 +142,7 @@ pub(crate) fn bounds<const N: usize>(
     result
 }
 
-fn request(partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> ListOffsetsRequest {
+fn request(brokers: &Brokers, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> ListOffsetsRequest {
     const EARLIEST: i64 = -2;
     const LATEST: i64 = -1;
     let timestamp = match spec {
@@ -152,7 +152,10 @@ fn request(partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> ListOffse
     };
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for (topic, partition) in partitions {
-        let entry = ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(timestamp);
+        let entry = ListOffsetsPartition::default()
+            .with_partition_index(*partition)
+            .with_current_leader_epoch(brokers.cached(topic).leader_epoch(*partition))
+            .with_timestamp(timestamp);
         topics.entry(topic).or_default().push(entry);
     }
     let topic = |(topic, entries)| ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(entries);
