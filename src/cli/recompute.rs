@@ -31,7 +31,7 @@ pub(crate) struct RecomputeArgs {
     /// Produce the windows to this topic, which is created if it is missing.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Also compute windows of which the input's retention may have deleted readings.
+    /// Also compute windows whose readings may no longer all be in the input.
     #[arg(long)]
     allow_partial: bool,
 }
@@ -58,7 +58,9 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
     };
     let done = recompute::run(config, &Options { from, to, devices, allow_partial }, &mut progress);
     let (results, report) = done.map_err(|error| match error {
-        RecomputeError::Incomplete { .. } => Failure::new(Exit::Refused, format!("refused: {error}")),
+        RecomputeError::Incomplete { .. } | RecomputeError::Differs { .. } => {
+            Failure::new(Exit::Refused, format!("refused: {error}"))
+        }
         RecomputeError::Read(_) | RecomputeError::Registry(_) => Failure::new(Exit::Unreachable, error),
         RecomputeError::Scratch(_) => Failure::other(error),
     })?;

@@ -43,7 +43,7 @@ fn recompute_gives_whole_windows_and_refuses_a_range_that_retention_has_cut() {
     assert_eq!(recompute(&format!("01:00Z --topic {}", cluster.output_topic())).0, 3);
     cluster.broker.delete_records(&cluster.topic, 14);
     let (code, out, err) = recompute("01:30Z");
-    assert!(code == 3 && out.is_empty() && err.contains("only after 2024-01-01T01:15:00"), "{err}");
+    assert!(code == 3 && out.is_empty() && err.contains("only after 2024-01-01T01:25:00"), "{err}");
     let topic = format!("{}-corrected", cluster.topic);
     assert_eq!(recompute(&format!("02:00Z --device a --topic {topic}")).0, 0);
     let lines: Vec<_> = cluster.broker.read_committed(&topic).iter().map(Rec::text).collect();

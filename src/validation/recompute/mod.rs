@@ -1,6 +1,8 @@
 //! Computes the windows of a time range again from the input, for `hotspare recompute`. Never touches the cluster's state.
 
+mod cluster;
 mod range;
+mod replay;
 mod results;
 
 use std::io;
@@ -9,22 +11,19 @@ use std::sync::atomic::AtomicBool;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Topic, Topics};
-use hotspare_registry::{RegistryError, SchemaSource};
+use hotspare_registry::RegistryError;
 use hotspare_system::wall_clock_ms;
-use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
-use hotspare_windows::changelog::EntryKey;
-use hotspare_windows::formats::InputRecord;
-use hotspare_windows::store::{Store, StoredSchemas};
-use hotspare_windows::window::final_bounds;
+use hotspare_types::{PartitionId, WallTime};
+use hotspare_windows::store::Store;
+pub use range::Loss;
 pub use results::Results;
 
+use self::cluster::Cluster;
 use self::range::Coverage;
+use self::replay::{Event, Replay};
 use crate::observer::Observer;
-use crate::verify::reader::{RangeReader, input_record};
+use crate::verify::reader::RangeReader;
 use crate::verify::{self, VerifyError};
-
-const BATCH_RECORDS_MAX: u64 = 1000;
-const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Selects the windows that overlap the event times `from..to`.
 #[derive(Clone, Debug, Default)]
@@ -33,8 +32,36 @@ pub struct Options {
     pub to: WallTime,
     /// Empty selects all devices.
     pub devices: Vec<String>,
-    /// Whether to compute windows of which retention may have deleted readings.
+    /// Whether to compute windows whose readings may no longer all be in the input.
     pub allow_partial: bool,
+}
+
+impl Options {
+    fn has_device(&self, name: &[u8]) -> bool {
+        self.devices.is_empty() || self.devices.iter().any(|device| device.as_bytes() == name)
+    }
+}
+
+/// What the broker says about the input topic.
+#[derive(Clone, Debug, Default)]
+struct InputTopic {
+    /// Empty if it is not known.
+    id: String,
+    is_compacted: bool,
+    has_append_time: bool,
+}
+
+impl InputTopic {
+    /// Returns the default if the broker does not describe the topic, because that needs a permission of its own.
+    fn describe(config: &Config) -> Self {
+        let name = config.input.topic.as_str();
+        let found = config.kafka_admin().find(&[name]).ok().and_then(|mut found| found.topics.remove(name));
+        let Some(topic) = found else { return Self::default() };
+        let has = |key: &str, value: &str| topic.settings.get(key).is_some_and(|found| found.contains(value));
+        let (is_compacted, has_append_time) =
+            (has("cleanup.policy", "compact"), has("message.timestamp.type", "LogAppendTime"));
+        Self { id: topic.id, is_compacted, has_append_time }
+    }
 }
 
 /// The counts of a recomputation. The outcomes cover all records that were read, also outside the selection.
@@ -53,14 +80,20 @@ pub struct Report {
     pub rejected: u64,
 }
 
+const REPAIR: &str = "Repair: choose a later --from, or accept windows that may lack readings with --allow-partial";
+
 #[derive(Debug, thiserror::Error)]
 pub enum RecomputeError {
     #[error(
-        "the input no longer holds the whole range: partition {partition} begins at offset {begin}, so it is sure to have all \
-         readings only after {complete_after}, and the windows need them from {needed} on. Repair: choose a later --from, or \
-         accept windows that may lack readings with --allow-partial"
+        "the input no longer holds the whole range: partition {partition} {loss}, so it can be trusted to have all readings only \
+         after {complete_after}, and the windows need them from {needed} on. {REPAIR}"
     )]
-    Incomplete { partition: PartitionId, begin: Offset, complete_after: WallTime, needed: WallTime },
+    Incomplete { partition: PartitionId, loss: Loss, complete_after: WallTime, needed: WallTime },
+    #[error(
+        "the input no longer holds the whole range: partition {partition} lacks records, and the rest does not give {windows} of \
+         the cluster's windows. The last of these ends at {last_end}. {REPAIR}"
+    )]
+    Differs { partition: PartitionId, windows: u64, last_end: WallTime },
     #[error(transparent)]
     Read(#[from] VerifyError),
     #[error(transparent)]
@@ -76,37 +109,39 @@ pub fn run(
     progress: &mut dyn FnMut(&Report),
 ) -> Result<(Results, Report), RecomputeError> {
     let log = Observer::new(config).map_err(|source| VerifyError::Log { what: "from Kafka".to_owned(), source })?;
-    let (log, stop, now_ms): (&dyn Topics, _, _) = (&log, AtomicBool::new(false), wall_clock_ms());
-    let mut plans = Vec::new();
+    run_on(config, (&log, &InputTopic::describe(config)), options, progress)
+}
+
+fn run_on(
+    config: &Config,
+    (log, topic): (&dyn Topics, &InputTopic),
+    options: &Options,
+    progress: &mut dyn FnMut(&Report),
+) -> Result<(Results, Report), RecomputeError> {
+    let (stop, now_ms) = (AtomicBool::new(false), wall_clock_ms());
+    let (mut plans, mut report) = (Vec::new(), Report::default());
     for partition in verify::partitions(config, log, &verify::Options::default())? {
         let input = RangeReader { log, topic: Topic::Input, name: &config.input.topic, partition, stop: &stop };
-        plans.push((Coverage::find(&input, config.semantics(), options, now_ms)?, input));
+        let cluster = if options.allow_partial { None } else { Cluster::find(config, &input, &topic.id)? };
+        let coverage = Coverage::find((&input, topic), (config.semantics(), cluster.as_ref()), options, now_ms)?;
+        let witness = cluster.filter(|_| coverage.loss.is_some());
+        report.offsets_total += (coverage.end.0 - coverage.start.0) * (1 + i64::from(witness.is_some()));
+        plans.push((input, coverage, witness));
     }
-    let offsets_total = plans.iter().map(|(coverage, _)| coverage.end.0 - coverage.start.0).sum();
-    let report = Report { offsets_total, ..Report::default() };
+    for (input, coverage, witness) in &plans {
+        let Some(cluster) = witness else { continue };
+        let done = report.offsets_read + coverage.end.0 - coverage.start.0;
+        cluster.check_windows(config, options, (input, coverage), |offsets| {
+            report.offsets_read = done.min(report.offsets_read + offsets);
+            progress(&report);
+        })?;
+        report.offsets_read = done;
+    }
     let mut run = Run { config, options, now_ms, results: Results::new(config)?, report, progress };
-    for (coverage, input) in &plans {
+    for (input, coverage, _) in &plans {
         run.partition(coverage, input)?;
     }
     Ok((run.results, run.report))
-}
-
-/// The schemas in the cluster's changelog, which the registry may have deleted since.
-fn stored_schemas(config: &Config, input: &RangeReader<'_>) -> Result<StoredSchemas, VerifyError> {
-    let mut store = Store::new(Arc::clone(config.semantics()), input.partition);
-    if store.uses_registry()
-        && input.log.partitions(Topic::Changelog).is_ok_and(|count| count > Some(input.partition.0))
-    {
-        let changelog = RangeReader { topic: Topic::Changelog, name: config.topics.changelog(), ..*input };
-        let (begin, end) = changelog.bounds()?;
-        changelog.read(begin, end, |record| {
-            if let Some(key) = record.key.filter(|key| matches!(EntryKey::decode(key), Some(EntryKey::Schema(_)))) {
-                // The registry supplies a schema whose entry is unreadable.
-                store.apply_changelog(key, record.value).ok();
-            }
-        })?;
-    }
-    Ok(store.stored_schemas())
 }
 
 struct Run<'a> {
@@ -120,63 +155,35 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn partition(&mut self, coverage: &Coverage, input: &RangeReader<'_>) -> Result<(), RecomputeError> {
-        let mut store = Store::new(Arc::clone(self.config.semantics()), input.partition);
-        let mut schemas = SchemaSource::new(&self.config.schema_registry, stored_schemas(self.config, input)?);
-        let base = self.report.offsets_read - coverage.start.0;
-        input.try_read(coverage.start, coverage.end, |record| {
-            self.report.offsets_read = base + record.offset.0;
-            let record = input_record(record);
-            schemas.supply(&mut store, &record)?;
-            self.apply(&mut store, &record, coverage)
-        })?;
-        self.report.offsets_read = base + coverage.end.0;
-        self.commit(&mut store, coverage)?;
+        let store = Store::new(Arc::clone(self.config.semantics()), input.partition);
+        let mut replay = Replay { store, changes: Vec::new(), options: self.options };
+        replay.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;
         let closed = self.report.windows;
-        store.close_all(self.options.to.0);
-        self.commit(&mut store, coverage)?;
-        let (report, counters) = (&mut self.report, store.counters());
+        replay.close(&mut |event| self.note(event, coverage))?;
+        let (report, counters) = (&mut self.report, replay.store.counters());
         report.still_open += report.windows - closed;
         report.counted += counters.counted;
         report.late += counters.late;
         report.missing += counters.missing;
-        report.rejected += counters.rejected.by_name().into_iter().map(|(_, count)| count).sum::<u64>();
+        report.rejected += counters.rejected.total();
         Ok(())
     }
 
-    fn apply(
-        &mut self,
-        store: &mut Store,
-        record: &InputRecord<'_>,
-        coverage: &Coverage,
-    ) -> Result<(), RecomputeError> {
-        store.apply(record);
-        let pending = store.pending();
-        if pending.records >= BATCH_RECORDS_MAX || pending.bytes >= BATCH_BYTES_MAX {
-            self.commit(store, coverage)?;
-        }
-        Ok(())
-    }
-
-    /// Moves the selected final outputs of the open batch to the results.
-    fn commit(&mut self, store: &mut Store, coverage: &Coverage) -> Result<(), RecomputeError> {
-        let batch = store.batch(Epoch(0), Offset(0));
-        store.committed();
-        let Options { from, to, devices, .. } = self.options;
-        let is_selected = |key: &[u8]| devices.is_empty() || devices.iter().any(|device| device.as_bytes() == key);
-        for output in batch.outputs().filter(|output| is_selected(output.key)) {
-            match final_bounds(store.semantics().output().format, output.value) {
-                Some((start_ms, end_ms)) if end_ms <= from.0 || start_ms >= to.0 => {}
-                Some((_, end_ms)) if end_ms > self.now_ms => self.report.unfinished += 1,
-                Some((start_ms, _)) => {
-                    // Only the readings tell where a session starts.
-                    coverage.check(start_ms)?;
-                    self.results.push(output.key, output.value)?;
-                    self.report.windows += 1;
-                }
-                None => {}
+    fn note(&mut self, event: Event<'_>, coverage: &Coverage) -> Result<(), RecomputeError> {
+        match event {
+            Event::Read(offsets) => self.report.offsets_read += offsets,
+            Event::Window(_, bounds) if bounds.end > self.now_ms => self.report.unfinished += 1,
+            Event::Window(output, bounds) => {
+                // Only the readings tell where a session starts.
+                coverage.check(bounds.start)?;
+                self.results.push(output.key, output.value)?;
+                self.report.windows += 1;
             }
         }
         (self.progress)(&self.report);
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

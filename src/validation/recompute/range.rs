@@ -1,67 +1,179 @@
-//! Finds the input offsets that a recomputation must read, and checks that retention has left them.
+//! Finds the input offsets that a recomputation must read, and whether the input lacks records.
 
+use std::fmt;
+
+use hotspare_kafka::Record;
 use hotspare_types::{Offset, PartitionId, WallTime};
-use hotspare_windows::settings::{Reach, Semantics};
+use hotspare_windows::settings::Semantics;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Options, RecomputeError};
+use super::cluster::Cluster;
+use super::{InputTopic, Options, RecomputeError};
 use crate::verify::reader::RangeReader;
 
-/// How many offsets are read at a time in search of the first record. Transaction markers take offsets too.
+/// How many offsets are read at a time in search of the first records. Transaction markers take offsets too.
 const PROBE_OFFSETS: i64 = 1000;
+/// How many timestamps vote on the time of a place in the input, and how many of them may come from one key.
+const VOTES: usize = 9;
+const VOTES_OF_KEY_MAX: usize = 3;
+/// 2000-01-01T00:00Z. No record of a Kafka topic was written earlier.
+const WRITTEN_MIN_MS: i64 = 946_684_800_000;
+
+/// Why an input partition lacks records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    Deleted {
+        begin: Offset,
+    },
+    Compacted {
+        until: Offset,
+    },
+    /// The cluster has read another topic of this name.
+    Recreated,
+    /// The topic is a partial copy, or it was recreated, truncated or compacted.
+    Count {
+        read: u64,
+        held: u64,
+    },
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Deleted { begin } => write!(f, "begins at offset {begin}"),
+            Self::Compacted { until } => write!(f, "is compacted and has gaps before offset {until}"),
+            Self::Recreated => write!(f, "belongs to another topic than the one that the cluster has read"),
+            Self::Count { read, held } => write!(f, "has {held} records where the cluster has read {read}"),
+        }
+    }
+}
 
 /// The part of an input partition that is read.
 pub(super) struct Coverage {
     partition: PartitionId,
-    /// The log start offset.
-    begin: Offset,
     pub(super) start: Offset,
     pub(super) end: Offset,
-    /// No deleted record had a counted reading after this time. `None` if nothing was deleted.
-    complete_after_ms: Option<i64>,
+    /// Set if records are missing, with the time after which they are not expected to have had a reading.
+    pub(super) loss: Option<(Loss, WallTime)>,
     lookback_ms: i64,
 }
 
 impl Coverage {
     pub(super) fn find(
-        input: &RangeReader<'_>,
-        settings: &Semantics,
+        (input, topic): (&RangeReader<'_>, &InputTopic),
+        (settings, cluster): (&Semantics, Option<&Cluster>),
         options: &Options,
         now_ms: i64,
     ) -> Result<Self, RecomputeError> {
-        let Reach { first_start_ms, lookback_ms, future_max_ms, needs_history } = settings.reach(options.from.0);
+        let reach = settings.reach(options.from.0);
+        let others = cluster.iter().flat_map(|cluster| &cluster.settings).map(|other| other.reach(options.from.0));
+        let reaches: Vec<_> = others.chain([reach]).collect();
         let (begin, _) = input.bounds()?;
-        // A record whose timestamp is more than `max_future` before a window has no reading for that window.
-        let since_ms = future_max_ms.filter(|_| !needs_history).map(|ms| first_start_ms.saturating_sub(ms));
-        let (start, end, _) = input.since(since_ms)?;
-        let mut complete_after_ms = None;
-        if begin > Offset(0) && !options.allow_partial {
-            let deleted_until_ms = first_timestamp_ms(input, begin, end)?.unwrap_or(now_ms);
-            complete_after_ms = Some(deleted_until_ms.saturating_add(future_max_ms.unwrap_or(0)));
+        let (start, end, _) = input.since(reaches.iter().map(|reach| reach.since_ms).min().flatten())?;
+        let mut survey = Survey {
+            topic,
+            now_ms,
+            timestamp_min_ms: reaches.iter().fold(0, |min_ms, reach| reach.timestamp_min_ms.max(min_ms)),
+            counted_until: cluster.map_or(begin, |cluster| cluster.next_input),
+            start: start.min(end),
+            next: begin,
+            held: 0,
+            last_gap: None,
+            votes: Vec::new(),
+        };
+        let is_counted = !options.allow_partial && (topic.is_compacted || (begin == Offset(0) && cluster.is_some()));
+        // The broker's index finds no record with a stray timestamp, so only a pass over the older records does.
+        let mut read = match (is_counted, topic.has_append_time) {
+            (true, _) => end,
+            (false, true) => begin,
+            (false, false) => survey.start,
+        };
+        input.read(begin, read, |record| survey.add(record))?;
+        let loss = survey.loss(begin, cluster).filter(|_| !options.allow_partial);
+        let voted = end.min(Offset(begin.0 + PROBE_OFFSETS));
+        while loss.is_some() && (read < voted || (read < end && survey.votes.is_empty())) {
+            let to = end.min(Offset(read.0 + PROBE_OFFSETS));
+            input.read(read, to, |record| survey.add(record))?;
+            read = to;
         }
-        let coverage =
-            Self { partition: input.partition, begin, start: start.min(end), end, complete_after_ms, lookback_ms };
-        coverage.check(first_start_ms)?;
+        let complete_after = WallTime(survey.written_ms().saturating_add(reach.future_max_ms.unwrap_or(0)));
+        let (partition, loss) = (input.partition, loss.map(|loss| (loss, complete_after)));
+        let coverage = Self { partition, start: survey.start, end, loss, lookback_ms: reach.lookback_ms };
+        coverage.check(reach.first_start_ms)?;
         Ok(coverage)
     }
 
-    /// Fails if a deleted record may have mattered to the window that starts at `start_ms`.
+    /// Fails if a missing record may have mattered to the window that starts at `start_ms`.
     pub(super) fn check(&self, start_ms: i64) -> Result<(), RecomputeError> {
-        let (Self { partition, begin, .. }, needed) = (self, WallTime(start_ms.saturating_sub(self.lookback_ms)));
-        match self.complete_after_ms.map(WallTime) {
-            Some(complete_after) if needed <= complete_after => {
-                Err(RecomputeError::Incomplete { partition: *partition, begin: *begin, complete_after, needed })
+        let (partition, needed) = (self.partition, WallTime(start_ms.saturating_sub(self.lookback_ms)));
+        match self.loss {
+            Some((loss, complete_after)) if needed <= complete_after => {
+                Err(RecomputeError::Incomplete { partition, loss, complete_after, needed })
             }
             _ => Ok(()),
         }
     }
 }
 
-fn first_timestamp_ms(input: &RangeReader<'_>, mut from: Offset, end: Offset) -> Result<Option<i64>, RecomputeError> {
-    let mut first_ms = None;
-    while from < end && first_ms.is_none() {
-        let to = end.min(Offset(from.0 + PROBE_OFFSETS));
-        input.read(from, to, |record| first_ms = first_ms.or(Some(record.timestamp_ms)))?;
-        from = to;
+/// What a pass over the oldest records finds without decoding them.
+struct Survey<'a> {
+    topic: &'a InputTopic,
+    now_ms: i64,
+    /// A record with an earlier timestamp can hold readings of any time.
+    timestamp_min_ms: i64,
+    counted_until: Offset,
+    /// The first record that can matter.
+    start: Offset,
+    next: Offset,
+    /// The number of records before `counted_until`.
+    held: u64,
+    /// The offset after the last gap of a compacted topic.
+    last_gap: Option<Offset>,
+    /// The timestamps of the first records after the missing ones, each with the hash of its key.
+    votes: Vec<(i64, Option<u64>)>,
+}
+
+impl Survey<'_> {
+    fn add(&mut self, record: &Record<'_>) {
+        let Record { offset, timestamp_ms, key, .. } = *record;
+        if timestamp_ms < self.timestamp_min_ms {
+            self.start = self.start.min(offset);
+        }
+        self.held += u64::from(offset < self.counted_until);
+        if std::mem::replace(&mut self.next, Offset(offset.0 + 1)) < offset && self.topic.is_compacted {
+            (self.last_gap, self.votes) = (Some(offset), Vec::new());
+        }
+        if self.votes.len() < if self.topic.has_append_time { 1 } else { VOTES } {
+            let key = key.map(xxh3_64);
+            let has_vote = key.is_none() || self.votes.iter().filter(|vote| vote.1 == key).count() < VOTES_OF_KEY_MAX;
+            // Producers also write seconds, microseconds and nanoseconds.
+            let meanings =
+                [timestamp_ms, timestamp_ms.saturating_mul(1000), timestamp_ms / 1000, timestamp_ms / 1_000_000];
+            let written_ms = meanings.into_iter().find(|ms| (WRITTEN_MIN_MS..=self.now_ms).contains(ms));
+            self.votes.extend(written_ms.filter(|_| has_vote).map(|ms| (ms, key)));
+        }
     }
-    Ok(first_ms)
+
+    /// When the first record after the missing ones was written. The median outvotes a few wrong clocks.
+    fn written_ms(&mut self) -> i64 {
+        self.votes.sort_unstable();
+        self.votes.get(self.votes.len() / 2).map_or(self.now_ms, |(ms, _)| *ms)
+    }
+
+    /// Needs all records if the topic is compacted, or if it begins at offset 0 and has a cluster.
+    fn loss(&self, begin: Offset, cluster: Option<&Cluster>) -> Option<Loss> {
+        let compacted = self.last_gap.map(|until| Loss::Compacted { until });
+        match cluster {
+            _ if begin > Offset(0) => compacted.or(Some(Loss::Deleted { begin })),
+            None => compacted,
+            Some(cluster) if !cluster.is_same_topic => compacted.or(Some(Loss::Recreated)),
+            // The gaps in what the cluster has read are the markers of transactions.
+            Some(cluster) if self.held == cluster.records => {
+                compacted.filter(|_| self.last_gap > Some(cluster.next_input))
+            }
+            // The cluster started later than the topic.
+            Some(cluster) if self.held > cluster.records && !cluster.is_restarted => compacted,
+            Some(cluster) => compacted.or(Some(Loss::Count { read: cluster.records, held: self.held })),
+        }
+    }
 }

@@ -15,7 +15,7 @@ mod outputs;
 mod partition;
 mod print;
 pub(crate) mod reader;
-mod sorter;
+pub(crate) mod sorter;
 mod start;
 mod state;
 

@@ -17,7 +17,7 @@ const BLOCK_ROWS: usize = if cfg!(test) { 2 } else { 64 };
 
 /// Sorts rows of `N` numbers.
 #[derive(Debug)]
-pub(super) struct Sorter<const N: usize> {
+pub(crate) struct Sorter<const N: usize> {
     fallback_folder: PathBuf,
     rows: Vec<[u64; N]>,
     runs: usize,
@@ -45,7 +45,7 @@ impl<const N: usize> Run<N> {
 }
 
 impl<const N: usize> Sorter<N> {
-    pub(super) fn new(fallback_folder: PathBuf) -> Self {
+    pub(crate) fn new(fallback_folder: PathBuf) -> Self {
         Self { fallback_folder, rows: Vec::new(), runs: 0, file: None }
     }
 
@@ -54,7 +54,7 @@ impl<const N: usize> Sorter<N> {
         Sorter::new(self.fallback_folder.clone())
     }
 
-    pub(super) fn push(&mut self, row: [u64; N]) {
+    pub(crate) fn push(&mut self, row: [u64; N]) {
         self.rows.push(row);
         if self.rows.len() == RUN_ROWS {
             self.file = Some(self.write_run());
@@ -71,7 +71,7 @@ impl<const N: usize> Sorter<N> {
     }
 
     /// Visits the rows in order, in groups whose first `key_columns` numbers are equal.
-    pub(super) fn for_each(mut self, key_columns: usize, mut visit: impl FnMut(&[[u64; N]])) -> io::Result<()> {
+    pub(crate) fn for_each(mut self, key_columns: usize, mut visit: impl FnMut(&[[u64; N]])) -> io::Result<()> {
         let file = self.file.transpose()?;
         self.rows.sort_unstable();
         let stored = |run| Run { buffered: Vec::new().into_iter(), stored: run * RUN_ROWS..(run + 1) * RUN_ROWS };

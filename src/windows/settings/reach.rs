@@ -12,8 +12,10 @@ pub struct Reach {
     pub lookback_ms: i64,
     /// How far a reading can be ahead of the timestamp of its record.
     pub future_max_ms: Option<i64>,
-    /// Whether readings before a window can affect it.
-    pub needs_history: bool,
+    /// Records with an earlier timestamp cannot affect these windows. `None` if any record can.
+    pub since_ms: Option<i64>,
+    /// The exception: the limits do not tie a reading to a timestamp below this one.
+    pub timestamp_min_ms: i64,
 }
 
 impl Semantics {
@@ -34,8 +36,12 @@ impl Semantics {
         if aggregates.increase.is_some() {
             lookback_ms = lookback_ms.max(shortest_ms);
         }
-        let needs_history = lookback_ms > 0 || self.dedup_keep_ms().is_some();
-        Reach { first_start_ms, lookback_ms, future_max_ms: self.input.rules.future_max_ms, needs_history }
+        let rules = &self.input.rules;
+        let has_limits = rules.series_max.is_some() || rules.entries_max.is_some();
+        let needs_history = lookback_ms > 0 || self.dedup_keep_ms().is_some() || has_limits;
+        let future_max_ms = rules.future_max_ms;
+        let since_ms = future_max_ms.filter(|_| !needs_history).map(|ms| first_start_ms.saturating_sub(ms));
+        Reach { first_start_ms, lookback_ms, future_max_ms, since_ms, timestamp_min_ms: rules.time_min_ms.max(0) }
     }
 }
 

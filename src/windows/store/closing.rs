@@ -5,6 +5,7 @@ use hotspare_types::PartitionId;
 use super::Store;
 use super::definition::{Definition, lane};
 use super::fold::Fold;
+use super::ids::SeriesId;
 use super::open_batch::OpenBatch;
 use super::series::Series;
 use super::value::Value;
@@ -14,20 +15,42 @@ use crate::settings::{Emit, Semantics};
 use crate::window::{Content, WindowView};
 
 impl Store {
-    /// Closes the windows that start before `until_ms`, by device and metric, because no more input follows.
-    pub fn close_all(&mut self, until_ms: i64) {
-        let (Self { semantics, engine, .. }, mut ids) = (self, Vec::new());
-        engine.state.for_each_encoded(|id, _, _, _| ids.push(id));
-        ids.sort_unstable_by_key(|id| engine.state.names_of(*id));
-        for id in ids {
-            engine.touch_series(id, semantics);
-            let Some(series) = engine.state.get_mut(id) else { continue };
-            for definition in Definition::all(semantics) {
-                while let Some(window) = series.next_to_close(definition).filter(|window| window.start_ms < until_ms) {
-                    series.close(definition, window, engine.partition, (&mut engine.open, &mut engine.totals.counters));
+    /// Closes the windows of the selected devices that start before `until_ms`, by device and metric, because no more input
+    /// follows. Calls `between` after each window, so that the caller can commit.
+    pub fn close_all<E>(
+        &mut self,
+        is_selected: impl Fn(&str) -> bool,
+        until_ms: i64,
+        mut between: impl FnMut(&mut Self) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for id in self.sorted_series() {
+            if self.engine.state.names_of(id).is_some_and(|names| is_selected(names.device)) {
+                while self.close_next(id, until_ms).is_some() {
+                    between(self)?;
                 }
+                between(self)?;
             }
         }
+        Ok(())
+    }
+
+    /// The ids of all series, by device and metric.
+    pub(super) fn sorted_series(&self) -> Vec<SeriesId> {
+        let state = &self.engine.state;
+        let mut ids: Vec<_> = (0..state.slots()).map(SeriesId).filter(|id| state.names_of(*id).is_some()).collect();
+        ids.sort_unstable_by_key(|id| state.names_of(*id));
+        ids
+    }
+
+    fn close_next(&mut self, id: SeriesId, until_ms: i64) -> Option<()> {
+        let Self { semantics, engine, .. } = self;
+        engine.touch_series(id, semantics);
+        let series = engine.state.get_mut(id)?;
+        let (definition, window) = Definition::all(semantics).find_map(|definition| {
+            Some((definition, series.next_to_close(definition).filter(|window| window.start_ms < until_ms)?))
+        })?;
+        series.close(definition, window, engine.partition, (&mut engine.open, &mut engine.totals.counters));
+        Some(())
     }
 }
 

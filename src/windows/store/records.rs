@@ -1,5 +1,6 @@
 //! Applies input records. A record that closes very many windows can be applied in parts, with commits between them.
 
+use hotspare_types::state_machine::StateMachine;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Store;
@@ -8,6 +9,9 @@ use super::engine::Engine;
 use super::explain::AppliedCandidate;
 use crate::formats::{Candidate, Fault, InputRecord, Outcome};
 use crate::settings::Semantics;
+
+/// How many timers [`Store::apply_in_steps`] fires in one step.
+const TIMERS_PER_STEP: usize = 256;
 
 impl Store {
     /// Applies an input record, or the rest of an unfinished one. Records must arrive in offset order. Active only.
@@ -19,6 +23,24 @@ impl Store {
     /// record again, and commit only with its offset as the next one. The limit does not affect the results.
     pub fn apply_part(&mut self, record: &InputRecord<'_>, windows_max: u64) {
         self.apply_watched(record, windows_max, |_| {});
+    }
+
+    /// Applies a whole record in steps of bounded size, as an active does. Calls `between` after each step but the last, so that
+    /// the caller can commit.
+    pub fn apply_in_steps<E>(
+        &mut self,
+        record: &InputRecord<'_>,
+        mut between: impl FnMut(&mut Self) -> Result<(), E>,
+    ) -> Result<(), E> {
+        while !self.raise_log_time(record.timestamp_ms, TIMERS_PER_STEP) {
+            between(self)?;
+        }
+        StateMachine::apply(self, record);
+        while self.is_mid_record() {
+            between(self)?;
+            StateMachine::apply(self, record);
+        }
+        Ok(())
     }
 
     /// Whether a record has been applied only in part.
