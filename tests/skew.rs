@@ -10,6 +10,7 @@ use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::{Node, revive};
+use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::FORMAT_LEVEL;
 
@@ -183,6 +184,59 @@ fn a_rolling_upgrade_from_format_level_4_changes_no_output() {
     }
 }
 
+#[test]
+fn a_rolling_upgrade_from_format_level_5_changes_no_output() {
+    if let Some(old) = release("2286ae0") {
+        rolling_upgrade(&old, 5, ALL_KINDS);
+    }
+}
+
+#[test]
+fn a_log_time_that_an_older_release_let_run_ahead_is_reported_and_set_back() {
+    let Some(old) = release("2286ae0") else { return };
+    let dir = tempfile::tempdir().expect("a folder");
+    let (tokens, token) = tokens(dir.path());
+    let config = format!(
+        "[auth]\ntokens_file = {tokens:?}\n[window]\nsize = '1s'\ngrace = '2m'\nidle_close = '1s'\nfill = '1h'"
+    );
+    let mut cluster = TestCluster::of(Broker::shared(), 1, 1).config(&config).prepare();
+    let send = |cluster: &mut TestCluster<'_>, device: &str, ahead_ms: i64| {
+        let timestamp = hotspare_system::wall_clock_ms() + ahead_ms;
+        let value = serde_json::json!({"device": device, "ts": timestamp, "value": 1}).to_string();
+        cluster.broker.produce(&cluster.topic, &[Rec { timestamp, ..Rec::new(0, device, value) }]);
+    };
+    let is_ahead =
+        |cluster: &TestCluster<'_>| Some(cluster.nodes[0].status()?["findings"].to_string().contains("log_time_ahead"));
+    cluster.nodes[0] = cluster.nodes[0].run_by(&old);
+    cluster.nodes[0].start();
+    cluster.wait_ready();
+    for (device, ahead_ms) in [("good", 0), ("stray", 600_000), ("good", 0)] {
+        send(&mut cluster, device, ahead_ms);
+    }
+    assert_eq!(cluster.wait_consumed().examples.lost[0].what, "reading");
+    cluster.nodes[0].kill9();
+    cluster.nodes[0] = cluster.nodes[0].run_by(&hotspare_harness::program());
+    cluster.nodes[0].start();
+    cluster.wait_until("the status says so", WITHIN, |cluster| is_ahead(cluster)?.then_some(()));
+    finalize(&mut cluster, &token);
+    let mut reset = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+    reset
+        .args(["reset-log-time", "--server", &format!("http://{}", cluster.nodes[0].http), "--token-file"])
+        .arg(&token);
+    let output = reset.output().expect("the command runs");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("log time was set back"), "{output:?}");
+    for (device, ahead_ms) in [("good", 1_000), ("stray", 900_000), ("good", 1_000)] {
+        send(&mut cluster, device, ahead_ms);
+    }
+    let report = cluster.wait_consumed();
+    assert_eq!(
+        (report.lost, report.duplicated, report.wrong, report.partitions[0].counted),
+        (1, 0, 0, 5),
+        "{report:#?}"
+    );
+    assert_eq!(is_ahead(&cluster), Some(false));
+}
+
 /// That release has only one window definition, so each kind needs a cluster.
 #[test]
 fn tumbling_windows_and_sessions_of_format_level_3_stay_open_through_the_upgrade() {
@@ -209,25 +263,28 @@ fn tumbling_windows_and_sessions_of_format_level_3_stay_open_through_the_upgrade
 }
 
 #[test]
-fn an_empty_partition_below_format_level_5_starts_with_the_rules_of_the_releases() {
-    let Some(old) = release("7219f4c") else { return };
-    let plan = TestCluster::of(Broker::shared(), 1, 2).config(ALL_KINDS).config("[drill]\nenabled = true");
-    let mut cluster = plan.env("HOTSPARE_PRETEND", "format_level=4").start();
-    cluster.broker.produce(&cluster.topic, &Workload::new(94, 1).chunk(200));
-    cluster.wait_clean();
-    let verified = Command::new(old).args(["verify", "--config"]).arg(&cluster.nodes[0].config).output();
-    assert!(verified.as_ref().is_ok_and(|output| output.status.success()), "{verified:?}");
+fn an_empty_partition_below_the_newest_format_level_starts_with_the_rules_of_the_release() {
+    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5)] {
+        let Some(old) = release(commit) else { return };
+        let plan = TestCluster::of(Broker::shared(), 1, 2).config(ALL_KINDS).config("[drill]\nenabled = true");
+        let mut cluster = plan.env("HOTSPARE_PRETEND", &format!("format_level={level}")).start();
+        cluster.broker.produce(&cluster.topic, &Workload::new(94, 1).chunk(200));
+        cluster.wait_clean();
+        let verified = Command::new(old).args(["verify", "--config"]).arg(&cluster.nodes[0].config).output();
+        assert!(verified.as_ref().is_ok_and(|output| output.status.success()), "{verified:?}");
+    }
 }
 
 /// Raises the format level, and waits until each partition has recorded the offset of its new rules. Restarts nodes that die.
 fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
-    cluster.wait_until("all partitions have rules version 2", WITHIN, |cluster| {
+    cluster.wait_until("all partitions have rules version 3", WITHIN, |cluster| {
         revive(&mut cluster.nodes);
         upgrade(cluster, token, &["finalize", "--reason", "calm for a day", "--wait", "2s"]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
         let diff = command.args(["config", "diff", "--config"]).arg(&cluster.nodes[0].config).output();
         let diff = String::from_utf8(diff.expect("the command runs").stdout).expect("text");
-        (diff.contains("from input offset") && !diff.contains("rules version 1")).then_some(())
+        (diff.contains("from input offset") && !diff.contains("rules version 1") && !diff.contains("rules version 2"))
+            .then_some(())
     });
 }
 

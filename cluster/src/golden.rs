@@ -202,6 +202,7 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::Configure { settings: "{}".into(), before: Some("7f3c".into()) },
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
         OperationKind::ResetDevice { device: "meter-7".into(), time: Some(WallTime(0)) },
+        OperationKind::ResetLogTime,
         OperationKind::AdoptPartitions { count: 14 },
         OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
         OperationKind::TargetDrill { drill: OperationId(812), slots: vec![slot()] },

@@ -208,6 +208,8 @@ pub enum InputStall {
         /// The problem that the active or its node reports.
         cause: Option<String>,
     },
+    /// No fetch of the input has succeeded for `for_ms`, so nobody knows whether input is waiting.
+    Unreadable { for_ms: u64, cause: Option<String> },
     /// An input producer has an open transaction, which blocks all later records.
     OpenTransaction {
         /// The first offset of the open transaction in the input partition.
@@ -224,10 +226,12 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
         replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active && !replica.reseeding)?;
     // The reported durations end when the report was sent, so add the time since then.
     let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
+    let cause = || replica.problem.clone().or_else(|| active.report.as_ref()?.kafka_problem.clone());
+    if replica.unreadable_ms > 0 {
+        return Some(InputStall::Unreadable { for_ms: now(replica.unreadable_ms), cause: cause() });
+    }
     if now(replica.waiting_ms) >= STANDSTILL_MS && replica.waiting_ms > 0 {
-        let of_kafka = || active.report.as_ref()?.kafka_problem.clone();
-        let cause = replica.problem.clone().or_else(of_kafka);
-        return Some(InputStall::Standstill { for_ms: now(replica.waiting_ms), cause });
+        return Some(InputStall::Standstill { for_ms: now(replica.waiting_ms), cause: cause() });
     }
     if replica.loop_age_ms >= if partition.failovers_recent > 0 { RELAPSE_MS } else { STUCK_MS } {
         let offset = replica.next_input.unwrap_or_default();
@@ -245,7 +249,8 @@ pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64>
     let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
     let waiting_ms = || replica_on(active?, partition.partition).map(|replica| replica.waiting_ms);
     match (KafkaOutage::of(view), partition_state(view, partition), input_stall(view, partition)) {
-        (Some(KafkaOutage::Ongoing { for_ms }), ..) | (.., Some(InputStall::Standstill { for_ms, .. })) => Some(for_ms),
+        (Some(KafkaOutage::Ongoing { for_ms }), ..)
+        | (.., Some(InputStall::Standstill { for_ms, .. } | InputStall::Unreadable { for_ms, .. })) => Some(for_ms),
         (_, PartitionState::NoActive | PartitionState::Promoting, _) => {
             Some(active.and_then(|node| node.last_heard_ms).unwrap_or(0))
         }

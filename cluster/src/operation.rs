@@ -123,6 +123,8 @@ pub enum OperationKind {
         /// By default the time at which the active receives the task.
         time: Option<WallTime>,
     },
+    /// Sets log time back to the real time in each partition where it is ahead.
+    ResetLogTime,
     /// Starts consuming partitions that were added to the input topic.
     AdoptPartitions {
         /// The new total number of partitions.
@@ -153,6 +155,7 @@ impl OperationKind {
     pub(crate) fn format_level(&self) -> u32 {
         match self {
             Self::TargetDrill { .. } => DRILL_TARGETS_SINCE,
+            Self::ResetLogTime => 6,
             Self::ResetDevice { .. } => 5,
             Self::Drill { .. }
             | Self::FinishDrill { .. }
@@ -175,13 +178,19 @@ impl OperationKind {
     /// Whether the operation changes settings or partitions. Only one such operation runs at a time, because each
     /// builds on the last.
     pub(crate) fn is_exclusive(&self) -> bool {
-        matches!(self, Self::Configure { .. } | Self::ResetDevice { .. } | Self::AdoptPartitions { .. })
+        matches!(
+            self,
+            Self::Configure { .. } | Self::ResetDevice { .. } | Self::ResetLogTime | Self::AdoptPartitions { .. }
+        )
     }
 
     /// Whether each partition's active carries out the operation as a [`Task`].
     #[must_use]
     pub fn runs_on_actives(&self) -> bool {
-        matches!(self, Self::Configure { .. } | Self::ResetDevice { .. } | Self::RestartInput { .. })
+        matches!(
+            self,
+            Self::Configure { .. } | Self::ResetDevice { .. } | Self::ResetLogTime | Self::RestartInput { .. }
+        )
     }
 }
 

@@ -345,7 +345,7 @@ groups:
           runbook_url: http://localhost:7401/runbooks#hotspareoutputslost
       - alert: HotspareKafkaIncident
         expr: |
-          time() - max by (cluster, kind) (hotspare_incident_last_timestamp_seconds{kind!~"outputs_lost|device_reset"}) < 3600
+          time() - max by (cluster, kind) (hotspare_incident_last_timestamp_seconds{kind!~"outputs_lost|device_reset|log_time_reset"}) < 3600
         labels: {severity: info}
         annotations:
           summary: '{{ $labels.cluster }} continued after an incident in Kafka: {{ $labels.kind }}. See hotspare history.'

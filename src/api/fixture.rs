@@ -55,6 +55,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         reseeding: false,
         awaits_first_commit: false,
         open_transaction: None,
+        unreadable_ms: 0,
     }
 }
 

@@ -41,7 +41,7 @@ macro_rules! operations {
 }
 
 operations! {
-    commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, ResetDevice, Replace, Remove;
+    commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, ResetDevice, ResetLogTime, Replace, Remove;
     others: Finalize, Configure, AdoptPartitions, StartDrill, TargetDrill, FinishDrill;
 }
 
@@ -293,6 +293,19 @@ impl Request for ResetDevice {
     fn resolve(self, _: &View) -> Result<OperationKind, String> {
         check_length("device", &self.device)?;
         Ok(OperationKind::ResetDevice { device: self.device, time: self.time })
+    }
+}
+
+/// Set log time back to now in each partition where a wrong clock has raised it. Windows in the future can open again.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema, clap::Args)]
+pub struct ResetLogTime {}
+
+impl Request for ResetLogTime {
+    const PATH: &str = "/v1/reset-log-time";
+    const ROLE: TokenRole = TokenRole::Admin;
+
+    fn resolve(self, _: &View) -> Result<OperationKind, String> {
+        Ok(OperationKind::ResetLogTime)
     }
 }
 

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Test", &["demo", "generate", "drill", "verify"]),
     ("Move partitions", &["switchover", "failover", "drain", "undrain", "pause", "resume"]),
     ("Change the cluster", &["can-stop", "upgrade", "adopt-partitions", "remove", "replace", "join"]),
-    ("Correct results", &["recompute", "reset-device"]),
+    ("Correct results", &["recompute", "reset-device", "reset-log-time"]),
     ("Back up and recover", &["state", "restart-input", "unsafe-recover"]),
 ];
 
@@ -58,6 +58,7 @@ hotspare state inspect backup
 hotspare state import backup --config new.toml
 hotspare recompute --config corrected.toml --from 2026-03-01T06:00Z --to 2026-03-01T12:00Z --file corrected.jsonl
 hotspare reset-device meter-7 --token-file admin.token
+hotspare reset-log-time --token-file admin.token
 hotspare restart-input --all --from start --token-file oncall.token
 hotspare unsafe-recover --config hotspare.toml --lost node-2=2 --lost node-3=3 --reason disks-lost";
 

@@ -479,6 +479,7 @@ fn submit_task(control: &TenureControl, Task { operation, by, kind }: Task) {
             let to_ms = time.map_or_else(hotspare_system::wall_clock_ms, |time| time.0);
             TaskKind::ResetDevice(DeviceReset { operation, device, to_ms })
         }
+        OperationKind::ResetLogTime => TaskKind::ResetLogTime,
         // The active has no part in other operations.
         _ => return,
     };

@@ -1,50 +1,46 @@
 //! One tenure of an active: fence, catch up, then process input and commit. Each tenure runs on its own thread.
 
+mod clock;
 mod committing;
 mod gate;
 mod handover;
-mod idle_clock;
 mod pacing;
 mod promotion;
+mod reading;
 mod recovery;
 mod tasks;
 
-use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use clock::InputClock;
 use committing::Committer;
 use fail::fail_point;
 pub use gate::{GateState, InputGate};
 use handover::Handover;
 pub use handover::Predecessor;
-use hotspare_kafka::{Event, Log, LogError, Reader, Writer};
-use hotspare_system::wall_clock_ms;
+use hotspare_kafka::{Log, Reader, Writer};
 use hotspare_types::batch::BatchSize;
 use hotspare_types::changelog::Origin;
-use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
-use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{Epoch, EventId, Offset, PartitionId, Problem, PromotionPhases, PromotionPoint, Role};
-use idle_clock::IdleClock;
+use hotspare_types::{Epoch, EventId, Offset, PartitionId, PromotionPhases, PromotionPoint, Role};
 use promotion::PromotionResult;
+use reading::{ReadOutcome, ReadPosition};
 use recovery::EndWatch;
 
 use crate::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent};
 use crate::drill_hook;
-use crate::machine::{ApplyPanic, Replica};
+use crate::machine::Replica;
 use crate::offset_watch::CHECK_INTERVAL;
 use crate::standby::{OwnedReplica, StandbyHandle};
-use crate::status::{PromotionBar, Statuses};
+use crate::status::{InputStatus, PromotionBar, Statuses};
 
 const POLL: Duration = Duration::from_millis(20);
 /// The poll timeout while clients are sending queries.
 const POLL_WHILE_QUERIED: Duration = Duration::from_millis(2);
 /// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
-/// The usual wait of a fetch. A producer's open transaction shows only in the next response, so idle log time stays this far behind.
-const LONG_POLL: Duration = Duration::from_millis(500);
 /// How many timers fire between two checks of the commit limits.
 const TIMERS_PER_CHECK: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -147,8 +143,6 @@ struct ActiveLoop<M: StateMachine> {
     is_committing: bool,
     /// The configured size limit of a transaction. The limit in `tenure.rules` follows the pacer.
     commit_bytes_max: usize,
-    /// How long the input reader may pause between fetches.
-    linger: Duration,
     input: Box<dyn Reader>,
     next_input: Offset,
     /// The first input offset of the open batch.
@@ -158,7 +152,8 @@ struct ActiveLoop<M: StateMachine> {
     /// When the last commit began.
     committed_at: Instant,
     reported_at: Instant,
-    idle_clock: IdleClock,
+    clock: InputClock,
+    position: ReadPosition,
     watch: EndWatch,
     /// Whether the gate holds the next record.
     is_held: bool,
@@ -166,18 +161,6 @@ struct ActiveLoop<M: StateMachine> {
     oldest_ms: Option<i64>,
     /// The oldest record timestamp in the first commit that consumed input.
     first_record_ms: Option<i64>,
-}
-
-enum ReadOutcome {
-    More,
-    /// The batch was full before a delivered record could be applied, so that record must be read again.
-    Full,
-    /// The gate holds the next record.
-    Held,
-    Again(ApplyPanic),
-    /// The input has lost its records from this offset on.
-    Truncated(Offset),
-    Lost(String),
 }
 
 impl<M: StateMachine> Tenure<M> {
@@ -317,7 +300,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             ReadOutcome::Lost(error) => return Err(TenureEnd::Failed(error)),
         }
         fail_point!("after_decode");
-        self.advance_idle_time();
+        self.advance_log_time();
         let pending = self.replica().pending();
         let is_due = at_once || self.tenure.rules.is_full(pending) || self.commit_due_in() == Some(Duration::ZERO);
         if !pending.is_empty() {
@@ -335,108 +318,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         Ok(0)
     }
 
-    fn read(&mut self, wait: Duration) -> ReadOutcome {
-        let (replica, next_input) = (&mut self.owned.0, &mut self.next_input);
-        let (statuses, partition) = (&self.tenure.statuses, self.tenure.partition);
-        let (batch_begin, rules, is_full) = (self.batch_begin, self.tenure.rules, Cell::new(false));
-        let (idle_clock, oldest_ms, in_flight) = (&mut self.idle_clock, &mut self.oldest_ms, self.is_committing);
-        let watched = &self.watch.shared;
-        let mut gate = self.tenure.gate.as_mut().filter(|gate| gate.is_needed(replica.state()));
-        let mut outcome = ReadOutcome::More;
-        self.input.poll_until(wait, &is_full, &mut |event| {
-            if !matches!(outcome, ReadOutcome::More) {
-                return;
-            }
-            match event {
-                Event::Record(_, record) if record.offset < *next_input => {}
-                Event::Record(..) if is_full.get() => outcome = ReadOutcome::Full,
-                Event::Record(_, record) => {
-                    if let Some(key) = record.later_key {
-                        replica.state_mut().prefetch(key);
-                    }
-                    let next = Offset(record.offset.0 + 1);
-                    let record = InputRecord {
-                        offset: record.offset,
-                        timestamp_ms: record.timestamp_ms,
-                        key: record.key,
-                        value: record.value,
-                        headers: record.headers(),
-                    };
-                    let state = replica.state_mut();
-                    if gate.as_mut().is_some_and(|gate| !state.is_mid_record() && !gate.admit(state, &record)) {
-                        outcome = ReadOutcome::Held;
-                        return;
-                    }
-                    if !rules.fire_timers(state, |state, max| state.advance_time(record.timestamp_ms, max)) {
-                        outcome = ReadOutcome::Full;
-                        return;
-                    }
-                    idle_clock.mark_unread();
-                    *oldest_ms = Some(oldest_ms.map_or(record.timestamp_ms, |oldest| oldest.min(record.timestamp_ms)));
-                    let applied = loop {
-                        let applied = replica.apply(&record, batch_begin);
-                        is_full.set(rules.is_full(replica.pending()));
-                        if !replica.state().is_mid_record() || is_full.get() || applied.is_err() {
-                            break applied;
-                        }
-                    };
-                    match applied {
-                        Ok(()) if replica.state().is_mid_record() => outcome = ReadOutcome::Full,
-                        Ok(()) => *next_input = next,
-                        Err(panicked) => outcome = ReadOutcome::Again(panicked),
-                    }
-                }
-                Event::End(_, end) => {
-                    *next_input = (*next_input).max(end);
-                    watched.next_input.store(next_input.0, Ordering::Relaxed);
-                    idle_clock.reached_end();
-                    let pending = in_flight || !replica.pending().is_empty();
-                    statuses.update(partition, |status| {
-                        status.input_lag_records = Some(0);
-                        status.waiting_since = status.waiting_since.filter(|_| pending);
-                    });
-                }
-                Event::Undecided(_, offset) => idle_clock.blocked_by_transaction(offset, Instant::now()),
-                Event::Error(_, LogError::Truncated { offset }) => outcome = ReadOutcome::Truncated(Offset(offset)),
-                // End the tenure. The next promotion finds the exact cause and tells the operator how to repair it.
-                Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::TopicRecreated { .. })) => {
-                    outcome = ReadOutcome::Lost(format!(
-                        "the input cannot be resumed at offset {next_input}: {error}. Repair: hotspare restart-input --from start --all"
-                    ));
-                }
-                Event::Error(_, error) => {
-                    statuses.meters().count(&KAFKA_ERRORS, &["input", error.class()]);
-                    statuses.update(partition, |status| {
-                        status.problem = Some(Problem::KafkaError.report(error.to_string()))
-                    });
-                }
-            }
-        });
-        watched.next_input.store(next_input.0, Ordering::Relaxed);
-        let undecided = self.idle_clock.undecided();
-        self.tenure.statuses.update(partition, |status| {
-            (status.looped_at, status.open_transaction) = (Instant::now(), undecided);
-        });
-        outcome
-    }
-
-    /// Advances log time while the input is idle, so that timers fire without new records.
-    fn advance_idle_time(&mut self) {
-        let (next, rules) = (self.next_input, self.tenure.rules);
-        let log_time_ms = self.replica().state().summary().log_time_ms;
-        let unseen_ms = i64::try_from((LONG_POLL + self.linger).as_millis()).unwrap_or(0);
-        let read_until_ms = wall_clock_ms().saturating_sub(unseen_ms);
-        let now_ms = self.idle_clock.tick(log_time_ms, Instant::now(), read_until_ms);
-        if let Some(now_ms) = now_ms
-            && !rules.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, now_ms, max))
-        {
-            self.idle_clock.tick_again();
-        }
-    }
-
     fn seek(&mut self, to: Offset) -> Result<(), TenureEnd> {
         self.next_input = to;
-        self.idle_clock.mark_unread();
+        self.position = ReadPosition::Unread;
         let partition = self.tenure.partition;
         let leader_epoch = self.input.leader_epoch(partition, to);
         self.input.resume(partition, to, leader_epoch).map_err(|error| TenureEnd::Failed(error.to_string()))
@@ -461,7 +345,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.set_gate_state(GateState::Open);
         self.replica().stand_by();
         let role = if matches!(end, TenureEnd::Fenced { .. }) { Role::Fenced } else { Role::Restoring };
-        self.tenure.statuses.update(self.tenure.partition, |status| status.role = role);
+        self.tenure.statuses.update(self.tenure.partition, |status| {
+            status.role = role;
+            status.input = InputStatus::default();
+        });
         let standbys = self.tenure.standbys.clone();
         // Drop the writer first, because it may still have an open transaction.
         drop(self.writer);

@@ -21,6 +21,7 @@ pub struct Task {
 pub enum TaskKind {
     Configure(SettingsRequest),
     ResetDevice(DeviceReset),
+    ResetLogTime,
     /// Resume at this position if the committed input offset no longer exists.
     RestartInput(InputPosition),
 }

@@ -147,7 +147,7 @@ impl StateMachine for Counter {
 
     fn switch_settings(&mut self, _: Arc<NoSettings>, _: bool) {}
 
-    fn plan_change(&self, _: &SettingsRequest, _: Offset, _: bool) -> SettingsPlan<NoSettings> {
+    fn plan_change(&self, _: &SettingsRequest, _: Offset, _: bool, _: i64) -> SettingsPlan<NoSettings> {
         Err("the counter has no settings".to_owned())
     }
 }

@@ -1,5 +1,6 @@
 //! The status of a node's replicas. Replica threads write it; heartbeats, health checks and metrics read it.
 
+mod input;
 mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, ReplicaReport, Role};
+pub use input::InputStatus;
 pub use replica::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
 
 use crate::machine::DigestChecks;

@@ -134,6 +134,8 @@ pub struct Commit {
     pub next_input: Offset,
     /// Log time in milliseconds.
     pub log_time_ms: i64,
+    /// Only a change of the settings can set log time back.
+    pub semantics_hash: u64,
 }
 
 /// Whether progress records may be missing between two commits.
@@ -179,7 +181,13 @@ pub fn succession(before: &Commit, after: &Commit, between: CommitGap) -> Result
     epoch_never_falls(before.epoch, after.epoch)
         .and_then(|()| commit_by_one(before.number, after.number, between))
         .and_then(|()| input_offset_never_falls(before.next_input, after.next_input))
-        .and_then(|()| log_time_never_falls(before.log_time_ms, after.log_time_ms))
+        .and_then(|()| {
+            if before.semantics_hash == after.semantics_hash {
+                log_time_never_falls(before.log_time_ms, after.log_time_ms)
+            } else {
+                Ok(())
+            }
+        })
         .map_err(|Violation { invariant, found }| {
             let found = format!("{found} (commit {} of epoch {})", after.number, after.epoch);
             Violation { invariant, found }
@@ -305,8 +313,10 @@ pub fn uphold(checked: Result<(), Violation>, partition: Option<PartitionId>) {
 mod tests {
     use super::*;
 
-    const EARLIER: Commit = Commit { epoch: Epoch(5), number: 41, next_input: Offset(900), log_time_ms: 7_000 };
-    const LATER: Commit = Commit { epoch: Epoch(6), number: 42, next_input: Offset(950), log_time_ms: 7_000 };
+    const EARLIER: Commit =
+        Commit { epoch: Epoch(5), number: 41, next_input: Offset(900), log_time_ms: 7_000, semantics_hash: 1 };
+    const LATER: Commit =
+        Commit { epoch: Epoch(6), number: 42, next_input: Offset(950), log_time_ms: 7_000, semantics_hash: 1 };
 
     fn violated(checked: Result<(), Violation>) -> Option<Invariant> {
         checked.err().map(|violation| violation.invariant)
@@ -339,6 +349,7 @@ mod tests {
         assert_eq!(next(|after| after.number = 43), Some(Invariant::CommitByOne));
         assert_eq!(next(|after| after.next_input = Offset(899)), Some(Invariant::InputOffsetNeverFalls));
         assert_eq!(next(|after| after.log_time_ms = 6_999), Some(Invariant::LogTimeNeverFalls));
+        assert_eq!(next(|after| (after.log_time_ms, after.semantics_hash) = (6_999, 2)), None);
         let far = Commit { number: 90, ..LATER };
         assert_eq!(violated(succession(&EARLIER, &far, CommitGap::Compacted)), None);
         assert_eq!(violated(succession(&LATER, &LATER, CommitGap::Compacted)), None);

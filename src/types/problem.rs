@@ -50,6 +50,7 @@ problems! {
     PartitionStalled: Outage, "hotsparenoactive";
     Reseeding: Outage, "the-changelog-lost-records-or-was-deleted";
     SchemaRegistryUnavailable: Outage, "the-schema-registry-is-unavailable";
+    InputUnreadable: Outage, "the-input-cannot-be-read";
     PartitionsNotAdopted: Outage, "hotsparetopicsettingwrong";
     ActiveUnknown: Degraded, "hotsparenoactive";
     OpenTransaction: Degraded, "a-producer-leaves-a-transaction-open";
@@ -72,6 +73,7 @@ problems! {
     InputReplaced: Degraded, "the-input-topic-was-deleted-and-created-again";
     InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
     InputRefused: Degraded, "hotsparereadingsrefused";
+    LogTimeAhead: Degraded, "log-time-is-ahead";
     OutputsLost: Degraded, "hotspareoutputslost";
     DevicesSplit: Degraded, "a-device-is-on-several-partitions";
     KafkaUnreachable: Degraded, "hotsparekafkaunreachable";

@@ -36,6 +36,9 @@ pub struct ReplicaReport {
     /// Active only: the longest wait for a commit in the last 10 to 20 seconds.
     #[serde(default)]
     pub waited_ms: u64,
+    /// Active only: how long no fetch of the input has succeeded, or 0 if none is overdue.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unreadable_ms: u64,
     /// The first input offset that is not part of the state; none before the first commit.
     #[serde(default)]
     pub next_input: Option<Offset>,
@@ -60,6 +63,10 @@ pub struct ReplicaReport {
     /// Active only: an open producer transaction that blocks the input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_transaction: Option<OpenTransaction>,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A transaction in the input that its producer has not ended.
@@ -138,10 +145,12 @@ pub enum IncidentKind {
     ReadBackDenied,
     /// An operator reset a device whose clock ran ahead.
     DeviceReset,
+    /// An operator set back a log time that was ahead.
+    LogTimeReset,
 }
 
 impl IncidentKind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::ChangelogReseeded,
         Self::OutputsRewritten,
         Self::OutputsAhead,
@@ -149,6 +158,7 @@ impl IncidentKind {
         Self::OutputsLost,
         Self::ReadBackDenied,
         Self::DeviceReset,
+        Self::LogTimeReset,
     ];
 
     /// The name in JSON, logs and metrics.
@@ -162,6 +172,7 @@ impl IncidentKind {
             Self::OutputsLost => "outputs_lost",
             Self::ReadBackDenied => "read_back_denied",
             Self::DeviceReset => "device_reset",
+            Self::LogTimeReset => "log_time_reset",
         }
     }
 }

@@ -69,17 +69,24 @@ pub trait StateMachine: Send + Sized + 'static {
     fn switch_settings(&mut self, settings: Arc<Self::Settings>, is_committed: bool);
 
     /// Plans the change that an operator requested, starting at an input offset. An error explains the refusal.
+    /// `now_ms` is the real time.
     fn plan_change(
         &self,
         request: &SettingsRequest,
         offset: Offset,
         allows_upgrade: bool,
+        now_ms: i64,
     ) -> SettingsPlan<Self::Settings>;
 
     /// Plans the reset of a device as a change of the settings, so that their history records it. An uncommitted
     /// [`Self::switch_settings`] carries it out. The plan has the current settings if the reset is already committed.
     fn plan_reset(&self, _reset: &DeviceReset, _offset: Offset) -> SettingsPlan<Self::Settings> {
         Err("this state has no devices".to_owned())
+    }
+
+    /// Plans to set log time back to the real time `now_ms`, as a change of the settings like [`Self::plan_reset`].
+    fn plan_set_back(&self, _offset: Offset, _now_ms: i64) -> SettingsPlan<Self::Settings> {
+        Err("this state has no log time".to_owned())
     }
 
     /// Plans a switch to the newest computation rules of this release, if the settings were recorded with older rules.
@@ -93,13 +100,18 @@ pub trait StateMachine: Send + Sized + 'static {
         false
     }
 
-    /// Advances log time to the timestamp of the next record, firing at most about `timers_max` timers. Returns false if more
+    fn clock(&self) -> Clock {
+        Clock::default()
+    }
+
+    /// Advances log time as far as the arrival of the next record allows, firing at most about `timers_max` timers. Returns false if more
     /// timers are due; the caller then commits and calls again.
-    fn advance_time(&mut self, _log_time_ms: i64, _timers_max: usize) -> bool {
+    fn advance_time(&mut self, _arrival: Arrival, _timers_max: usize) -> bool {
         true
     }
 
-    /// Advances log time while no input follows `next_input`, if that fires any timer. Returns false if more are due.
+    /// Advances log time to a moment by which the input had no record from `next_input` on, if that fires any timer. Returns
+    /// false if more are due.
     fn tick(&mut self, _next_input: Offset, _log_time_ms: i64, _timers_max: usize) -> bool {
         true
     }
@@ -181,6 +193,41 @@ pub struct Summary {
     pub limit: Option<LimitUsage>,
     /// The hash of the settings without their history, which is comparable with a configuration file.
     pub settings_hash: u64,
+}
+
+/// What the active knows about the time of an input record.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    pub offset: Offset,
+    pub timestamp_ms: i64,
+    /// Whether the broker set the timestamp.
+    pub is_append_time: bool,
+    /// The real time at which the active reads the record.
+    pub now_ms: i64,
+}
+
+/// How a state keeps time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Clock {
+    /// Log time, including the open batch.
+    pub log_time_ms: i64,
+    /// Whether any result depends on log time.
+    pub is_used: bool,
+    /// Whether log time may be raised to the real time. Otherwise it follows timestamps that may be far behind.
+    pub is_real_time: bool,
+    /// The least time between two ticks that advance log time.
+    pub step_ms: i64,
+}
+
+impl Clock {
+    /// Brokers' clocks may differ by this much without an alarm.
+    const AHEAD_MAX_MS: i64 = 10_000;
+
+    /// Whether a wrong clock has raised log time beyond the real time `now_ms`.
+    #[must_use]
+    pub fn is_ahead(&self, now_ms: i64) -> bool {
+        self.log_time_ms > now_ms.saturating_add(Self::AHEAD_MAX_MS)
+    }
 }
 
 /// How much of a limit is in use.

@@ -10,6 +10,7 @@ pub mod local;
 pub mod observer;
 pub mod outage;
 pub mod recompute;
+mod replay;
 pub mod sample;
 pub mod sample_file;
 mod scratch;

@@ -44,9 +44,13 @@ struct Partition {
 impl Partition {
     /// A partition that has read 25 records.
     fn new() -> Self {
+        Self::with_timestamps(false)
+    }
+
+    fn with_timestamps(log_append_time: bool) -> Self {
         let mut kafka = Kafka::default();
         let [input, changelog, output, dead_letters] = ["input", "changelog", "output", "letters"].map(|name| {
-            kafka.create_topic(name, 1, TopicConfig::default()).unwrap();
+            kafka.create_topic(name, 1, TopicConfig { log_append_time, ..TopicConfig::default() }).unwrap();
             name.to_owned()
         });
         let (kafka, world) = (Arc::new(Mutex::new(kafka)), Arc::new(SeededWorld::new(1, 0, BEGIN_MS)));
@@ -95,14 +99,18 @@ impl Partition {
     /// Produces and reads one record a minute. Each fourth offset becomes a dead letter.
     fn feed(&mut self, count: i64) {
         for offset in self.next..self.next + count {
-            self.world.wait(Duration::from_secs(60));
-            let (timestamp_ms, value) = (self.world.now_ms(), if offset % 4 == 0 { "[]" } else { "1" });
-            let value = format!(r#"{{"device_id":"a","ts":{timestamp_ms},"value":{value}}}"#);
-            let record = NewRecord { timestamp_ms, value: Some(value.into()), ..NewRecord::default() };
-            self.kafka().append("input", 0, std::slice::from_ref(&record)).unwrap();
-            self.input.push(record);
+            self.produce(offset);
             self.read(offset..offset + 1);
         }
+    }
+
+    fn produce(&mut self, offset: i64) {
+        self.world.wait(Duration::from_secs(60));
+        let (timestamp_ms, value) = (self.world.now_ms(), if offset % 4 == 0 { "[]" } else { "1" });
+        let value = format!(r#"{{"device_id":"a","ts":{timestamp_ms},"value":{value}}}"#);
+        let record = NewRecord { timestamp_ms, value: Some(value.into()), ..NewRecord::default() };
+        self.kafka().append("input", 0, std::slice::from_ref(&record)).unwrap();
+        self.input.push(record);
     }
 
     fn read(&mut self, offsets: Range<i64>) {
@@ -336,4 +344,19 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
         assert_eq!(replica.settings().hash(), partition.store.semantics().hash());
         assert_eq!(replica.state().digest(), partition.store.digest());
     }
+}
+
+#[test]
+fn a_log_time_fact_over_waiting_readings_is_found() {
+    let mut partition = Partition::with_timestamps(true);
+    partition.idle(2);
+    partition.feed(7);
+    assert_eq!(partition.assert_verified(0..32).passed_over, 0);
+    // Minutes 153 to 162 wait while log time closes the window up to minute 160. Two of its seven records hold no reading.
+    (32..42).for_each(|offset| partition.produce(offset));
+    partition.idle(2);
+    partition.read(32..42);
+    let report = partition.verify().unwrap();
+    assert_eq!((report.lost, report.wrong, report.partitions[0].passed_over), (5, 0, 10), "{report:#?}");
+    assert_eq!(report.examples.lost[0].what, "reading");
 }

@@ -56,10 +56,9 @@ class Definition:
         starts = [time_ms] if self.rule.kind == "session" else [start for start, _ in windows_of(self.rule, time_ms)]
         return any(start > max(since, self.rule.since) for start in starts)
 
-    def taking(self, time_ms, since, watermark, log_time):
+    def taking(self, time_ms, since, watermark, oldest_end):
         """The windows in which a reading of this time counts."""
-        retention_ms = self.rule.retention_ms
-        oldest = max(self.rule.given_up, NEVER if retention_ms is None else log_time - retention_ms)
+        oldest = max(self.rule.given_up, oldest_end)
         if self.points:
             newest_start = time_ms if self.rule.kind == "session" else windows_of(self.rule, time_ms)[-1][0]
             if newest_start > self.unordered_until and time_ms < max(watermark - grace(self.rule, newest_start), next(reversed(self.points.judged), NEVER)):
@@ -142,21 +141,21 @@ class Series:
     def key(self):
         return self.device, self.metric.encode()
 
-    def count(self, reading, log_time):
+    def count(self, reading, oldest_end, arrival_ms):
         """Whether any window takes the reading."""
         taking = [
-            definition.taking(reading.time_ms, reading.since, self.watermark, log_time) for definition in self.definitions
+            definition.taking(reading.time_ms, reading.since, self.watermark, oldest_end) for definition in self.definitions
         ]
         if not any(taking):
             return False
         for definition, windows in zip(self.definitions, taking):
             definition.count(reading, windows)
         self.watermark = max(self.watermark, reading.time_ms)
-        self.active_ms = log_time
+        self.active_ms = arrival_ms
         return True
 
-    def add_gap(self, time_ms: int, since: float, log_time: int) -> None:
-        for definition in [each for each in self.definitions if each.taking(time_ms, since, self.watermark, log_time)]:
+    def add_gap(self, time_ms: int, since: float, oldest_end: float) -> None:
+        for definition in [each for each in self.definitions if each.taking(time_ms, since, self.watermark, oldest_end)]:
             definition.add_point(time_ms, None)
             self.watermark = max(self.watermark, time_ms)
 

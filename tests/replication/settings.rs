@@ -95,7 +95,7 @@ fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
         let next = commit(&mut active, 2);
         if has_fact {
             let mut key = Vec::new();
-            EntryKey::LogTime(Offset(1)).write_key(&mut key);
+            EntryKey::Fact(hotspare_windows::changelog::Fact::LogTime(Offset(1))).write_key(&mut key);
             assert_eq!(standby.follow(standby.next(), Some(&key), None), Ok(false));
         }
         let is_equal = follow(&mut standby, &next, 0).map(|_| standby.digest_equal());

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
 use crate::messy::Messy;
 use crate::{beside, tried};
 
@@ -181,6 +184,40 @@ fn random_fleets_of_meters_give_the_bytes_of_the_reference() {
         }
     }
     assert!(unmet.is_empty() || first_seed() != DEFAULT_SEED, "no output with {unmet:?}");
+}
+
+/// Inserts facts as an active on a topic with `CreateTime` would, from a random record on.
+fn with_facts(records: &str, seed: u64) -> String {
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let first = random.random_range(0..50);
+    let lines = records.lines().enumerate().map(|(index, line)| {
+        let record: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        let kind = if random.random_bool(0.5) { "arrival" } else { "log_time" };
+        match record["timestamp"]
+            .as_i64()
+            .filter(|ms| (1..1 << 41).contains(ms) && index >= first && random.random_bool(0.1))
+        {
+            Some(time_ms) => {
+                format!("{}\n{line}\n", serde_json::json!({ "partition": record["partition"], kind: time_ms }))
+            }
+            None => format!("{line}\n"),
+        }
+    });
+    lines.collect()
+}
+
+#[test]
+fn with_the_timestamps_of_producers_facts_give_the_bytes_of_the_reference() {
+    let window = "[window]\nsize = '5m'\nidle_close = '3m'\nretention = '8m'\n";
+    let config = format!("[input]\ntopic = 't'\ndedup = {{ by = 'reading', keep = '2m' }}\n{window}");
+    for seed in (first_seed()..).take(8) {
+        let mut messy = Messy::new("json", seed);
+        messy.suit(&config);
+        let records: String = (0..RECORDS_PER_CONFIG).map(|offset| messy.record(offset) + "\n").collect();
+        for (config, records) in [(config.clone(), records), messy.fleet()] {
+            compare_records(&format!("seed {seed}"), &config, &with_facts(&records, seed));
+        }
+    }
 }
 
 /// The input tables that all settings changes share.

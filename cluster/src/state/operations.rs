@@ -193,6 +193,7 @@ impl State {
             | OperationKind::Failover { .. }
             | OperationKind::Configure { .. }
             | OperationKind::ResetDevice { .. }
+            | OperationKind::ResetLogTime
             | OperationKind::RestartInput { .. } => {}
             OperationKind::AdoptPartitions { count } => self.adopt(id, count, at),
             OperationKind::Pause { partition, for_ms } => self.pause(id, partition, for_ms, at),

@@ -62,6 +62,7 @@ impl State {
             }
             OperationKind::Configure { .. }
             | OperationKind::ResetDevice { .. }
+            | OperationKind::ResetLogTime
             | OperationKind::RestartInput { .. } => {
                 Some(format!("waits for the active of {}", listed(&of(StepState::Waiting))))
             }

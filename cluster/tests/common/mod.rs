@@ -221,6 +221,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         reseeding: false,
         awaits_first_commit: false,
         open_transaction: None,
+        unreadable_ms: 0,
     }
 }
 

@@ -6,7 +6,7 @@ use hotspare_types::Problem;
 use crate::document::{Finding, HealthState};
 
 /// The problems that a Kafka outage causes, and that last until the partitions have resumed.
-const SYMPTOMS: [Problem; 7] = [
+const SYMPTOMS: [Problem; 8] = [
     Problem::KafkaUnreachable,
     Problem::KafkaError,
     Problem::CommitFailed,
@@ -14,6 +14,7 @@ const SYMPTOMS: [Problem; 7] = [
     Problem::Fenced,
     Problem::Promoting,
     Problem::PartitionStalled,
+    Problem::InputUnreadable,
 ];
 
 /// The problems that can be neither judged nor repaired without Kafka. Older nodes send their Kafka errors without a code.

@@ -169,6 +169,10 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
             let code = partition_problem(view, partition).map(|problem| problem.code);
             (code.filter(|code| *code == Problem::SchemaRegistryUnavailable).unwrap_or(Problem::PartitionStalled), text)
         }
+        InputStall::Unreadable { for_ms, cause } => {
+            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+            (Problem::InputUnreadable, format!("has not been able to read its input for {} s{cause}", for_ms / 1000))
+        }
         // An open transaction on the input topic is not a hotspare outage: the producer controls how long its transactions last.
         InputStall::OpenTransaction { offset, for_ms } => {
             let text = format!(
@@ -185,7 +189,7 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
 /// Adds the problems that replicas report, grouping partitions with the same text and skipping causes already listed.
 fn replica_problems(view: &View, findings: &mut Vec<Finding>) {
     let stall_cause = |partition| match input_stall(view, partition) {
-        Some(InputStall::Standstill { cause, .. }) => cause,
+        Some(InputStall::Standstill { cause, .. } | InputStall::Unreadable { cause, .. }) => cause,
         _ => None,
     };
     let listed: Vec<String> = view.partitions.iter().filter_map(stall_cause).collect();

@@ -9,7 +9,7 @@ use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_replica::restore::load_checkpoint;
 use hotspare_types::PartitionId;
 use hotspare_types::changelog::RESEED_KEY;
-use hotspare_windows::changelog::{EntryKey, Origin, Progress, VERSION};
+use hotspare_windows::changelog::{EntryKey, Fact, Origin, Progress, VERSION};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
@@ -90,9 +90,10 @@ impl Step {
         }
         let invalid = |error| BackupError::Refused(format!("partition {}: {error}", self.partition));
         if !self.keeps_facts {
-            for (offset, _) in store.log_time_facts().collect::<Vec<_>>() {
+            let names_offset = |fact: &Fact| matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::ReplayFrom);
+            for fact in store.facts().map(|(fact, _)| fact).filter(names_offset).collect::<Vec<_>>() {
                 let mut key = Vec::new();
-                EntryKey::LogTime(offset).write_key(&mut key);
+                EntryKey::Fact(fact).write_key(&mut key);
                 store.apply_changelog(&key, None).map_err(invalid)?;
                 store.flush();
             }

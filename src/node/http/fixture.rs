@@ -102,6 +102,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         reseeding: false,
         origin: None,
         open_transaction: None,
+        input: hotspare_replica::status::InputStatus::default(),
         settings_hash: Some(0xabcd),
     }
 }

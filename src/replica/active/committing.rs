@@ -14,7 +14,7 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{PartitionId, Problem};
 
 use super::recovery::check;
-use super::{ActiveLoop, RETRY_AFTER, TenureEnd};
+use super::{ActiveLoop, RETRY_AFTER, ReadPosition, TenureEnd};
 use crate::audit::{Auditor, Expectation};
 use crate::control::TenureControl;
 use crate::pacer::CommitSample;
@@ -165,7 +165,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         commit.transaction.origin.input_leader_epoch = self.input.leader_epoch(partition, next_input);
         commit.transaction.origin.format_level = self.tenure.statuses.format_level();
         self.batch_begin = next_input;
-        if at_once || takes_checkpoint || self.idle_clock.is_at_end() {
+        if at_once || takes_checkpoint || self.position != ReadPosition::Unread {
             return self.complete_commit(commit.run());
         }
         let committer = self.committer.take().map_or_else(|| Committer::start(partition), Ok)?;
@@ -201,6 +201,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     ) -> Result<(), TenureEnd> {
         let topics = self.owned.0.publisher.readable_topics().chain([Topic::Changelog]);
         self.watch.ends = topics.map(|topic| (topic, writer.end(topic))).collect();
+        self.clock.broker = writer.broker_time();
         self.writer = Some(writer);
         self.owned.0.committed(&transaction, result?);
         self.committed_input = transaction.next_input();

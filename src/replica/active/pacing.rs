@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_types::state_machine::StateMachine;
 
-use super::{ActiveLoop, POLL};
+use super::{ActiveLoop, POLL, ReadPosition};
 use crate::pacer::{BatchKind, REPLAY_RECORDS_MAX};
 
 /// Idle actives wake less often when a node has more than this many, up to the maximum.
@@ -30,13 +30,13 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (rules, replica) = (self.tenure.rules, &self.owned.0);
         let pending = Some(replica.pending()).filter(|pending| !pending.is_empty())?;
         let is_quiet = rules.is_interval_flexible && !replica.state().has_outputs();
-        self.linger =
+        let linger =
             if is_quiet { rules.commit_interval } else { rules.commit_interval.min(POLL_MAX) / LINGER_DIVISOR };
-        self.input.set_linger(self.linger);
+        self.input.set_linger(linger);
         let interval = if rules.is_interval_flexible {
             let batch = if is_quiet && pending.records < REPLAY_RECORDS_MAX {
                 BatchKind::Quiet
-            } else if self.idle_clock.is_at_end() {
+            } else if self.position != ReadPosition::Unread {
                 BatchKind::Usual
             } else {
                 BatchKind::Backlog

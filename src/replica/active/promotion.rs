@@ -13,10 +13,10 @@ use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, RecentMax, Role, invariants};
 
+use super::clock::InputClock;
 use super::handover::Handover;
-use super::idle_clock::IdleClock;
 use super::recovery::{EarlyRead, EndWatch};
-use super::{ActiveLoop, POLL, RETRY_AFTER, StartPosition, Tenure, TenureEnd};
+use super::{ActiveLoop, POLL, RETRY_AFTER, ReadPosition, StartPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
 use crate::drill_hook;
 use crate::machine::{Eligibility, Replica};
@@ -131,14 +131,14 @@ impl<M: StateMachine> Tenure<M> {
             committer: None,
             is_committing: false,
             commit_bytes_max: self.rules.commit_bytes_max,
-            linger: Duration::ZERO,
             input,
             next_input,
             batch_begin: next_input,
             committed_input: next_input,
             committed_at: Instant::now(),
             reported_at: Instant::now(),
-            idle_clock: IdleClock::new(log_time_ms, Instant::now()),
+            clock: InputClock::new(log_time_ms, Instant::now()),
+            position: ReadPosition::Unread,
             watch: EndWatch::default(),
             is_held: false,
             oldest_ms: None,

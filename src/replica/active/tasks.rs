@@ -1,10 +1,11 @@
-//! Work that an active does between commits: changing settings, resetting devices, and upgrading the rules.
+//! Work that an active does between commits: changing settings, resetting devices or log time, and upgrading the rules.
 
 use std::sync::Arc;
 
-use hotspare_types::IncidentKind;
 use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
+use hotspare_types::{IncidentKind, OperationId};
 
+use super::clock::Now;
 use super::{ActiveLoop, GateState, TenureEnd};
 use crate::control::{TaskKind, TenureEvent};
 
@@ -21,6 +22,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let result = match &task.kind {
             TaskKind::Configure(request) => self.configure(request)?,
             TaskKind::ResetDevice(reset) => self.reset_device(reset, &task.by)?,
+            TaskKind::ResetLogTime => self.reset_log_time(task.operation, &task.by)?,
             TaskKind::RestartInput(_) => Err("the active can read its input, so no restart is needed".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
@@ -31,7 +33,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Switches settings at the next input offset. The switch gets its own commit, from which standbys learn it.
     fn configure(&mut self, request: &SettingsRequest) -> Result<Result<String, String>, TenureEnd> {
         self.commit_changes()?;
-        let plan = self.owned.0.state().plan_change(request, self.next_input, self.tenure.control.allows_new_rules());
+        let (allows_upgrade, now_ms) = (self.tenure.control.allows_new_rules(), self.clock.real_time_ms(Now::read()));
+        let plan = self.owned.0.state().plan_change(request, self.next_input, allows_upgrade, now_ms);
         if let Ok(SettingsChange { settings: Some(next), .. }) = &plan {
             self.commit_settings(Arc::clone(next))?;
             self.tenure.control.recheck_rules();
@@ -49,6 +52,18 @@ impl<M: StateMachine> ActiveLoop<M> {
             }
             let detail = format!("{} by {by}: {description}", reset.operation);
             self.tenure.statuses.report_incident(self.tenure.partition, IncidentKind::DeviceReset, detail);
+        }
+        Ok(plan.map(|change| change.description))
+    }
+
+    fn reset_log_time(&mut self, operation: OperationId, by: &str) -> Result<Result<String, String>, TenureEnd> {
+        self.commit_changes()?;
+        let plan = self.owned.0.state().plan_set_back(self.next_input, self.clock.real_time_ms(Now::read()));
+        if let Ok(SettingsChange { settings: Some(next), description }) = &plan {
+            self.commit_settings(Arc::clone(next))?;
+            let detail = format!("{operation} by {by}: {description}");
+            self.tenure.statuses.report_incident(self.tenure.partition, IncidentKind::LogTimeReset, detail);
+            self.commit_changes()?;
         }
         Ok(plan.map(|change| change.description))
     }

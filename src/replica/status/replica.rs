@@ -9,6 +9,7 @@ use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
 };
 
+use super::InputStatus;
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
 
@@ -88,6 +89,8 @@ pub struct ReplicaStatus<C> {
     pub origin: Option<Arc<Origin>>,
     /// The offset of a producer's open transaction that blocks the active's input, and when it was noticed.
     pub open_transaction: Option<(Offset, Instant)>,
+    /// Empty unless the replica is the active.
+    pub input: InputStatus,
     /// The hash of the replica's settings, or `None` until the replica is restored.
     pub settings_hash: Option<u64>,
 }
@@ -156,6 +159,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             reseeding: false,
             origin: None,
             open_transaction: None,
+            input: InputStatus::default(),
             settings_hash: None,
         }
     }
@@ -195,7 +199,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     pub fn main_problem(&self) -> Option<ProblemReport> {
         let barred = self.barred.as_ref().map(|bar| bar.code.report(&bar.why));
         let failure = || self.failure.as_ref().map(|text| Problem::TenureFailed.report(text));
-        barred.or_else(|| self.problem.clone()).or_else(failure)
+        barred.or_else(|| self.problem.clone()).or_else(failure).or_else(|| self.input.problem())
     }
 
     /// The time since the thread's last loop iteration, or zero during a Kafka call.
@@ -244,6 +248,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             loop_age_ms: self.loop_age().as_millis().try_into().unwrap_or(u64::MAX),
             waiting_ms: self.waiting().as_millis().try_into().unwrap_or(u64::MAX),
             waited_ms: self.waited.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX),
+            unreadable_ms: self.input.unreadable_for().as_millis().try_into().unwrap_or(u64::MAX),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s(),
             problem_code: problem.as_ref().map(|problem| problem.code),

@@ -50,8 +50,8 @@ impl<C: ProgressCounters> Progress<C> {
     /// Returns the fields that the invariants check.
     #[must_use]
     pub fn as_commit(&self) -> Commit {
-        let Self { epoch, commit, next_input_offset, log_time_ms, .. } = self;
-        Commit { epoch: *epoch, number: *commit, next_input: *next_input_offset, log_time_ms: *log_time_ms }
+        let Self { epoch, commit, next_input_offset, log_time_ms, semantics_hash, .. } = *self;
+        Commit { epoch, number: commit, next_input: next_input_offset, log_time_ms, semantics_hash }
     }
 
     #[must_use]

@@ -85,7 +85,7 @@ const RESULTS: [&str; 3] = ["success", "failed", "superseded"];
 const PHASES: [&str; 9] =
     ["prepare", "last_commit", "detect", "held", "elect", "decide", "fence", "catch_up", "first_output"];
 const OUTCOMES: [&str; 6] = ["counted", "late", "missing", "duplicate", "rejected", "null_record"];
-const INCIDENT_KINDS: [&str; 7] = [
+const INCIDENT_KINDS: [&str; 8] = [
     "changelog_reseeded",
     "outputs_rewritten",
     "outputs_ahead",
@@ -93,6 +93,7 @@ const INCIDENT_KINDS: [&str; 7] = [
     "outputs_lost",
     "read_back_denied",
     "device_reset",
+    "log_time_reset",
 ];
 const ANY: [&str; 0] = [];
 const COMMIT_BOUNDS_S: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];

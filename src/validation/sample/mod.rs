@@ -1,5 +1,6 @@
 //! Computes the windows of sample records without a cluster, for `hotspare try`.
 
+mod lookahead;
 mod source;
 mod spool;
 mod topic;
@@ -18,6 +19,7 @@ use hotspare_windows::store::{Store, StoredSchemas};
 use hotspare_windows::text::{as_string, write_string};
 use hotspare_windows::window::is_final;
 
+use self::lookahead::Lookahead;
 use self::source::list;
 pub use self::source::{Source, TryError};
 use self::spool::Spool;
@@ -110,25 +112,41 @@ impl Run {
         let settings = hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
         let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
         let semantics = Arc::clone(&self.semantics);
-        let layout =
-            source.read(&settings, Some(Target { input: &settings.input, semantics: &semantics }), |entry| {
-                match entry {
-                    Entry::LogTime(id, log_time_ms) => {
-                        let partition = self.partition(id);
-                        partition.store.record_log_time(partition.next_offset, log_time_ms, usize::MAX);
-                        self.commit_if_due(id)?;
-                    }
-                    Entry::Settings { partition, toml, line } => {
-                        self.change(partition, &toml)?.map_err(|message| TryError::Change { line, message })?;
-                    }
-                    Entry::Record(id, offset, record) => {
-                        let record = record.at(offset.0);
-                        schemas.supply(&mut self.partition(id).store, &record)?;
-                        self.process(id, &record, &mut apply)?;
-                    }
+        let mut take = |run: &mut Self, entry, lookahead: Option<&mut Lookahead>| -> Result<(), TryError> {
+            match entry {
+                Entry::Fact(id, fact) => {
+                    let partition = run.partition(id);
+                    fact.apply(&mut partition.store, partition.next_offset, usize::MAX);
+                    run.commit_if_due(id)?;
                 }
-                Ok(())
-            })?;
+                Entry::Settings { partition, toml, line } => {
+                    run.change(partition, &toml)?.map_err(|message| TryError::Change { line, message })?;
+                }
+                Entry::Record(id, offset, record) => {
+                    let (record, store) = (record.at(offset.0), &mut run.partition(id).store);
+                    lookahead.into_iter().for_each(|lookahead| lookahead.prepare(store, record.timestamp_ms));
+                    schemas.supply(store, &record)?;
+                    run.process(id, &record, &mut apply)?;
+                }
+            }
+            Ok(())
+        };
+        let mut lookahead = semantics.uses_log_time().then(Lookahead::default);
+        let target = Target { input: &settings.input, semantics: &semantics };
+        let layout = source.read(&settings, Some(target), |entry| {
+            if lookahead.is_none() && !matches!(entry, Entry::Settings { .. }) {
+                return take(self, entry, None);
+            }
+            let lookahead = lookahead.get_or_insert_default();
+            lookahead.push(entry);
+            while let Some(entry) = lookahead.is_full().then(|| lookahead.pop()).flatten() {
+                take(self, entry, Some(lookahead))?;
+            }
+            Ok(())
+        })?;
+        while let Some(entry) = lookahead.as_mut().and_then(Lookahead::pop) {
+            take(self, entry, lookahead.as_mut())?;
+        }
         let ids: Vec<_> = self.partitions.keys().copied().collect();
         ids.into_iter().try_for_each(|id| self.commit(id))?;
         let warnings = semantics.metric_warnings(semantics.configured_metrics().as_ref().unwrap_or(&self.metrics));

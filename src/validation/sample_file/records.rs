@@ -5,15 +5,19 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hotspare_types::{Offset, PartitionId};
+use hotspare_windows::changelog::Timestamps;
 use hotspare_windows::infer::SampleRecord;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use crate::replay::TimeFact;
+
 #[derive(Debug, Deserialize)]
 struct Line {
     partition: u32,
     log_time: Option<i64>,
+    arrival: Option<i64>,
     settings: Option<String>,
     offset: Option<i64>,
     #[serde(alias = "ts")]
@@ -38,8 +42,7 @@ enum Header {
 
 #[derive(Debug)]
 pub(crate) enum Entry {
-    /// Advances the log time of a partition, in milliseconds.
-    LogTime(PartitionId, i64),
+    Fact(PartitionId, TimeFact),
     /// Switches a partition to other settings.
     Settings {
         partition: PartitionId,
@@ -59,8 +62,9 @@ impl Entry {
         let line: Line =
             serde_json::from_str(&String::from_utf8_lossy(text)).map_err(|error| format!("invalid record: {error}"))?;
         let partition = PartitionId(line.partition);
-        if let Some(log_time_ms) = line.log_time {
-            return Ok(Some(Self::LogTime(partition, log_time_ms)));
+        let arrival = line.arrival.map(|time_ms| TimeFact::Arrival(Timestamps::Producer(time_ms)));
+        if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival) {
+            return Ok(Some(Self::Fact(partition, fact)));
         }
         if let Some(toml) = line.settings {
             return Ok(Some(Self::Settings { partition, toml, line: number }));
@@ -121,7 +125,8 @@ pub(super) fn is_envelope(line: &[u8]) -> bool {
     let members: BTreeMap<String, IgnoredAny> =
         serde_json::from_str(&String::from_utf8_lossy(line)).unwrap_or_default();
     let has = |name: &str| members.contains_key(name);
-    line.trim_ascii().is_empty() || has("partition") && ["offset", "log_time", "settings"].into_iter().any(has)
+    line.trim_ascii().is_empty()
+        || has("partition") && ["offset", "log_time", "arrival", "settings"].into_iter().any(has)
 }
 
 fn bytes_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {

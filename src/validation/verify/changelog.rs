@@ -9,6 +9,7 @@ use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{RestoreOutcome, Store};
 
+use super::arrivals::CommitsAhead;
 use super::reader::RangeReader;
 use super::{Findings, Options, VerifyError, state};
 
@@ -54,11 +55,18 @@ pub(super) struct Changelog {
     pub(super) restarted_ms: Option<i64>,
     /// The time in milliseconds of the oldest remaining commit since the last reseed.
     pub(super) reseeded_ms: Option<i64>,
+    pub(super) commits_ahead: CommitsAhead,
     /// Findings about consecutive progress records that are inconsistent with each other.
     pub(super) findings: Findings,
 }
 
 impl Changelog {
+    /// The first input offset from which the input and the recorded facts are both complete.
+    pub(super) fn replay_begin(&self, input_begin: Offset) -> Offset {
+        let next_input = self.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
+        input_begin.max(self.store.replay_from().min(next_input))
+    }
+
     pub(super) fn read(
         reader: &RangeReader<'_>,
         settings: &Arc<Semantics>,
@@ -74,6 +82,7 @@ impl Changelog {
             first_epoch: None,
             restarted_ms: None,
             reseeded_ms: None,
+            commits_ahead: CommitsAhead::default(),
             findings: Findings::default(),
         };
         let (mut unreadable, mut is_reseeding) = (UnreadableRecords::new(Store::describe_key), false);
@@ -86,6 +95,7 @@ impl Changelog {
             let before = this.store.progress().map(Progress::as_commit);
             let applied = this.store.apply_changelog(key, record.value);
             if let Ok(RestoreOutcome::Progress(progress)) = &applied {
+                this.commits_ahead.note(before.map(|before| before.next_input).unwrap_or_default(), progress, record);
                 let origin = Origin::from_headers(&record.headers()).unwrap_or_default();
                 let before = before.map(|mut before| {
                     if (before.number + 1..=progress.commit).contains(&origin.begun_anew_at) {
@@ -95,7 +105,7 @@ impl Changelog {
                 });
                 state::check_succession(partition, record.offset.0, before.as_ref(), progress, &mut this.findings);
                 this.note_commit(progress, origin, record.offset, record.timestamp_ms);
-                this.prune_commits(input_begin, options.since_ms);
+                this.prune_commits(this.replay_begin(input_begin), options.since_ms);
             }
             unreadable.track(record.offset, key, record.value, applied.err());
         })?;

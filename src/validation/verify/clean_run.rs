@@ -10,6 +10,8 @@ use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::{Change, Emit, Semantics};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 
+use crate::replay::{TimeFact, recorded_facts};
+
 /// Bounds the size of a batch when many timers are due at once.
 const TIMERS_MAX: usize = 10_000;
 
@@ -18,16 +20,17 @@ pub(super) struct CleanRun {
     pub(super) store: Store,
     /// The schemas in the changelog, which replace the registry.
     pub(super) schemas: StoredSchemas,
-    /// Pending log-time facts, each with the input offset that it precedes.
-    facts: VecDeque<(Offset, i64)>,
+    /// Pending facts, each with the input offset that it precedes.
+    facts: VecDeque<(Offset, TimeFact)>,
     /// Settings changes that are not applied yet, oldest first.
     changes: VecDeque<(Change, Arc<Semantics>)>,
 }
 
 impl CleanRun {
-    pub(super) fn starting_from(store: Store, facts: impl Iterator<Item = (Offset, i64)>) -> Self {
-        // Skip the log-time facts that the store already includes. Their offsets may refer to an earlier input topic.
-        let facts = facts.filter(|(_, log_time_ms)| *log_time_ms > store.log_time_ms()).collect();
+    pub(super) fn starting_from(store: Store, cluster: &Store) -> Self {
+        let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
+        let mut facts = recorded_facts(cluster);
+        facts.retain(|(before, _)| *before >= begin);
         Self { store, schemas: StoredSchemas::default(), facts, changes: VecDeque::new() }
     }
 
@@ -46,7 +49,7 @@ impl CleanRun {
         let Some((change, settings)) = self.changes.pop_front_if(|(change, _)| change.offset <= offset) else {
             return false;
         };
-        self.facts_until(change.offset, change.log_time_ms, sink);
+        self.facts_until(change.offset, Some(change.set_back_ms.unwrap_or(change.log_time_ms)), sink);
         self.in_steps(change.offset, sink, |store, limit| store.raise_log_time(change.log_time_ms, limit));
         sink(&self.commit(change.offset));
         self.store.apply_change(settings);
@@ -54,18 +57,28 @@ impl CleanRun {
         true
     }
 
-    /// Applies the log-time facts up to `offset`, and then advances log time to the timestamp of the record there.
+    /// Applies the facts up to `offset`, and then lets log time follow the timestamp of the record there.
     pub(super) fn advance(&mut self, offset: Offset, timestamp_ms: i64, sink: &mut dyn FnMut(&Batch)) {
-        self.facts_until(offset, i64::MAX, sink);
-        self.in_steps(offset, sink, |store, limit| store.raise_log_time(timestamp_ms, limit));
+        self.facts_until(offset, None, sink);
+        self.in_steps(offset, sink, |store, limit| store.follow_timestamp(timestamp_ms, limit));
     }
 
-    /// Applies one record, or its next part as an active would, and commits.
-    pub(super) fn step(&mut self, record: &InputRecord<'_>) -> Batch {
+    /// Applies one record, or its next part as an active would, and commits. If the record had arrived by `overdue_ms`, which log
+    /// time has passed, `closed_early` receives the windows that were closed before its readings.
+    pub(super) fn step(
+        &mut self,
+        record: &InputRecord<'_>,
+        overdue_ms: Option<i64>,
+        closed_early: &mut Vec<String>,
+    ) -> Batch {
         let store = &mut self.store;
         self.schemas.supply(store, record);
         // Like the active, reject a record that causes a panic.
-        if catch_unwind(AssertUnwindSafe(|| StateMachine::apply(store, record))).is_err() {
+        let apply = || match overdue_ms {
+            Some(arrived_ms) => closed_early.extend(store.apply_audited(record, arrived_ms)),
+            None => StateMachine::apply(store, record),
+        };
+        if catch_unwind(AssertUnwindSafe(apply)).is_err() {
             store.undo();
             self.schemas.supply(store, record);
             store.reject_internal(record);
@@ -73,10 +86,15 @@ impl CleanRun {
         self.commit(Offset(record.offset.0.saturating_add(1)))
     }
 
-    fn facts_until(&mut self, offset: Offset, until_ms: i64, sink: &mut dyn FnMut(&Batch)) {
-        let is_due = |(before, log_time_ms): &mut (Offset, i64)| *before <= offset && *log_time_ms <= until_ms;
-        while let Some((before, log_time_ms)) = self.facts.pop_front_if(is_due) {
-            self.in_steps(before, sink, |store, limit| store.record_log_time(before, log_time_ms, limit));
+    /// Applies the facts up to `offset`. If the settings change there at log time `change_ms`, later facts wait for the change.
+    fn facts_until(&mut self, offset: Offset, change_ms: Option<i64>, sink: &mut dyn FnMut(&Batch)) {
+        let is_due = |(before, fact): &mut (Offset, TimeFact)| match (*fact, change_ms) {
+            (TimeFact::LogTime(log_time_ms), Some(change_ms)) if *before == offset => log_time_ms <= change_ms,
+            (TimeFact::Arrival(_), Some(_)) => *before < offset,
+            _ => *before <= offset,
+        };
+        while let Some((before, fact)) = self.facts.pop_front_if(is_due) {
+            self.in_steps(before, sink, |store, limit| fact.apply(store, before, limit));
         }
     }
 

@@ -7,6 +7,7 @@
 //!
 //! Verification ends at the newest progress record, so it works on a running cluster.
 
+mod arrivals;
 mod changelog;
 mod clean_run;
 mod findings;

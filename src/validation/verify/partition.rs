@@ -12,6 +12,7 @@ use hotspare_windows::settings::Emit;
 use hotspare_windows::store::{Batch, Store};
 use serde::Serialize;
 
+use super::arrivals::ArrivalCheck;
 use super::changelog::Changelog;
 use super::clean_run::CleanRun;
 use super::findings::lossy_text;
@@ -48,6 +49,8 @@ pub struct PartitionReport {
     pub input_end: Offset,
     /// Records that were in the input when verification started and that the cluster has not consumed.
     pub unread: u64,
+    /// Input records that were read when log time was clearly past their arrival. Those that became late count as lost.
+    pub passed_over: u64,
     /// Input records that the recomputation read.
     pub records: u64,
     /// Readings that the recomputation added to windows.
@@ -152,9 +155,10 @@ impl<'a> Check<'a> {
         // Fetch the end offset of the output topic before reading the changelog, so that the newest progress record covers all
         // outputs below that offset.
         let covered_output_end = if against.output { self.reader(Topic::Output).bounds()?.1 } else { Offset(0) };
-        let replayed = self.changelog(input_begin)?;
+        let mut replayed = self.changelog(input_begin)?;
+        let mut arrivals = ArrivalCheck::new(self.partition, std::mem::take(&mut replayed.commits_ahead));
         let changelog = &replayed.store;
-        let start = self.start(input_begin, &replayed)?;
+        let start = self.start(replayed.replay_begin(input_begin), &replayed)?;
         let progress = changelog.progress().cloned();
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         // The clean run has no state that matches a commit within a record.
@@ -174,7 +178,7 @@ impl<'a> Check<'a> {
         let input_end = self.reader(Topic::Input).bounds()?.1;
         let unread = if reaches_newest { self.unread(end, initial_input_end)? } else { 0 };
         let mut begin = InitialState::of(start.as_ref());
-        let clean = self.clean_run(start, end, changelog, &mut begin.open_windows)?;
+        let clean = self.clean_run(start, end, changelog, &mut arrivals, &mut begin.open_windows)?;
         let reaches_newest = reaches_newest && !is_mid_timers(changelog, &clean, end < input_end);
         if against.output && reaches_newest && self.config.semantics().emit() == Emit::Changes {
             // Skip windows that have not changed since the start or since a settings change. Their last output may be
@@ -219,6 +223,7 @@ impl<'a> Check<'a> {
             next_input_offset: end,
             input_end,
             unread,
+            passed_over: arrivals.passed_over,
             records: counters.records - before.records,
             counted: counters.counted - before.counted,
             windows_final: counters.windows_final - before.windows_final,
@@ -353,6 +358,7 @@ impl<'a> Check<'a> {
         start: Option<StartState>,
         end: Offset,
         changelog: &Store,
+        arrivals: &mut ArrivalCheck,
         unchanged: &mut BTreeSet<String>,
     ) -> Result<Store, VerifyError> {
         let (against, from) = (self.options.against, self.options.from.unwrap_or(Offset(0)));
@@ -363,9 +369,7 @@ impl<'a> Check<'a> {
         };
         let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let shows_changes = against.output && settings.emit() == Emit::Changes;
-        // A fact that is ahead of log time would fire timers that the cluster has not committed yet.
-        let facts = changelog.log_time_facts().filter(|(_, fact_ms)| *fact_ms <= changelog.log_time_ms());
-        let mut clean = CleanRun::starting_from(store, facts).with_changes_up_to(settings);
+        let mut clean = CleanRun::starting_from(store, changelog).with_changes_up_to(settings);
         clean.schemas = changelog.stored_schemas();
         let input = self.reader(Topic::Input);
         let mut expect = |batch: &Batch, is_checked: bool| {
@@ -387,10 +391,16 @@ impl<'a> Check<'a> {
             let expect = &mut |batch: &Batch| expect(batch, record.offset >= from);
             change(&mut clean, record.offset, expect);
             clean.advance(record.offset, record.timestamp_ms, expect);
+            let (log_time_ms, mut closed_early) = (clean.store.log_time_ms(), Vec::new());
+            let is_checked = record.offset >= from && clean.store.semantics().has_expiry();
+            let overdue_ms = is_checked.then(|| arrivals.overdue_ms(record, log_time_ms)).flatten();
             let record = input_record(record);
-            expect(&clean.step(&record));
+            expect(&clean.step(&record, overdue_ms, &mut closed_early));
             while clean.store.is_mid_record() {
-                expect(&clean.step(&record));
+                expect(&clean.step(&record, overdue_ms, &mut closed_early));
+            }
+            if let Some(arrived_ms) = overdue_ms {
+                arrivals.report(record.offset, (arrived_ms, log_time_ms), closed_early, &mut self.findings);
             }
         })?;
         let expect = &mut |batch: &Batch| expect(batch, true);
@@ -405,7 +415,8 @@ impl<'a> Check<'a> {
 /// has no state that matches such a commit.
 fn is_mid_timers(changelog: &Store, clean: &Store, has_more_input: bool) -> bool {
     let log_time_ms = changelog.log_time_ms();
-    changelog.log_time_facts().any(|(_, fact_ms)| fact_ms > log_time_ms)
+    changelog.is_mid_change()
+        || changelog.log_time_facts().any(|(_, fact_ms)| fact_ms > log_time_ms)
         || (has_more_input && log_time_ms > clean.log_time_ms())
 }
 

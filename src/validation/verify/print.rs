@@ -41,6 +41,13 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
                 "partition {partition}: commit {commit} set the input offset, so only later commits are checked{lost}"
             )?;
         }
+        if part.passed_over > 0 {
+            let (partition, records) = (part.partition, part.passed_over);
+            writeln!(
+                out,
+                "partition {partition}: {records} records were read when log time was more than 10 s past their arrival"
+            )?;
+        }
         if let Some(commit) = part.reseeded_at {
             writeln!(out, "partition {}: commit {commit} reseeded the changelog", part.partition)?;
         }

@@ -44,7 +44,7 @@ struct Output {
 }
 
 fn empty_run() -> CleanRun {
-    CleanRun::starting_from(Store::new(semantics(), PARTITION), std::iter::empty())
+    CleanRun::starting_from(Store::new(semantics(), PARTITION), &Store::new(semantics(), PARTITION))
 }
 
 fn records() -> Vec<(&'static str, String)> {
@@ -66,7 +66,7 @@ fn clean(mut each: impl FnMut(&Batch)) -> Clean {
     let mut run = empty_run();
     let (mut outputs, mut letters) = (Vec::new(), Vec::new());
     for (offset, record) in (0..).zip(&records()) {
-        let batch = run.step(&input(offset, record));
+        let batch = run.step(&input(offset, record), None, &mut Vec::new());
         each(&batch);
         outputs.extend(batch.outputs().map(|it| Output { key: it.key.to_vec(), value: it.value.to_vec() }));
         letters.extend(batch.dead_letters);
@@ -267,10 +267,10 @@ fn a_run_resumed_from_any_commit_gives_identical_results() {
                 states.push(restored.progress().cloned());
             }
         });
-        let mut run = CleanRun::starting_from(restored, std::iter::empty());
+        let mut run = CleanRun::starting_from(restored, &Store::new(semantics(), PARTITION));
         let mut outputs = Vec::new();
         for (offset, record) in (0..).zip(&records()).skip(begin + 1) {
-            let batch = run.step(&input(offset, record));
+            let batch = run.step(&input(offset, record), None, &mut Vec::new());
             outputs.extend(batch.outputs().map(|it| it.value.to_vec()));
         }
         let all: Vec<_> = whole.outputs.iter().map(|output| output.value.clone()).collect();
@@ -294,7 +294,7 @@ fn a_state_that_misses_a_reading_is_found() {
         value: Some(br#"{"device_id":"a","ts":1700000011,"value":4}"#),
         headers: vec![],
     };
-    short.step(&record);
+    short.step(&record, None, &mut Vec::new());
     state::compare(PARTITION, &short.store, &whole.run.store, &mut findings);
     // Device a's window differs, device b's window is missing, and the counters differ.
     assert_eq!(counts(&findings), (1, 0, 2));

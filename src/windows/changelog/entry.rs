@@ -1,10 +1,9 @@
 //! Changelog keys, and the values of open windows.
 
-use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes};
 
 use super::series::{self, SeriesKey};
-use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
+use super::{ChangelogError, EXTENDED_VERSION, Fact, VERSION, kind, strip_version};
 use crate::aggregates::{EncodedBasic, PartSet, Parts};
 use crate::formats::Identity;
 use crate::scan::short_text;
@@ -27,8 +26,7 @@ pub enum EntryKey<'a> {
     /// An entry in a lane of this kind, such as a pane or a chunk of pending points.
     Auxiliary(u8, WindowKey<'a>),
     Series(SeriesKey<'a>),
-    /// A log-time fact that applies just before this input offset.
-    LogTime(Offset),
+    Fact(Fact),
     Identity(SeriesKey<'a>, Identity),
     /// A schema from the registry, with its encoded id.
     Schema(&'a [u8]),
@@ -62,7 +60,7 @@ impl<'a> EntryKey<'a> {
                 write_lane_key(out, *lane, key);
             }
             EntryKey::Series(key) => series::write_series_key(out, *key),
-            EntryKey::LogTime(before) => series::write_fact_key(out, *before),
+            EntryKey::Fact(fact) => fact.write_key(out),
             EntryKey::Identity(key, identity) => series::write_identity_key(out, *key, identity),
             EntryKey::UnfinishedRecord => out.push(kind::UNFINISHED_RECORD),
             EntryKey::Schema(id) => out.extend([kind::SCHEMA].iter().chain(*id)),
@@ -80,7 +78,9 @@ impl<'a> EntryKey<'a> {
                 read_window_key(&mut Reader::new(rest)).map(|key| EntryKey::Auxiliary(*lane, key))
             }
             (&kind::SERIES, rest) => series::read_series_key(rest).map(EntryKey::Series),
-            (&kind::LOG_TIME, rest) => series::read_fact_key(rest).map(EntryKey::LogTime),
+            (&kind @ (kind::LOG_TIME | kind::ARRIVAL | kind::CLOCK), rest) => {
+                Fact::read_key(kind, rest).map(EntryKey::Fact)
+            }
             (&kind::IDENTITY, rest) => {
                 series::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
             }

@@ -11,6 +11,8 @@
 //! | 7 auxiliary | lane, `[[window]]` index, device, metric, time | a pane, encoded as a window, or see `auxiliary.rs` |
 //! | 16 schema | the id in the schema registry | input offset of its first use, texts (`store/schemas.rs`) |
 //! | 17 unfinished record | empty | how far the next input record has been applied (`unfinished.rs`) |
+//! | 18 arrival | input offset | who sets the timestamps from that offset on, and when the records were read (`fact.rs`) |
+//! | 19 clock | a number | a time or an offset that holds for the whole partition (`fact.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -24,6 +26,7 @@
 mod auxiliary;
 mod counters;
 mod entry;
+mod fact;
 mod progress;
 mod series;
 mod unfinished;
@@ -32,6 +35,7 @@ pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
+pub use fact::{Fact, Timestamps};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use progress::Progress;
 pub(crate) use series::{
@@ -53,6 +57,8 @@ pub mod kind {
     pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
     pub const SCHEMA: u8 = 16;
     pub const UNFINISHED_RECORD: u8 = 17;
+    pub const ARRIVAL: u8 = 18;
+    pub const CLOCK: u8 = 19;
 }
 
 /// The version byte of window and series values that do not fit format version 1.

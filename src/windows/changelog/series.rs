@@ -1,6 +1,5 @@
 //! The changelog records of series metadata, log-time facts and deduplication keys.
 
-use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
@@ -120,12 +119,6 @@ pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
     }
 }
 
-/// Writes the key of the log-time fact that applies just before this input offset.
-pub(super) fn write_fact_key(out: &mut Vec<u8>, before: Offset) {
-    out.push(kind::LOG_TIME);
-    out.extend_from_slice(&before.0.to_be_bytes());
-}
-
 /// Encodes a log time as a changelog value: the version byte, then Unix milliseconds. Used for log-time facts and deduplication
 /// entries.
 pub(crate) fn log_time_value(log_time_ms: i64) -> [u8; 9] {
@@ -164,12 +157,6 @@ pub(super) fn read_identity_key(rest: &[u8]) -> Option<(SeriesKey<'_>, Identity)
     let key = read_names(&mut reader)?;
     let identity = Identity(reader.array()?);
     if reader.is_at_end() { Some((key, identity)) } else { None }
-}
-
-/// Decodes a log-time key without its kind byte.
-pub(super) fn read_fact_key(rest: &[u8]) -> Option<Offset> {
-    let offset = i64::from_be_bytes(rest.try_into().ok()?);
-    if offset >= 0 { Some(Offset(offset)) } else { None }
 }
 
 /// Checks the version of a series value and decodes the value.
@@ -223,11 +210,10 @@ pub(crate) fn decode_log_time(key: &[u8], value: &[u8]) -> Result<i64, Changelog
 
 #[cfg(test)]
 mod tests {
-    use hotspare_types::Offset;
     use proptest::prelude::*;
 
     use super::{
-        SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, write_fact_key, write_identity_key,
+        SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, write_identity_key,
         write_series_key, write_series_value,
     };
     use crate::aggregates::Point;
@@ -255,7 +241,6 @@ mod tests {
         assert_eq!(hex(&written(|out| write_series_key(out, KEY))), "0203c3a9310474656d70");
         let value = ["01", "0000018cc251f400", "8000000000000000", "ffffffffffffffff"].concat();
         assert_eq!(hex(&written(|out| write_series_value(out, &metadata()))), value);
-        assert_eq!(hex(&written(|out| write_fact_key(out, Offset(258)))), "030000000000000102");
         assert_eq!(hex(&log_time_value(258)), "010000000000000102");
         let identity = ["04", "03c3a931", "0474656d70", &"07".repeat(16)].concat();
         assert_eq!(hex(&written(|out| write_identity_key(out, KEY, &IDENTITY))), identity);
@@ -300,9 +285,7 @@ mod tests {
         let key = written(|out| write_identity_key(out, KEY, &IDENTITY));
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Identity(KEY, IDENTITY)));
         assert_eq!(EntryKey::decode(&key[..key.len() - 1]), None);
-        let key = written(|out| write_fact_key(out, Offset(9)));
-        assert_eq!(EntryKey::decode(&key), Some(EntryKey::LogTime(Offset(9))));
-        assert_eq!(EntryKey::decode(&written(|out| write_fact_key(out, Offset(-1)))), None);
+        let key = [3, 0, 0, 0, 0, 0, 0, 0, 9];
         assert_eq!(decode_log_time(&key, &log_time_value(-5)), Ok(-5));
         assert!(decode_log_time(&key, &[1, 0]).is_err());
         assert!(decode_series(&key, &[1; 26]).is_err());

@@ -20,6 +20,16 @@ pub struct Change {
     pub log_time_ms: i64,
     /// An upper bound on the event times counted before the change. Windows that start later use the new settings.
     pub newest_ms: i64,
+    /// The log time after the change, if the change sets log time back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_back_ms: Option<i64>,
+}
+
+/// The windows that `retention` may have published while log time was ahead: those that start and end by these times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GivenUp {
+    pub(crate) start_ms: i64,
+    pub(crate) end_ms: i64,
 }
 
 /// The settings before a change.
@@ -43,7 +53,7 @@ pub enum ReconfigureError {
     Rules,
     /// Older programs, which may still be in the cluster, cannot follow these settings.
     #[error(
-        "rules version 2 is needed for {}, and the cluster still computes with version 1. Repair: start all nodes with this \
+        "rules version 2 or later is needed for {}, and the cluster still computes with version 1. Repair: start all nodes with this \
          program, run hotspare upgrade finalize, and try again",
         .0.join(", ")
     )]
@@ -71,8 +81,8 @@ impl Semantics {
     /// Whether a correct partition can have published a window twice with the same count, or twice as final.
     #[must_use]
     pub fn may_repeat_outputs(self: &Arc<Self>) -> bool {
-        self.lineage()
-            .any(|it| it.emit == Emit::OnTime || it.predecessor().is_some_and(|before| before.reset.is_some()))
+        let reopens = |before: &Predecessor| before.reset.is_some() || before.change.set_back_ms.is_some();
+        self.lineage().any(|it| it.emit == Emit::OnTime || it.predecessor().is_some_and(reopens))
     }
 
     /// Whether these settings or one of their predecessors have this hash.
@@ -132,7 +142,7 @@ mod tests {
     }
 
     fn change(newest_ms: i64) -> Change {
-        Change { offset: Offset(7), log_time_ms: 1_000_000, newest_ms }
+        Change { offset: Offset(7), log_time_ms: 1_000_000, newest_ms, set_back_ms: None }
     }
 
     #[test]

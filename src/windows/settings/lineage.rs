@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::eras::EraTables;
 use super::window::{GraceEra, ZoneEra};
-use super::{Change, Predecessor, Semantics};
+use super::{Change, GivenUp, Predecessor, Semantics};
 
 /// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
 const CHANGES_MAX: usize = 100;
@@ -44,6 +44,8 @@ struct Summary {
     hash_delta: u64,
     series_since_ms: Option<i64>,
     given_up_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    given_up_ahead: Option<GivenUp>,
     values_since_ms: BTreeMap<String, i64>,
     windows: Vec<WindowSummary>,
     #[serde(default)]
@@ -73,6 +75,7 @@ impl Summary {
             hash_delta: settings.hash ^ settings.without_lineage()?.hash,
             series_since_ms: settings.series_since_ms,
             given_up_ms: settings.expired_until_ms,
+            given_up_ahead: settings.given_up,
             values_since_ms: added.map(|(name, since_ms)| (name.to_owned(), *since_ms)).collect(),
             windows: windows.collect(),
             eras: settings.eras.tables.clone(),
@@ -87,6 +90,7 @@ impl Summary {
         settings.hash ^= self.hash_delta;
         settings.changes = self.changes;
         (settings.series_since_ms, settings.expired_until_ms) = (self.series_since_ms, self.given_up_ms);
+        settings.given_up = self.given_up_ahead;
         for (name, since_ms) in settings.input.value_start_times() {
             *since_ms = self.values_since_ms.get(name).copied().unwrap_or(i64::MIN);
         }
@@ -135,15 +139,19 @@ impl Semantics {
         self.link(next, change, None)
     }
 
-    /// Returns the same settings with a reset of a device at `change` in their history.
-    pub(crate) fn with_reset(self: &Arc<Self>, reset: DeviceReset, change: Change) -> Option<Self> {
-        self.link(self.without_lineage()?, change, Some(reset))?.folded()
+    /// Returns the same settings with `change` in their history, to record the reset of a device or of log time.
+    pub(crate) fn restated(self: &Arc<Self>, change: Change, reset: Option<DeviceReset>) -> Option<Self> {
+        self.link(self.without_lineage()?, change, reset)?.folded()
     }
 
     fn link(self: &Arc<Self>, mut next: Self, change: Change, reset: Option<DeviceReset>) -> Option<Self> {
         let serialized = write(self, &next, change, reset.clone());
         let Change { log_time_ms, newest_ms, .. } = change;
-        next.expired_until_ms = self.oldest_end_ms(log_time_ms);
+        let (cutoff_ms, set_back_ms) = (self.oldest_end_ms(log_time_ms), change.set_back_ms.unwrap_or(i64::MAX));
+        next.expired_until_ms = cutoff_ms.min(set_back_ms);
+        let end_ms = self.given_up.map_or(cutoff_ms, |earlier| earlier.end_ms.max(cutoff_ms));
+        next.given_up =
+            (cutoff_ms > set_back_ms).then_some(GivenUp { start_ms: set_back_ms, end_ms }).or(self.given_up);
         // Treat all windows before the retention cutoff as started: after a restore, `newest_ms` does not cover expired series,
         // but the changelog may still hold their windows.
         let begun_ms = newest_ms.max(next.expired_until_ms.saturating_sub(1));
@@ -169,12 +177,16 @@ impl Semantics {
         // After a reset, the watermark of a series no longer follows from its windows. A reset also needs to know whether
         // series entries began later than the state, because they then omit the windows that had already closed.
         let needs_entries = reset.is_some() || (!next.is_legacy() && next.has_series_entries());
-        next.series_since_ms = next.series_since_ms.or(needs_entries.then_some(log_time_ms));
+        next.series_since_ms =
+            next.series_since_ms.or(needs_entries.then_some(log_time_ms)).map(|ms| ms.min(set_back_ms));
         next.changes = self.changes.checked_add(1)?;
         let hashed = [self.hash.cast_signed(), next.hash.cast_signed(), change.offset.0, log_time_ms, newest_ms];
         next.hash = xxh3_64(&hashed.map(i64::to_be_bytes).concat());
         if let Some(reset) = &reset {
             next.hash ^= xxh3_64(json!([reset.device, reset.to_ms]).to_string().as_bytes());
+        }
+        if let Some(to_ms) = change.set_back_ms {
+            next.hash ^= xxh3_64(&to_ms.to_be_bytes());
         }
         (next.serialized, next.predecessor) =
             (serialized, Some(Predecessor { settings: Arc::clone(self), change, reset }));

@@ -14,6 +14,7 @@ mod selected_metrics;
 mod tables;
 mod window;
 
+pub(crate) use change::GivenUp;
 pub use change::{Change, Predecessor, ReconfigureError};
 use hotspare_types::text_file::quotes_hint;
 pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
@@ -58,9 +59,13 @@ pub struct Semantics {
     series_since_ms: Option<i64>,
     /// Windows that end at or before this time expired under an earlier retention.
     expired_until_ms: i64,
+    given_up: Option<GivenUp>,
 }
 
 impl Semantics {
+    pub(crate) const TIME_STEP_MIN_MS: i64 = 1_000;
+    pub(crate) const TIME_STEP_MAX_MS: i64 = 30_000;
+
     /// Validates and compiles the settings. Reports all invalid settings at once.
     pub fn compile(
         input: &InputSection,
@@ -128,6 +133,24 @@ impl Semantics {
         self.emit == Emit::OnTime
             || self.retention_ms.is_some()
             || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
+    }
+
+    /// Whether any result depends on log time.
+    #[must_use]
+    pub fn uses_log_time(&self) -> bool {
+        self.has_expiry() || self.dedup_keep_ms().is_some()
+    }
+
+    /// The least distance between two facts of a kind if producers set the timestamps: a sixtieth of the shortest timeout.
+    pub(crate) fn time_step_ms(&self) -> i64 {
+        let timeouts_ms =
+            self.windows.iter().map(|rules| rules.idle_close_ms).chain([self.retention_ms, self.dedup_keep_ms()]);
+        (timeouts_ms.flatten().min().unwrap_or(i64::MAX) / 60).clamp(Self::TIME_STEP_MIN_MS, Self::TIME_STEP_MAX_MS)
+    }
+
+    #[inline]
+    pub(crate) fn given_up(&self) -> Option<GivenUp> {
+        self.given_up
     }
 
     /// How long a series may be idle, in log time, before it is removed. `None` means forever.

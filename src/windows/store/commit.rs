@@ -81,8 +81,8 @@ impl Engine {
                 );
             }
         }
-        for (before, old_ms) in &self.open.facts {
-            writer.change_time(&EntryKey::LogTime(*before), *old_ms, self.facts.get(before).copied());
+        for (fact, old) in &self.open.facts {
+            writer.change_time(&EntryKey::Fact(*fact), *old, self.facts.get(*fact));
         }
         for (id, old, current) in self.schemas.changes() {
             writer.change(&EntryKey::Schema(id), old, current);
@@ -157,6 +157,7 @@ impl Engine {
         self.state.entries = self.state.entries.saturating_add_signed(self.open.growth);
         self.state.end_batch(Some(&staged), |id| self.identities.has_any(id));
         self.open.clear();
+        self.timers.drop_stale_identities(&self.identities);
         self.timers.shrink(self.state.slots());
         self.open.spare = staged;
         self.committed_unfinished.clone_from(&self.unfinished);
@@ -171,12 +172,10 @@ impl Engine {
                 self.timers.schedule_identity(since_ms, id, identity);
             }
         }
-        for (before, old_ms) in std::mem::take(&mut self.open.facts) {
-            match old_ms {
-                Some(log_time_ms) => drop(self.facts.insert(before, log_time_ms)),
-                None => drop(self.facts.remove(&before)),
-            }
+        for (fact, old) in std::mem::take(&mut self.open.facts) {
+            self.facts.replace(fact, old);
         }
+        self.set_back_slot = 0;
         if self.state.has_series_entries() {
             for series in self.state.touched() {
                 self.timers.schedule_now(series.id);

@@ -1,13 +1,13 @@
 //! The mutable state of a store, and the bookkeeping for each record.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::batch::BatchSize;
-use hotspare_types::{Offset, PartitionId, invariants};
+use hotspare_types::{PartitionId, invariants};
 
 use super::allocator::Backing;
 use super::dead_letter::DeadLetterBuilder;
+use super::facts::Facts;
 use super::identities::Identities;
 use super::ids::SeriesId;
 use super::open_batch::OpenBatch;
@@ -25,8 +25,14 @@ use crate::settings::Semantics;
 pub(super) struct Engine {
     pub(super) partition: PartitionId,
     pub(super) state: SeriesTable,
-    /// Log-time facts: each maps an input offset to the log time that was reached just before it.
-    pub(super) facts: BTreeMap<Offset, i64>,
+    pub(super) facts: Facts,
+    /// The timestamp of the current record.
+    pub(super) timestamp_ms: i64,
+    /// The two times of [`super::Store::assume_arrival`].
+    pub(super) ceiling_ms: i64,
+    pub(super) assumed_arrival_ms: i64,
+    /// The series below this slot have followed the unfinished set-back of log time.
+    pub(super) set_back_slot: u32,
     pub(super) schemas: SchemaTable,
     pub(super) identities: Identities,
     pub(super) timers: Timers,
@@ -67,7 +73,11 @@ impl Engine {
         Self {
             partition,
             state: SeriesTable::new(semantics.series_since_ms(), backing),
-            facts: BTreeMap::new(),
+            facts: Facts::default(),
+            timestamp_ms: i64::MIN,
+            ceiling_ms: i64::MAX,
+            assumed_arrival_ms: i64::MIN,
+            set_back_slot: 0,
             schemas: SchemaTable::default(),
             identities: Identities::default(),
             timers: Timers::default(),
@@ -101,7 +111,7 @@ impl Engine {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        let facts = self.facts.len() * 2 * size_of::<(Offset, i64)>();
+        let facts = self.facts.bytes();
         let bytes = self.state.bytes() + self.identities.bytes() + self.timers.bytes() + self.schemas.bytes() + facts;
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
@@ -117,14 +127,15 @@ impl Engine {
     }
 
     pub(super) fn has_changes(&self) -> bool {
-        self.open.records > 0 || self.totals.log_time_ms != self.committed.log_time_ms
+        self.open.records > 0 || self.open.has_clock_changes || self.totals.log_time_ms != self.committed.log_time_ms
     }
 
     /// Advances log time, before a record is decoded.
     pub(super) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
         self.open.prepared = None;
         self.open.records += 1;
-        self.raise_log_time(semantics, record.timestamp_ms, usize::MAX);
+        self.timestamp_ms = record.timestamp_ms;
+        self.follow_timestamp(semantics, record.timestamp_ms, usize::MAX);
     }
 
     pub(super) fn count(&mut self, outcome: Outcome) {

@@ -4,7 +4,7 @@ use super::definition::Definition;
 use super::engine::Engine;
 use super::ids::SeriesId;
 use super::series::Series;
-use crate::changelog::SeriesMetadata;
+use crate::changelog::{Fact, SeriesMetadata};
 use crate::settings::{Emit, Semantics};
 
 /// How long `idle_close` waits after the end of a window for a meter reading that was taken exactly then, even without a grace.
@@ -21,9 +21,13 @@ pub(super) enum ExpiryAction {
     Forget,
 }
 
-/// Returns the deadlines of a series, in log time, each with its action.
-pub(super) fn deadlines(series: &Series, semantics: &Semantics) -> impl Iterator<Item = (i64, ExpiryAction)> {
-    let active_ms = series.metadata.active_ms.max(semantics.series_since_ms().unwrap_or(i64::MIN));
+/// Returns the deadlines of a series, in log time, each with its action. No series counts as silent before `since_ms`.
+pub(super) fn deadlines(
+    series: &Series,
+    semantics: &Semantics,
+    since_ms: i64,
+) -> impl Iterator<Item = (i64, ExpiryAction)> {
+    let active_ms = series.metadata.active_ms.max(since_ms);
     let is_known = series.metadata.watermark_ms > i64::MIN;
     let definitions = move || Definition::all(semantics).filter(move |_| is_known);
     let close = definitions().filter_map(move |definition| {
@@ -55,7 +59,13 @@ impl Engine {
             ExpiryAction::Close(index) | ExpiryAction::Announce(index) => Definition::at(semantics, index),
             ExpiryAction::Forget => Definition::all(semantics).find(|definition| series.has_open_windows(*definition)),
         };
-        let Some(definition) = definition else { return self.discard(id) };
+        let Some(definition) = definition else {
+            let end_ms = series.newest_end_ms(semantics);
+            if self.facts.producer_arrival_ms().is_some() {
+                self.raise_fact(Fact::ForgottenEnd, end_ms);
+            }
+            return self.discard(id);
+        };
         if let ExpiryAction::Announce(_) = action {
             series.announce(definition, due_ms, &mut self.open);
         } else if let Some(window) = series.next_to_close(definition) {

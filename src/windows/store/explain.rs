@@ -1,6 +1,8 @@
 //! Explains why each reading was or was not aggregated, for `hotspare try --explain`.
 
 use super::Store;
+use hotspare_types::WallTime;
+
 use super::definition::Definition;
 use super::engine::Engine;
 use super::lateness::{Arrival, LateReason};
@@ -53,6 +55,23 @@ impl AppliedCandidate<'_> {
         text
     }
 
+    /// Describes a window that refused the reading because log time had closed it, although the reading had arrived by
+    /// `arrived_ms`, before the window's end plus grace.
+    pub(super) fn window_closed_early(&self, arrived_ms: i64) -> Option<String> {
+        let reading = self.candidate.reading.as_ref().ok().filter(|_| self.outcome != Outcome::Duplicate)?;
+        let (state, oldest_end_ms) = (&self.engine.state, self.engine.oldest_end_ms(self.semantics));
+        let (series, mut found) = (state.find(reading.device, reading.metric).and_then(|id| state.get(id)), None);
+        for definition in Definition::all(self.semantics) {
+            Arrival { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
+                let is_by_silence =
+                    matches!(late, Some(LateReason::FinalOutputs { .. } | LateReason::Retention { .. }));
+                found = found.or((is_by_silence && arrived_ms < definition.due_ms(window)).then_some(window));
+            });
+        }
+        let (start, end) = (WallTime(found?.start_ms), WallTime(found?.end_ms));
+        Some(format!("the window from {start} to {end} of device {:?}, metric {:?}", reading.device, reading.metric))
+    }
+
     fn why(&self, reading: &Reading<'_>) -> String {
         match self.outcome {
             Outcome::Duplicate => self.why_duplicate(reading),
@@ -91,10 +110,10 @@ impl AppliedCandidate<'_> {
 
     fn why_late(&self, reading: &Reading<'_>) -> String {
         let mut refusals = Vec::new();
-        let (state, log_time_ms) = (&self.engine.state, self.engine.totals.log_time_ms);
+        let (state, oldest_end_ms) = (&self.engine.state, self.engine.oldest_end_ms(self.semantics));
         let series = state.find(reading.device, reading.metric).and_then(|id| state.get(id));
         for definition in Definition::all(self.semantics) {
-            Arrival { definition, series, reading, log_time_ms }.for_each_window(|window, late| {
+            Arrival { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
                 let by_idle =
                     matches!(late, Some(LateReason::FinalOutputs { .. })) && definition.rules.idle_close_ms.is_some();
                 let cause = if by_idle { " (idle_close closes the windows of a silent series)" } else { "" };
@@ -124,8 +143,8 @@ fn describe_late_reason(reason: LateReason) -> String {
         LateReason::FinalOutputs { closed_end_ms } => {
             format!("windows up to {closed_end_ms} have given their final outputs")
         }
-        LateReason::Retention { oldest_end_ms, log_time_ms, retention_ms } => {
-            format!("it is not after {oldest_end_ms}, log time {log_time_ms} - retention of {retention_ms} ms")
+        LateReason::Retention { oldest_end_ms } => {
+            format!("retention has given up the windows that end by {oldest_end_ms}")
         }
     }
 }

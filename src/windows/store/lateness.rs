@@ -4,6 +4,7 @@ use super::definition::Definition;
 use super::series::Series;
 use crate::aggregates::Bounds;
 use crate::formats::Reading;
+use crate::settings::GivenUp;
 
 /// The reason why a window no longer accepts a reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +28,6 @@ pub(super) enum LateReason {
     },
     Retention {
         oldest_end_ms: i64,
-        log_time_ms: i64,
-        retention_ms: i64,
     },
 }
 
@@ -39,7 +38,8 @@ pub(super) struct Arrival<'a> {
     /// The series before the reading advances its watermark.
     pub(super) series: Option<&'a Series>,
     pub(super) reading: &'a Reading<'a>,
-    pub(super) log_time_ms: i64,
+    /// `retention` has given up the windows that end at or before this time.
+    pub(super) oldest_end_ms: i64,
 }
 
 impl Arrival<'_> {
@@ -83,11 +83,11 @@ impl Arrival<'_> {
 
     #[inline(always)]
     fn refusal(&self, window: Bounds) -> Option<LateReason> {
-        let Self { definition, series, log_time_ms, .. } = *self;
+        let Self { definition, series, oldest_end_ms, .. } = *self;
         let (watermark_ms, closed_end_ms) = series.map_or((i64::MIN, i64::MIN), |series| {
             (series.metadata.watermark_ms, series.metadata.closed(definition.index).closed_end_ms)
         });
-        let (due_ms, oldest_end_ms) = (definition.due_ms(window), definition.semantics.oldest_end_ms(log_time_ms));
+        let due_ms = definition.due_ms(window);
         let is_session = definition.rules.shape.is_session();
         let last_ms = if is_session { window.start_ms } else { window.end_ms - 1 };
         let joins = || is_session && series.is_some_and(|series| series.overlapping(definition, window).is_some());
@@ -100,16 +100,24 @@ impl Arrival<'_> {
         } else if last_ms < closed_end_ms {
             Some(LateReason::FinalOutputs { closed_end_ms })
         } else if last_ms < oldest_end_ms {
-            Some(LateReason::Retention {
-                oldest_end_ms,
-                log_time_ms,
-                retention_ms: log_time_ms.saturating_sub(oldest_end_ms),
-            })
+            Some(LateReason::Retention { oldest_end_ms })
+        } else if let Some(oldest_end_ms) = self.given_up_before_set_back(window) {
+            Some(LateReason::Retention { oldest_end_ms })
         } else if self.reading.time_ms < watermark_ms && definition.semantics.aggregates().has_timelines() {
             self.refusal_by_order(series?, window.start_ms)
         } else {
             None
         }
+    }
+
+    /// While log time was ahead, `retention` may have published this window and forgotten its series. Returns the cutoff of that
+    /// time, unless an open window proves that the series is still the same.
+    #[inline]
+    fn given_up_before_set_back(&self, window: Bounds) -> Option<i64> {
+        let GivenUp { start_ms, end_ms } = self.definition.semantics.given_up()?;
+        let first_open = || self.series?.next_window(self.definition, i64::MIN);
+        let may_be_published = window.start_ms <= start_ms && window.end_ms <= end_ms;
+        (may_be_published && first_open().is_none_or(|open| open.start_ms > window.start_ms)).then_some(end_ms)
     }
 
     fn refusal_by_order(&self, series: &Series, start_ms: i64) -> Option<LateReason> {

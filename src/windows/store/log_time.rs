@@ -1,17 +1,17 @@
 //! Advances log time, and fires the timers of series and deduplication keys in order. SEMANTICS 7.
 
 use std::cmp::Reverse;
-use std::collections::btree_map::Entry;
 
 use hotspare_types::Offset;
 
 use super::engine::Engine;
 use super::expiry::{ExpiryAction, deadlines};
 use super::ids::SeriesId;
+use crate::changelog::Fact;
 use crate::settings::Semantics;
 
-/// How long log-time facts stay in the state, measured in log time. `verify` needs them to replay the input.
-const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
+/// With producers' timestamps, log time follows the real time in steps of `dedup.keep` divided by this.
+const STEPS_PER_KEEP: i64 = 16;
 
 /// Something that expires.
 enum Expiry {
@@ -21,6 +21,37 @@ enum Expiry {
 }
 
 impl Engine {
+    /// Raises log time to the timestamp of the next record, unless a producer has set it. Otherwise as [`Self::raise_log_time`].
+    #[inline(always)]
+    pub(super) fn follow_timestamp(&mut self, semantics: &Semantics, timestamp_ms: i64, actions_max: usize) -> bool {
+        let ceiling_ms = if self.facts.producer_arrival_ms().is_some() { i64::MIN } else { self.ceiling_ms };
+        self.raise_log_time(semantics, timestamp_ms.min(ceiling_ms), actions_max)
+    }
+
+    /// The time of the current record by its own timestamp, but at least log time. It affects only the record's own series.
+    #[inline]
+    pub(super) fn record_time_ms(&self) -> i64 {
+        self.totals.log_time_ms.max(self.timestamp_ms)
+    }
+
+    /// The time at which the series of the current record count as active.
+    #[inline]
+    pub(super) fn arrival_ms(&self) -> i64 {
+        self.record_time_ms().max(self.facts.producer_arrival_ms().unwrap_or(self.assumed_arrival_ms))
+    }
+
+    /// For the current record, `retention` has given up the windows that end at or before this time.
+    #[inline]
+    pub(super) fn oldest_end_ms(&self, semantics: &Semantics) -> i64 {
+        let log_time_ms = self.totals.log_time_ms;
+        if self.timestamp_ms < 0 || self.facts.producer_arrival_ms().is_none() {
+            return semantics.oldest_end_ms(log_time_ms);
+        }
+        // A backfill with old timestamps counts, as long as its windows cannot have been published.
+        let forgotten_end_ms = self.facts.get(Fact::ForgottenEnd).unwrap_or(i64::MIN);
+        semantics.oldest_end_ms(log_time_ms.min(self.timestamp_ms)).max(forgotten_end_ms)
+    }
+
     /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just before the
     /// next one and returns `false`. The limit `actions_max` does not affect the final results.
     #[inline(always)]
@@ -31,8 +62,11 @@ impl Engine {
             }
             return true;
         }
+        if !self.continue_set_back(semantics, actions_max) {
+            return false;
+        }
         // Finish the expiries of the last fact first, so that no record sees half of them.
-        let log_time_ms = self.facts.last_key_value().map_or(log_time_ms, |(_, fact_ms)| log_time_ms.max(*fact_ms));
+        let log_time_ms = self.facts.last_log_time_ms().map_or(log_time_ms, |fact_ms| log_time_ms.max(fact_ms));
         log_time_ms <= self.totals.log_time_ms || self.expire_until(semantics, log_time_ms, actions_max).0
     }
 
@@ -57,7 +91,7 @@ impl Engine {
             last_ms = due_ms;
         }
         self.totals.log_time_ms = reached_ms.max(self.totals.log_time_ms);
-        self.drop_facts(self.totals.log_time_ms.saturating_sub(FACTS_KEPT_MS));
+        self.drop_old_facts(self.totals.log_time_ms);
         (reached_ms == log_time_ms, last_ms)
     }
 
@@ -69,25 +103,36 @@ impl Engine {
         log_time_ms: i64,
         actions_max: usize,
     ) -> bool {
+        if !self.continue_set_back(semantics, actions_max) {
+            return false;
+        }
         if log_time_ms <= self.totals.log_time_ms {
             return true;
         }
         let (is_done, last_ms) = self.expire_until(semantics, log_time_ms, actions_max);
         // If only some expiries of one millisecond have run, the fact is ahead of log time until the others have.
-        self.change_fact(before, Some(self.totals.log_time_ms.max(last_ms)));
+        self.change_fact(Fact::LogTime(before), Some(self.totals.log_time_ms.max(last_ms)));
         is_done
     }
 
-    /// Whether advancing log time to `log_time_ms` would close a window, expire a series or finish the last fact.
+    /// Whether advancing log time to `log_time_ms` would close a window, expire a series or finish the last change of log time.
     pub(super) fn is_expiry_due(&mut self, semantics: &Semantics, log_time_ms: i64) -> bool {
-        self.facts.last_key_value().is_some_and(|(_, fact_ms)| *fact_ms > self.totals.log_time_ms)
+        let keep_ms = semantics.dedup_keep_ms().filter(|_| self.facts.producer_arrival_ms().is_some());
+        let step_ms = log_time_ms.saturating_sub(self.totals.log_time_ms);
+        self.is_mid_change()
+            || keep_ms.is_some_and(|keep_ms| step_ms > (keep_ms / STEPS_PER_KEEP).max(1))
             || self.next_of_series(semantics, log_time_ms).is_some()
+    }
+
+    /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
+    pub(super) fn is_mid_change(&self) -> bool {
+        self.facts.last_log_time_ms() > Some(self.totals.log_time_ms) || self.facts.get(Fact::SetBack).is_some()
     }
 
     /// Returns the first expiry that is due at `until_ms`, with its time.
     fn next_expiry(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
         let oldest = self.timers.identities.peek().zip(semantics.dedup_keep_ms());
-        let due_ms = oldest.map(|(Reverse((since_ms, ..)), keep_ms)| since_ms.saturating_add(keep_ms));
+        let due_ms = oldest.and_then(|(Reverse((since_ms, ..)), keep_ms)| since_ms.checked_add(keep_ms));
         match due_ms.filter(|due_ms| *due_ms <= until_ms) {
             Some(due_ms) => self.next_of_series(semantics, due_ms - 1).or(Some((due_ms, Expiry::Identity))),
             None => self.next_of_series(semantics, until_ms),
@@ -108,7 +153,8 @@ impl Engine {
     }
 
     fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
-        self.state.inspect(id, semantics.windows(), |series| deadlines(series, semantics).min())?
+        let since_ms = self.facts.get(Fact::ActiveSince).max(semantics.series_since_ms()).unwrap_or(i64::MIN);
+        self.state.inspect(id, semantics.windows(), |series| deadlines(series, semantics, since_ms).min())?
     }
 
     fn expire_identity(&mut self, semantics: &Semantics) {
@@ -152,24 +198,16 @@ impl Engine {
         }
     }
 
-    /// Inserts, replaces or deletes a log-time fact.
-    pub(super) fn change_fact(&mut self, before: Offset, log_time_ms: Option<i64>) {
-        self.open.prepared = None;
-        let old_ms = match log_time_ms {
-            Some(log_time_ms) => self.facts.insert(before, log_time_ms),
-            None => self.facts.remove(&before),
-        };
-        if let Entry::Vacant(first_change) = self.open.facts.entry(before) {
-            first_change.insert(old_ms);
-            self.open.count_entry(0);
-        }
-    }
-
-    fn drop_facts(&mut self, until_ms: i64) {
-        while let Some((before, _)) = self.facts.first_key_value().filter(|(_, log_time_ms)| **log_time_ms <= until_ms)
-        {
-            let before = *before;
-            self.change_fact(before, None);
+    /// Drops the deduplication keys of a series that are too old by its own clock. With producers' timestamps, log time stands
+    /// still during a backlog, so the keys would pile up. Each series is searched once per `keep` of event time.
+    pub(super) fn trim_identities(&mut self, id: SeriesId, keep_ms: i64, (before_ms, after_ms): (i64, i64)) {
+        if self.facts.producer_arrival_ms().is_some() && before_ms.div_euclid(keep_ms) < after_ms.div_euclid(keep_ms) {
+            let until_ms = self.record_time_ms().saturating_sub(keep_ms);
+            for (identity, _) in
+                self.identities.of(id).filter(|(_, since_ms)| *since_ms <= until_ms).collect::<Vec<_>>()
+            {
+                self.change_identity(id, identity, None);
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ mod encoded;
 mod engine;
 mod expiry;
 mod explain;
+mod facts;
 mod fold;
 mod identities;
 mod ids;
@@ -36,6 +37,7 @@ mod schema_table;
 mod schemas;
 mod series;
 mod series_table;
+mod set_back;
 mod sizing;
 mod small_map;
 mod state_machine;
@@ -64,7 +66,8 @@ use value::{CheckedEntry, check_entry, entry_key};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changelog::{
-    ChangelogError, Counters, EntryKey, Progress, UnfinishedRecord, decode_log_time, decode_series, log_time_value,
+    ChangelogError, Counters, EntryKey, Fact, Progress, UnfinishedRecord, decode_log_time, decode_series,
+    log_time_value,
 };
 use crate::formats::Reader;
 use crate::settings::{Change, ReconfigureError, Semantics};
@@ -136,7 +139,7 @@ impl Store {
     /// Returns the `Change` (offset, log time and newest event time) for new settings that take effect at this input offset.
     #[must_use]
     pub fn change_at(&self, offset: Offset) -> Change {
-        Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.engine.newest_ms }
+        Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.engine.newest_ms, set_back_ms: None }
     }
 
     /// Reserves capacity for this many additional entries.
@@ -154,6 +157,11 @@ impl Store {
     /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of
     /// windows, series and deduplication keys that expire. If it returns `false`, commit with this record's offset as the next
     /// offset and call it again. Active only.
+    pub fn follow_timestamp(&mut self, timestamp_ms: i64, actions_max: usize) -> bool {
+        self.engine.follow_timestamp(&self.semantics, timestamp_ms, actions_max)
+    }
+
+    /// Like [`Store::follow_timestamp`], but for a time that the caller vouches for.
     pub fn raise_log_time(&mut self, log_time_ms: i64, actions_max: usize) -> bool {
         self.engine.raise_log_time(&self.semantics, log_time_ms, actions_max)
     }
@@ -171,7 +179,14 @@ impl Store {
 
     /// Returns the recent log-time facts as pairs of input offset and log time in milliseconds.
     pub fn log_time_facts(&self) -> impl Iterator<Item = (Offset, i64)> {
-        self.engine.facts.iter().map(|(before, log_time_ms)| (*before, *log_time_ms))
+        self.facts()
+            .filter_map(|(fact, value)| if let Fact::LogTime(before) = fact { Some((before, value)) } else { None })
+    }
+
+    /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
+    #[must_use]
+    pub fn is_mid_change(&self) -> bool {
+        self.engine.is_mid_change()
     }
 
     /// Whether advancing log time to `log_time_ms` would close a window or expire a series. Active only.
@@ -265,7 +280,7 @@ impl Store {
             EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
             // next progress record will reveal the mismatch.
-            EntryKey::Identity(..) | EntryKey::LogTime(_) if !self.semantics.has_series_entries() => {
+            EntryKey::Identity(..) | EntryKey::Fact(Fact::LogTime(_)) if !self.semantics.has_series_entries() => {
                 Ok(RestoreOutcome::Unknown)
             }
             // Never skipped: a reset writes series entries before the progress record that turns them on.
@@ -280,9 +295,8 @@ impl Store {
                 self.engine.put_identity(key, series, identity, since_ms);
                 Ok(applied(value))
             }
-            EntryKey::LogTime(before) => {
-                let log_time_ms = value.map(|value| decode_log_time(key, value)).transpose()?;
-                self.engine.change_fact(before, log_time_ms);
+            EntryKey::Fact(fact) => {
+                self.engine.change_fact(fact, value.map(|value| decode_log_time(key, value)).transpose()?);
                 Ok(applied(value))
             }
             EntryKey::Unknown => Ok(RestoreOutcome::Unknown),
@@ -416,9 +430,7 @@ impl Store {
         });
         self.engine.unfinished.iter().for_each(|record| emit(&EntryKey::UnfinishedRecord, &record.encode()));
         self.engine.schemas.iter().for_each(|(id, value)| emit(&EntryKey::Schema(id), value));
-        for (before, log_time_ms) in self.log_time_facts() {
-            emit(&EntryKey::LogTime(before), &log_time_value(log_time_ms));
-        }
+        self.facts().for_each(|(fact, value)| emit(&EntryKey::Fact(fact), &log_time_value(value)));
     }
 }
 

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use hotspare_types::Offset;
 use hotspare_types::batch::{BatchBuffers, Records};
 
 use super::DeadLetter;
 use super::ids::{EntryId, SeriesId};
-use crate::changelog::Progress;
+use crate::changelog::{Fact, Progress};
 use crate::formats::Identity;
 
 /// The approximate size of an entry without its device and metric names.
@@ -30,8 +29,10 @@ pub(super) struct OpenBatch {
     pub(super) discarded: BTreeSet<SeriesId>,
     /// The changed deduplication keys in order of first change, each with its committed log time (`None` if it is new).
     pub(super) identities: Vec<(SeriesId, Identity, Option<i64>)>,
-    /// The changed log-time facts, each with its committed value.
-    pub(super) facts: BTreeMap<Offset, Option<i64>>,
+    /// The changed facts, each with its committed value.
+    pub(super) facts: BTreeMap<Fact, Option<i64>>,
+    /// Whether the active has recorded an arrival or continued a set-back. Neither consumes a record or changes log time.
+    pub(super) has_clock_changes: bool,
     /// For each series and window definition, the first and last starts of runs of windows that get a non-final output.
     pub(super) revised: BTreeMap<(SeriesId, u8), Vec<(i64, i64)>>,
     pub(super) outputs: Records,
@@ -79,6 +80,7 @@ impl OpenBatch {
         self.growth = 0;
         self.discarded.clear();
         self.facts.clear();
+        self.has_clock_changes = false;
         self.revised.clear();
         self.outputs.clear();
         self.dead_letters.clear();

@@ -54,7 +54,8 @@ impl Engine {
     #[inline(never)]
     fn apply_in_general(&mut self, found: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
         if let (Some(id), Some(identity)) = (found, &reading.identity)
-            && self.identities.since_ms(id, identity).is_some()
+            && let Some((since_ms, keep_ms)) = self.identities.since_ms(id, identity).zip(semantics.dedup_keep_ms())
+            && self.record_time_ms().saturating_sub(since_ms) < keep_ms
         {
             return Outcome::Duplicate;
         }
@@ -70,7 +71,7 @@ impl Engine {
         };
         self.accept(id, semantics, reading, true);
         if let Some(identity) = reading.identity {
-            self.change_identity(id, identity, Some(self.totals.log_time_ms));
+            self.change_identity(id, identity, Some(self.record_time_ms()));
         }
         Outcome::Counted
     }
@@ -90,8 +91,9 @@ impl Engine {
     /// Fills `targets`. Returns the outcome of the reading if no window accepts it.
     #[inline(always)]
     fn find_targets(&mut self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Option<Outcome> {
+        let oldest_end_ms = self.oldest_end_ms(semantics);
         let series = id.and_then(|id| self.state.load(id, semantics.windows())).map(|series| &*series);
-        let arrival = |definition| Arrival { definition, series, reading, log_time_ms: self.totals.log_time_ms };
+        let arrival = |definition| Arrival { definition, series, reading, oldest_end_ms };
         self.targets.clear();
         for definition in Definition::all(semantics) {
             arrival(definition).for_each_target(|start_ms| self.targets.push((definition.index, start_ms)));
@@ -105,6 +107,7 @@ impl Engine {
         self.touch_series(id, semantics);
         let has_timelines = semantics.aggregates().has_timelines();
         let has_new_chunk = has_timelines && self.add_point(id, semantics, reading, has_value);
+        let arrival_ms = self.arrival_ms();
         let Some(series) = self.state.get_mut(id) else { return };
         for &(index, start_ms) in &self.targets {
             let Some(definition) = Definition::at(semantics, index) else { continue };
@@ -126,7 +129,7 @@ impl Engine {
         series.metadata.watermark_ms = before_ms.max(reading.time_ms);
         self.newest_ms = self.newest_ms.max(reading.time_ms);
         if series.has_entry && has_value {
-            series.metadata.active_ms = self.totals.log_time_ms;
+            series.metadata.active_ms = arrival_ms;
         }
         let watermark_ms = series.metadata.watermark_ms;
         invariants::uphold(invariants::watermark_never_falls(before_ms, watermark_ms), Some(self.partition));
@@ -137,6 +140,9 @@ impl Engine {
                 Definition::all(semantics).filter(|it| has_new_chunk && (!has_value || series.has_open_windows(*it)));
             let folds = folding.map(Definition::bit).sum();
             self.follow_watermark(id, semantics, (reading.metric, folds));
+        }
+        if let Some(keep_ms) = semantics.dedup_keep_ms() {
+            self.trim_identities(id, keep_ms, (before_ms, watermark_ms));
         }
     }
 

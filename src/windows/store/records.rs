@@ -7,6 +7,7 @@ use super::Store;
 use super::dead_letter::DeadLetterBuilder;
 use super::engine::Engine;
 use super::explain::AppliedCandidate;
+use super::state_machine::WINDOWS_PER_PART;
 use crate::formats::{Candidate, Fault, InputRecord, Outcome};
 use crate::settings::Semantics;
 
@@ -56,6 +57,18 @@ impl Store {
         self.engine.explained_steps = Some(Vec::new());
         self.apply_watched(record, u64::MAX, |applied| each(applied.candidate.body, applied.explain()));
         self.engine.explained_steps = None;
+    }
+
+    /// Applies a record that had arrived by `arrived_ms`, or its next part, as an active does. Describes the windows that lack one of its
+    /// readings because log time closed them too early.
+    pub fn apply_audited(&mut self, record: &InputRecord<'_>, arrived_ms: i64) -> Vec<String> {
+        // A later part visits the earlier readings again, whose windows the record itself may have closed.
+        let (mut windows, mut seen) = (Vec::new(), self.engine.unfinished.as_ref().map_or(0, |it| it.outcomes.len()));
+        self.apply_watched(record, WINDOWS_PER_PART, |applied| match seen.checked_sub(1) {
+            Some(left) => seen = left,
+            None => windows.extend(applied.window_closed_early(arrived_ms)),
+        });
+        windows
     }
 
     fn apply_watched(

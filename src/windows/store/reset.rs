@@ -16,10 +16,13 @@ use crate::aggregates::Meter;
 use crate::settings::{ReconfigureError, Semantics};
 
 impl Store {
-    /// Switches to the successor of the current settings as part of the next batch, and carries out the reset that it may record.
+    /// Switches to the successor of the current settings as part of the next batch, and carries out the reset or set-back that it may record.
     pub fn apply_change(&mut self, semantics: Arc<Semantics>) {
         self.reconfigure_in_batch(semantics);
         let Self { semantics, engine, .. } = self;
+        if let Some(to_ms) = semantics.predecessor().and_then(|before| before.change.set_back_ms) {
+            engine.begin_set_back(to_ms);
+        }
         let Some(reset) = semantics.predecessor().and_then(|before| before.reset.as_ref()) else { return };
         for id in engine.state.of_device(&reset.device, None) {
             if engine
@@ -62,8 +65,9 @@ impl Store {
         if newest.0 <= *to_ms {
             return unchanged(format!("{device:?} is not ahead: its time is {newest}"));
         }
-        let next =
-            semantics.with_reset(reset.clone(), self.change_at(offset)).ok_or(ReconfigureError::Rules.to_string())?;
+        let next = semantics
+            .restated(self.change_at(offset), Some(reset.clone()))
+            .ok_or(ReconfigureError::Rules.to_string())?;
         let description = format!(
             "{device:?} was set back from {newest} to {} at input offset {offset}; windows discarded: {discarded}; windows that end \
              after {} take its readings",
@@ -75,7 +79,15 @@ impl Store {
 }
 
 impl Series {
-    fn reset(&mut self, semantics: &Semantics, to_ms: i64, open: &mut OpenBatch) {
+    /// Whether a window that starts after `time_ms` has been closed.
+    pub(super) fn has_closed_after(&self, semantics: &Semantics, time_ms: i64) -> bool {
+        Definition::all(semantics).filter(|definition| !definition.rules.shape.is_session()).any(|definition| {
+            self.metadata.closed(definition.index).closed_end_ms
+                > definition.bounds(definition.starts_around(time_ms).1).end_ms
+        })
+    }
+
+    pub(super) fn reset(&mut self, semantics: &Semantics, to_ms: i64, open: &mut OpenBatch) {
         let closed_ends_ms: Vec<_> =
             Definition::all(semantics).map(|it| self.closed_end_after_reset(it, to_ms)).collect();
         for definition in Definition::all(semantics) {

@@ -108,6 +108,7 @@ impl Engine {
             Totals { counters, log_time_ms: progress.log_time_ms, consumed }
         });
         self.committed = self.totals.clone();
+        self.set_back_slot = 0;
         self.apply_and_schedule(semantics);
         self.prune_timers(semantics);
         self.flush();

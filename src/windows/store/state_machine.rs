@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use hotspare_types::state_machine::{
-    DeviceReset, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary,
+    Arrival, Clock, DeviceReset, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary,
 };
 use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
-use crate::changelog::{ChangelogError, Counters, EntryKey, Progress};
+use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Progress};
 use crate::formats::InputRecord;
 use crate::settings::Semantics;
 use crate::window::OutputKey;
 
 /// How many windows a record may close before the commit limits are checked. Each part decodes the record again.
-const WINDOWS_PER_PART: u64 = 4096;
+pub(super) const WINDOWS_PER_PART: u64 = 4096;
 
 impl StateMachine for Store {
     type Settings = Semantics;
@@ -110,7 +110,13 @@ impl StateMachine for Store {
         }
     }
 
-    fn plan_change(&self, request: &SettingsRequest, offset: Offset, allows_upgrade: bool) -> SettingsPlan<Semantics> {
+    fn plan_change(
+        &self,
+        request: &SettingsRequest,
+        offset: Offset,
+        allows_upgrade: bool,
+        now_ms: i64,
+    ) -> SettingsPlan<Semantics> {
         let wanted = serde_json::from_str(&request.settings).ok().and_then(|tables| Semantics::from_json(tables).ok());
         let wanted = wanted.ok_or("the active cannot read these settings: its version differs from the client's")?;
         let current = self.semantics();
@@ -130,7 +136,8 @@ impl StateMachine for Store {
         if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
             return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
         }
-        let next = self.plan_reconfiguration(&wanted, offset).map_err(|error| error.to_string())?;
+        let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
+        let next = Arc::new(next.map_err(|error| error.to_string())?);
         if next.needs_newer_program(current) && !allows_upgrade {
             return Err("older programs cannot read this change, because it is the 101st or uses a new time zone. \
                 Repair: start all nodes with the same program, and run hotspare upgrade finalize"
@@ -143,6 +150,10 @@ impl StateMachine for Store {
         self.plan_device_reset(reset, offset)
     }
 
+    fn plan_set_back(&self, offset: Offset, now_ms: i64) -> SettingsPlan<Semantics> {
+        self.plan_set_back(offset, now_ms)
+    }
+
     fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Semantics>> {
         self.semantics().has_rules_upgrade().then(|| {
             let next = self.semantics().upgraded(self.change_at(offset));
@@ -151,9 +162,13 @@ impl StateMachine for Store {
         })
     }
 
+    fn clock(&self) -> Clock {
+        self.clock()
+    }
+
     #[inline]
-    fn advance_time(&mut self, log_time_ms: i64, timers_max: usize) -> bool {
-        self.raise_log_time(log_time_ms, timers_max)
+    fn advance_time(&mut self, arrival: Arrival, timers_max: usize) -> bool {
+        self.note_arrival(arrival, timers_max) && self.follow_timestamp(arrival.timestamp_ms, timers_max)
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
@@ -180,7 +195,11 @@ impl StateMachine for Store {
             }
             EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
             EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
-            EntryKey::LogTime(before) => return Some(format!("log-time fact before input offset {before}")),
+            EntryKey::Fact(Fact::LogTime(before)) => {
+                return Some(format!("log-time fact before input offset {before}"));
+            }
+            EntryKey::Fact(Fact::Arrival(from)) => return Some(format!("arrival fact at input offset {from}")),
+            EntryKey::Fact(_) => return Some("clock of the partition".to_owned()),
             EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
             EntryKey::Schema(_) => return Some("schema".to_owned()),
             EntryKey::Progress | EntryKey::Unknown => return None,

@@ -3,9 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use super::identities::Identities;
 use super::ids::SeriesId;
 use super::work;
 use crate::formats::Identity;
+
+const STALE_TIMERS_MIN: u64 = 1024;
 
 /// The expiry deadlines. A timer may be stale, so the series is checked again when its timer fires.
 #[derive(Debug, Default)]
@@ -95,6 +98,13 @@ impl Timers {
             }
         }
         popped
+    }
+
+    /// Drops the timers of removed deduplication keys once they outnumber the others.
+    pub(super) fn drop_stale_identities(&mut self, keys: &Identities) {
+        if self.identities.len() as u64 > 2 * keys.len() + STALE_TIMERS_MIN {
+            self.identities.retain(|Reverse((since_ms, id, identity))| keys.since_ms(*id, identity) == Some(*since_ms));
+        }
     }
 
     pub(super) fn schedule_identity(&mut self, since_ms: i64, id: SeriesId, identity: Identity) {

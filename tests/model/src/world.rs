@@ -117,6 +117,7 @@ impl Entry {
             number: self.commit.into(),
             next_input: Offset(self.next_input.into()),
             log_time_ms: 0,
+            semantics_hash: 0,
         }
     }
 }

@@ -282,6 +282,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         reseeding: false,
         awaits_first_commit: false,
         open_transaction: None,
+        unreadable_ms: 0,
     }
 }
 

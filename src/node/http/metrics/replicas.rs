@@ -90,10 +90,9 @@ fn positions(page: &mut Page, facts: &ScrapeInput<'_>) {
     each(page, facts, &all::INPUT_LAG_RECORDS, |status| input(status).map(signed));
     each(page, facts, &all::INPUT_LAG_SECONDS, |status| match input(status)? {
         0 => Some(0.0),
-        _ => status
-            .progress
-            .as_ref()
-            .map(|progress| seconds(facts.wall_ms.saturating_sub(progress.log_time_ms)).max(0.0)),
+        _ => status.progress.as_ref().map(|progress| {
+            seconds(facts.wall_ms.saturating_sub(status.input.timestamp_ms.unwrap_or(progress.log_time_ms))).max(0.0)
+        }),
     });
 }
 

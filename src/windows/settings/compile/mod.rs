@@ -46,6 +46,7 @@ pub(super) fn compile(
                 eras: Eras::default(),
                 series_since_ms: None,
                 expired_until_ms: i64::MIN,
+                given_up: None,
             };
             semantics.settings_hash = fingerprint::hash(&semantics);
             semantics.record_rules(Rules::of_program(&semantics));

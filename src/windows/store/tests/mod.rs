@@ -1,3 +1,4 @@
+mod clocks;
 mod corrections;
 mod crashes;
 mod expiry;

@@ -1,0 +1,167 @@
+//! Decides how far an active may advance log time: only to a moment up to which it has provably consumed its input.
+
+use std::time::{Duration, Instant};
+
+use hotspare_kafka::{BrokerTime, ObservedEnd};
+use hotspare_types::Offset;
+use hotspare_types::state_machine::Clock;
+
+/// A record has its timestamp before the followers have it and the high watermark covers it.
+const REPLICATION_MS: i64 = 250;
+
+/// The present by the node's two clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Now {
+    pub(super) instant: Instant,
+    pub(super) wall_ms: i64,
+}
+
+impl Now {
+    pub(super) fn read() -> Self {
+        Self { instant: Instant::now(), wall_ms: hotspare_system::wall_clock_ms() }
+    }
+}
+
+/// The time at `at` of a clock that showed `time_ms` at `seen_at`.
+fn extrapolate(time_ms: i64, seen_at: Instant, at: Instant) -> i64 {
+    let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+    time_ms.saturating_add(ms(at.saturating_duration_since(seen_at)) - ms(seen_at.saturating_duration_since(at)))
+}
+
+#[derive(Debug)]
+pub(super) struct InputClock {
+    /// The broker's clock at the last commit. Every tenure begins with a commit, so no wait restarts with the tenure.
+    pub(super) broker: Option<BrokerTime>,
+    /// The timestamp of the last record.
+    pub(super) timestamp_ms: Option<i64>,
+    /// The highest timestamp and when it was seen. It stands in for the broker's clock.
+    anchor: (i64, Instant),
+    /// The newest end of the input that was consumed.
+    reached: Option<ObservedEnd>,
+    /// An end that is not consumed yet. Newer ends do not replace it, because an active that lags would never reach them.
+    awaited: Option<ObservedEnd>,
+    advanced_at: Option<Instant>,
+}
+
+impl InputClock {
+    pub(super) fn new(log_time_ms: i64, now: Instant) -> Self {
+        let (broker, timestamp_ms, reached, awaited, advanced_at) = Default::default();
+        Self { broker, timestamp_ms, anchor: (log_time_ms, now), reached, awaited, advanced_at }
+    }
+
+    /// The best estimate of the real time.
+    pub(super) fn real_time_ms(&self, now: Now) -> i64 {
+        self.broker.map_or(now.wall_ms, |broker| extrapolate(broker.time_ms, broker.seen_at, now.instant))
+    }
+
+    /// Notes the newest end that a fetch has found, and the next input offset.
+    pub(super) fn observe(&mut self, newest: Option<ObservedEnd>, next: Offset) {
+        self.reached = self.awaited.take_if(|awaited| awaited.end <= next).or(self.reached);
+        match newest {
+            Some(newest) if newest.end <= next => (self.reached, self.awaited) = (Some(newest), None),
+            // A lower end means that the input was truncated.
+            Some(newest) if self.awaited.is_none_or(|awaited| newest.end < awaited.end) => self.awaited = Some(newest),
+            _ => {}
+        }
+    }
+
+    /// Returns the log time to advance to before offset `next`, if any. The node's wall clock and the broker's clock both limit the
+    /// result, so one clock that jumps ahead fires no timers.
+    pub(super) fn tick(&mut self, clock: Clock, next: Offset, now: Now) -> Option<i64> {
+        let newest_ms = self.timestamp_ms.map_or(clock.log_time_ms, |timestamp_ms| timestamp_ms.max(clock.log_time_ms));
+        if newest_ms > extrapolate(self.anchor.0, self.anchor.1, now.instant) {
+            self.anchor = (newest_ms, now.instant);
+        }
+        let is_paced = self.advanced_at.is_some_and(|at| extrapolate(0, at, now.instant) < clock.step_ms);
+        let sent_at = self.reached.filter(|reached| reached.end <= next && !is_paced)?.sent_at;
+        let broker = self.broker.filter(|_| clock.is_real_time);
+        let (time_ms, seen_at) = broker.map_or(self.anchor, |broker| (broker.time_ms, broker.seen_at));
+        let sent_ms = extrapolate(time_ms, seen_at, sent_at).min(extrapolate(now.wall_ms, now.instant, sent_at));
+        Some(sent_ms.saturating_sub(REPLICATION_MS)).filter(|proven_ms| *proven_ms > clock.log_time_ms)
+    }
+
+    /// Notes that a tick has fired all its timers.
+    pub(super) fn advanced(&mut self, now: Instant) {
+        self.advanced_at = Some(now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEGIN_MS: i64 = 1_000_000;
+    const CLOCK: Clock = Clock { log_time_ms: 500_000, is_used: true, is_real_time: true, step_ms: 1_000 };
+
+    struct Active {
+        begin: Instant,
+        clock: InputClock,
+    }
+
+    impl Active {
+        fn new() -> Self {
+            let begin = Instant::now();
+            let mut clock = InputClock::new(CLOCK.log_time_ms, begin);
+            clock.broker = Some(BrokerTime { time_ms: BEGIN_MS, seen_at: begin });
+            Self { begin, clock }
+        }
+
+        fn at(&self, second: i64) -> Now {
+            let instant = self.begin + Duration::from_secs(second.unsigned_abs());
+            Now { instant, wall_ms: BEGIN_MS + second * 1000 }
+        }
+
+        fn fetch(&mut self, second: i64, end: i64, next: i64) {
+            let observed = ObservedEnd { sent_at: self.at(second).instant, end: Offset(end) };
+            self.clock.observe(Some(observed), Offset(next));
+        }
+
+        /// The second up to which log time may rise.
+        fn proven(&mut self, now: Now, next: i64) -> Option<i64> {
+            self.clock.tick(CLOCK, Offset(next), now).map(|ms| (ms + REPLICATION_MS - BEGIN_MS) / 1000)
+        }
+    }
+
+    #[test]
+    fn time_without_a_fetch_is_no_silence() {
+        let mut active = Active::new();
+        assert_eq!(active.proven(active.at(5), 7), None);
+        active.fetch(6, 7, 7);
+        assert_eq!(active.proven(active.at(46), 7), Some(6));
+        // The active has gone back to read a record again.
+        assert_eq!(active.proven(active.at(46), 6), None);
+    }
+
+    #[test]
+    fn an_active_that_lags_proves_the_time_of_the_end_that_it_has_passed() {
+        let mut active = Active::new();
+        active.fetch(1, 100, 10);
+        active.fetch(2, 200, 90);
+        assert_eq!(active.proven(active.at(2), 90), None);
+        active.fetch(3, 300, 150);
+        assert_eq!(active.proven(active.at(3), 150), Some(1));
+        // The end at 300 was truncated away.
+        active.fetch(4, 170, 150);
+        active.fetch(5, 190, 180);
+        assert_eq!(active.proven(active.at(5), 180), Some(4));
+    }
+
+    #[test]
+    fn the_slower_clock_decides_and_ticks_are_paced() {
+        let mut active = Active::new();
+        active.fetch(10, 0, 0);
+        assert_eq!(active.proven(Now { wall_ms: i64::MAX, ..active.at(10) }, 0), Some(10));
+        assert_eq!(active.proven(Now { wall_ms: BEGIN_MS + 4_000, ..active.at(10) }, 0), Some(4));
+        active.clock.advanced(active.at(10).instant);
+        assert_eq!(active.proven(active.at(10), 0), None);
+        assert_eq!(active.proven(active.at(11), 0), Some(10));
+    }
+
+    #[test]
+    fn without_the_real_time_log_time_continues_from_the_highest_timestamp() {
+        let mut active = Active::new();
+        active.fetch(10, 0, 0);
+        let (clock, now) = (Clock { is_real_time: false, ..CLOCK }, active.at(10));
+        assert_eq!(active.clock.tick(clock, Offset(0), now), Some(510_000 - REPLICATION_MS));
+    }
+}

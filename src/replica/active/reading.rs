@@ -1,0 +1,160 @@
+//! Applies what one poll of the input returns, and advances log time as far as the fetches prove.
+
+use std::cell::Cell;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use hotspare_kafka::{Event, LogError, Record};
+use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
+use hotspare_types::record::InputRecord;
+use hotspare_types::state_machine::{Arrival, StateMachine};
+use hotspare_types::{Offset, WallTime};
+
+use super::clock::Now;
+use super::{ActiveLoop, ActiveOptions, InputGate};
+use crate::machine::{ApplyPanic, Replica};
+
+/// Where the active is in its input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadPosition {
+    /// Unread records may exist.
+    Unread,
+    AtEnd,
+    /// The only unread input follows a producer's open transaction at this offset, which was noticed at this time.
+    Undecided(Offset, Instant),
+}
+
+pub(super) enum ReadOutcome {
+    More,
+    /// The batch was full before a delivered record could be applied, so that record must be read again.
+    Full,
+    /// The gate holds the next record.
+    Held,
+    Again(ApplyPanic),
+    /// The input has lost its records from this offset on.
+    Truncated(Offset),
+    Lost(String),
+}
+
+/// Applies the records of one poll to the open batch.
+struct Applier<'a, M: StateMachine> {
+    replica: &'a mut Replica<M>,
+    gate: Option<&'a mut Box<dyn InputGate<M>>>,
+    options: ActiveOptions,
+    batch_begin: Offset,
+    oldest_ms: &'a mut Option<i64>,
+    is_full: &'a Cell<bool>,
+}
+
+impl<M: StateMachine> Applier<'_, M> {
+    /// Returns an outcome unless the whole record was applied.
+    #[inline]
+    fn apply(&mut self, fetched: &Record<'_>, now_ms: i64) -> Result<(), ReadOutcome> {
+        let Record { offset, timestamp_ms, is_append_time, key, value, later_key, .. } = *fetched;
+        let state = self.replica.state_mut();
+        if let Some(key) = later_key {
+            state.prefetch(key);
+        }
+        let record = InputRecord { offset, timestamp_ms, key, value, headers: fetched.headers() };
+        if self.gate.as_mut().is_some_and(|gate| !state.is_mid_record() && !gate.admit(state, &record)) {
+            return Err(ReadOutcome::Held);
+        }
+        let arrival = Arrival { offset, timestamp_ms, is_append_time, now_ms };
+        if !self.options.fire_timers(state, |state, max| state.advance_time(arrival, max)) {
+            return Err(ReadOutcome::Full);
+        }
+        *self.oldest_ms = Some(self.oldest_ms.map_or(timestamp_ms, |oldest_ms| oldest_ms.min(timestamp_ms)));
+        loop {
+            let applied = self.replica.apply(&record, self.batch_begin);
+            self.is_full.set(self.options.is_full(self.replica.pending()));
+            applied.map_err(ReadOutcome::Again)?;
+            if !self.replica.state().is_mid_record() {
+                return Ok(());
+            }
+            if self.is_full.get() {
+                return Err(ReadOutcome::Full);
+            }
+        }
+    }
+}
+
+impl<M: StateMachine> ActiveLoop<M> {
+    pub(super) fn read(&mut self, wait: Duration) -> ReadOutcome {
+        let Self { tenure, owned, input, next_input, position, clock, .. } = self;
+        let (statuses, partition, is_full) = (&tenure.statuses, tenure.partition, Cell::new(false));
+        let mut applier = Applier {
+            gate: tenure.gate.as_mut().filter(|gate| gate.is_needed(owned.0.state())),
+            replica: &mut owned.0,
+            options: tenure.rules,
+            batch_begin: self.batch_begin,
+            oldest_ms: &mut self.oldest_ms,
+            is_full: &is_full,
+        };
+        let (mut outcome, mut read_ms, mut failure) = (ReadOutcome::More, None, None);
+        input.poll_until(wait, &is_full, &mut |event| match event {
+            _ if !matches!(outcome, ReadOutcome::More) => {}
+            Event::Record(_, record) if record.offset < *next_input => {}
+            Event::Record(..) if is_full.get() => outcome = ReadOutcome::Full,
+            Event::Record(_, record) => {
+                (*position, clock.timestamp_ms) = (ReadPosition::Unread, Some(record.timestamp_ms));
+                match applier.apply(&record, *read_ms.get_or_insert_with(|| clock.real_time_ms(Now::read()))) {
+                    Ok(()) => *next_input = Offset(record.offset.0 + 1),
+                    Err(stopped) => outcome = stopped,
+                }
+            }
+            Event::End(_, end) => {
+                (*next_input, *position) = ((*next_input).max(end), ReadPosition::AtEnd);
+                self.watch.shared.next_input.store(next_input.0, Ordering::Relaxed);
+                let pending = self.is_committing || !applier.replica.pending().is_empty();
+                statuses.update(partition, |status| {
+                    status.input_lag_records = Some(0);
+                    status.waiting_since = status.waiting_since.filter(|_| pending);
+                });
+            }
+            Event::Undecided(_, offset) => *position = ReadPosition::Undecided(offset, Instant::now()),
+            Event::Error(_, LogError::Truncated { offset }) => outcome = ReadOutcome::Truncated(Offset(offset)),
+            // End the tenure. The next promotion finds the exact cause and tells the operator how to repair it.
+            Event::Error(_, error @ (LogError::OffsetOutOfRange { .. } | LogError::TopicRecreated { .. })) => {
+                outcome = ReadOutcome::Lost(format!(
+                    "the input cannot be resumed at offset {next_input}: {error}. Repair: hotspare restart-input --from start --all"
+                ));
+            }
+            Event::Error(_, error) => {
+                statuses.meters().count(&KAFKA_ERRORS, &["input", error.class()]);
+                failure = Some(error.to_string());
+            }
+        });
+        self.publish_input(read_ms.is_some(), failure);
+        outcome
+    }
+
+    fn publish_input(&mut self, has_records: bool, failure: Option<String>) {
+        self.watch.shared.next_input.store(self.next_input.0, Ordering::Relaxed);
+        let (partition, now, clock) = (self.tenure.partition, Now::read(), self.owned.0.state().clock());
+        let fetch = self.input.fetch_status(partition);
+        self.clock.observe(fetch.and_then(|fetch| fetch.observed), self.next_input);
+        let is_ahead = clock.is_used && clock.is_ahead(self.clock.real_time_ms(now));
+        self.tenure.statuses.update(partition, |status| {
+            status.looped_at = now.instant;
+            status.open_transaction = match self.position {
+                ReadPosition::Undecided(offset, since) => Some((offset, since)),
+                ReadPosition::Unread | ReadPosition::AtEnd => None,
+            };
+            status.input.polled(fetch, has_records, failure, now.instant);
+            status.input.timestamp_ms = self.clock.timestamp_ms;
+            status.input.log_time_ahead = is_ahead.then_some(WallTime(clock.log_time_ms));
+        });
+    }
+
+    /// Fires the timers that are due at the latest moment up to which the input is consumed.
+    pub(super) fn advance_log_time(&mut self) {
+        let (state, next, now) = (self.owned.0.state_mut(), self.next_input, Now::read());
+        let before = state.clock();
+        if let Some(proven_ms) = self.clock.tick(before, next, now).filter(|_| !state.is_mid_record())
+            && self.tenure.rules.fire_timers(state, |state, max| state.tick(next, proven_ms, max))
+            && state.clock().log_time_ms > before.log_time_ms
+        {
+            self.clock.advanced(now.instant);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Applies the facts that a cluster has recorded about time to a replay of its input. SEMANTICS 7.
+
+use std::collections::VecDeque;
+
+use hotspare_types::Offset;
+use hotspare_windows::changelog::{Fact, Timestamps};
+use hotspare_windows::store::Store;
+
+/// A fact that applies just before an input record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TimeFact {
+    LogTime(i64),
+    Arrival(Timestamps),
+}
+
+impl TimeFact {
+    /// Returns false if more timers are due than `timers_max`. The caller may then commit, and must call again.
+    pub(crate) fn apply(self, store: &mut Store, before: Offset, timers_max: usize) -> bool {
+        match self {
+            Self::LogTime(log_time_ms) => store.record_log_time(before, log_time_ms, timers_max),
+            Self::Arrival(timestamps) => {
+                store.record_arrival(before, timestamps);
+                true
+            }
+        }
+    }
+}
+
+/// The facts in a cluster's state, in the order in which they took effect.
+pub(crate) fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
+    let facts = state.facts().filter_map(|(fact, value)| match fact {
+        // A fact that is ahead of log time would fire timers that the cluster has not committed yet.
+        Fact::LogTime(before) if value <= state.log_time_ms() => Some((before, TimeFact::LogTime(value))),
+        Fact::Arrival(from) => Some((from, TimeFact::Arrival(Timestamps::from_value(value)))),
+        _ => None,
+    });
+    let mut facts: Vec<_> = facts.collect();
+    facts.sort_by_key(|(offset, fact)| (*offset, matches!(fact, TimeFact::Arrival(_))));
+    facts.into()
+}

@@ -1,0 +1,231 @@
+//! Producers' clocks, and a log time that is ahead.
+
+use hotspare_types::state_machine::{Arrival, SettingsRequest, StateMachine};
+use serde_json::Value;
+
+use super::pair::Pair;
+use super::*;
+use crate::changelog::Fact;
+
+const DAY_MINUTES: i64 = 24 * 60;
+const IDLE: &str = "[window]\nidle_close = '10m'\n";
+
+fn ms(minute: i64) -> i64 {
+    BASE_MS + minute * MINUTE_MS
+}
+
+/// An active and its standby on a topic with `CreateTime`. Times are in minutes.
+struct Partition {
+    pair: Pair,
+    /// The device, the start and the count of each final output.
+    finals: Vec<(String, i64, i64)>,
+}
+
+impl Partition {
+    fn new(settings: &str, rules_version: u32) -> Self {
+        let settings = Arc::unwrap_or_clone(semantics(settings)).with_rules_version(rules_version).unwrap();
+        Self { pair: Pair::new(&Arc::new(settings)), finals: Vec::new() }
+    }
+
+    fn next(&self) -> Offset {
+        Offset(self.pair.cost.records.try_into().unwrap())
+    }
+
+    fn commit(&mut self) {
+        for output in self.pair.commit().outputs() {
+            let output: Value = serde_json::from_slice(output.value).unwrap();
+            let start = (output["window_start_ms"].as_i64().unwrap() - BASE_MS) / MINUTE_MS;
+            self.finals.push((output["device"].as_str().unwrap().to_owned(), start, output["count"].as_i64().unwrap()));
+        }
+    }
+
+    /// Reads a record at the real time `now`. The device's clock has set the event time and the timestamp.
+    fn read(&mut self, device: &str, minute: i64, now: i64) {
+        self.read_record(&reading(device, minute, "1"), now);
+    }
+
+    fn read_record(&mut self, record: &Record, now: i64) {
+        let arrival =
+            Arrival { offset: self.next(), timestamp_ms: record.timestamp_ms, is_append_time: false, now_ms: ms(now) };
+        while !self.pair.active.advance_time(arrival, 2) {
+            self.commit();
+        }
+        self.pair.active.apply(&record.borrowed(self.pair.cost.records));
+        self.pair.cost.records += 1;
+        self.commit();
+    }
+
+    /// The input is proven to be consumed up to this time.
+    fn prove(&mut self, now: i64) {
+        let next = self.next();
+        while !self.pair.active.tick(next, ms(now), 2) {
+            self.commit();
+        }
+        self.commit();
+    }
+
+    fn switch(&mut self, settings: Arc<Semantics>) {
+        let decoded = Semantics::from_serialized(settings.serialized()).unwrap();
+        assert_eq!(decoded.hash(), settings.hash());
+        self.pair.active.switch_settings(settings, false);
+        self.pair.standby.switch_settings(Arc::new(decoded), true);
+        self.commit();
+    }
+
+    fn upgrade(&mut self) {
+        self.switch(self.pair.active.plan_upgrade(self.next()).unwrap().unwrap().settings.unwrap());
+    }
+
+    fn configure(&mut self, settings: &str, now: i64) -> Result<(), String> {
+        let request =
+            SettingsRequest { settings: semantics(settings).settings_json().to_string(), expected_hash: None };
+        let plan = self.pair.active.plan_change(&request, self.next(), true, ms(now))?;
+        self.switch(plan.settings.unwrap());
+        Ok(())
+    }
+
+    fn set_back(&mut self, now: i64) {
+        self.switch(self.pair.active.plan_set_back(self.next(), ms(now)).unwrap().settings.unwrap());
+    }
+
+    fn finals_of(&self, device: &str) -> Vec<(i64, i64)> {
+        self.finals.iter().filter(|it| it.0 == device).map(|it| (it.1, it.2)).collect()
+    }
+
+    fn late(&self) -> u64 {
+        self.pair.active.counters().late
+    }
+}
+
+#[test]
+fn no_record_closes_the_window_of_another_device_live_or_in_a_backlog() {
+    for read_at in [|minute| minute, |_| 600] as [fn(i64) -> i64; 2] {
+        let mut partition = Partition::new(IDLE, 3);
+        for minute in 0..60 {
+            partition.read("good", minute, read_at(minute));
+            (0..5).for_each(|number| partition.read(&format!("ahead-{number}"), minute + 900, read_at(minute)));
+        }
+        assert_eq!(partition.finals_of("good"), []);
+        partition.prove(read_at(59) + 11);
+        assert_eq!((partition.finals_of("good"), partition.late()), (vec![(0, 60)], 0));
+    }
+}
+
+#[test]
+fn a_device_whose_clock_is_behind_is_active_while_it_sends() {
+    let mut partition = Partition::new(IDLE, 3);
+    // The nodes are away from minute 20 to 40.
+    for minute in 0..60 {
+        let now = if (20..40).contains(&minute) { 40 } else { minute };
+        partition.read("behind", minute - 300, now);
+        if now == minute {
+            partition.prove(now);
+        }
+    }
+    partition.prove(68);
+    assert_eq!(partition.finals_of("behind"), []);
+    partition.prove(70);
+    assert_eq!(partition.finals_of("behind"), [(-300, 60)]);
+}
+
+#[test]
+fn punctual_records_need_one_arrival_fact() {
+    let mut partition = Partition::new(IDLE, 3);
+    (0..200).for_each(|minute| partition.read("good", minute, minute));
+    assert_eq!(partition.pair.active.facts().filter(|(fact, _)| matches!(fact, Fact::Arrival(_))).count(), 1);
+}
+
+#[test]
+fn a_backfill_counts_unless_retention_may_have_published_its_window() {
+    let mut partition = Partition::new("[window]\nretention = '1h'\n", 3);
+    let now = 100 * DAY_MINUTES;
+    partition.read("first", 10, now);
+    partition.prove(now + 61);
+    assert_eq!(partition.finals_of("first"), [(0, 1)]);
+    partition.read("first", 20, now + 62);
+    assert_eq!(partition.late(), 1);
+    partition.read("first", 70, now + 62);
+    assert_eq!((partition.late(), partition.pair.active.counters().counted), (1, 2));
+}
+
+#[test]
+fn deduplication_in_a_backlog_follows_each_device_and_stays_small() {
+    let mut partition = Partition::new("[input.dedup]\nby = 'id:/a'\nkeep = '10m'\n", 3);
+    for minute in 0..300 {
+        // The id wraps after a quarter of an hour.
+        let record = reading("meter", minute, &(minute % 15).to_string());
+        partition.read_record(&record, 300);
+        partition.read("ahead", 10_000, 300);
+        partition.read_record(&record, 300);
+    }
+    let store = &partition.pair.active;
+    assert_eq!((store.counters().counted, store.counters().duplicate), (301, 599));
+    let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 3);
+    (0..300).for_each(|minute| partition.read("meter", minute, 300));
+    assert!(partition.pair.active.engine.identities.len() <= 20);
+    partition.prove(400);
+    assert_eq!(partition.pair.active.engine.identities.len(), 0);
+}
+
+#[test]
+fn old_facts_are_dropped_and_a_replay_starts_after_them() {
+    let mut partition = Partition::new(IDLE, 3);
+    (0..10).for_each(|day| partition.read("behind", day * DAY_MINUTES - 5, day * DAY_MINUTES));
+    let store = &partition.pair.active;
+    assert_eq!(store.facts().filter(|(fact, _)| matches!(fact, Fact::Arrival(_))).count(), 7);
+    assert_eq!(store.replay_from(), Offset(3));
+}
+
+#[test]
+fn a_set_back_reopens_the_future_and_lets_silent_series_close() {
+    let mut partition = Partition::new(&format!("{IDLE}fill = '1d'\n[output.increase]\n"), 2);
+    (0..9).for_each(|number| partition.read(&format!("good-{number}"), 10, 10));
+    partition.read("ahead", 200, 11);
+    partition.read("silent", 12, 12);
+    partition.read("good-0", 70, 12);
+    assert_eq!((partition.finals_of("good-0"), partition.late()), (vec![(0, 1), (60, 0), (120, 0)], 1));
+    assert!(partition.pair.active.plan_set_back(partition.next(), ms(13)).unwrap_err().contains("upgrade finalize"));
+    partition.upgrade();
+    partition.set_back(13);
+    // A successor continues an unfinished set-back.
+    assert!(!partition.pair.active.raise_log_time(i64::MIN, 2));
+    partition.commit();
+    std::mem::swap(&mut partition.pair.active, &mut partition.pair.standby);
+    partition.read("good-8", 14, 14);
+    assert_eq!((partition.pair.active.is_mid_change(), partition.late()), (false, 2));
+    partition.read("good-8", 70, 70);
+    partition.prove(125);
+    assert_eq!(partition.finals_of("good-8"), [(0, 1), (60, 0), (120, 0), (60, 1)]);
+    assert_eq!(partition.finals_of("silent"), [(0, 1), (60, 0)]);
+    assert!(partition.pair.active.plan_set_back(partition.next(), ms(126)).unwrap().settings.is_none());
+}
+
+#[test]
+fn after_a_set_back_only_windows_that_retention_has_published_stay_closed() {
+    let far_ahead = Record { timestamp_ms: ms(0) * 1000, value: None };
+    let mut partition = Partition::new("[window]\nretention = '1d'\n", 2);
+    partition.read("forgotten", 10, 10);
+    partition.read_record(&far_ahead, 11);
+    partition.upgrade();
+    partition.set_back(13);
+    [20, 70].into_iter().for_each(|minute| partition.read("forgotten", minute, minute));
+    partition.prove(2 * DAY_MINUTES);
+    assert_eq!((partition.finals_of("forgotten"), partition.late()), (vec![(0, 1), (60, 1)], 1));
+}
+
+#[test]
+fn a_log_time_that_is_ahead_does_not_make_a_new_retention_refuse_everything() {
+    let (far_ahead, retention) = (Record { timestamp_ms: ms(0) * 1000, value: None }, "retention = '30d'\n");
+    // Log time had no effect so far, so the change sets it back.
+    let mut partition = Partition::new("", 3);
+    partition.read("good", 10, 10);
+    partition.read_record(&far_ahead, 11);
+    partition.configure(&format!("[window]\n{retention}"), 12).unwrap();
+    partition.read("good", 20, 20);
+    partition.prove(31 * DAY_MINUTES);
+    assert_eq!(partition.finals_of("good"), [(0, 2)]);
+
+    let mut partition = Partition::new(IDLE, 2);
+    partition.read_record(&far_ahead, 11);
+    assert!(partition.configure(&format!("{IDLE}{retention}"), 12).unwrap_err().contains("reset-log-time"));
+}
