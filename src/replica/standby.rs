@@ -467,13 +467,15 @@ impl<M: StateMachine> Worker<M> {
         }
     }
 
-    /// Fetches the last stable offset for lagging standbys. Other standbys learn it when they reach the end.
+    /// Fetches the last stable offset for standbys that lag or whose fetches fail. Other standbys learn it when they reach the end.
     fn refresh_lso(&mut self) {
         if self.lso_refreshed_at.elapsed() < LSO_EVERY {
             return;
         }
         self.lso_refreshed_at = Instant::now();
-        let lagging = self.replicas.iter().filter(|(_, (replica, _))| !replica.is_following());
+        let is_fetching =
+            |partition| self.reader.fetch_status(partition).is_some_and(|it| it.next_due_at.elapsed() < LSO_EVERY);
+        let lagging = self.replicas.iter().filter(|(id, (replica, _))| !replica.is_following() || !is_fetching(**id));
         let lagging: Vec<_> = lagging.map(|(partition, _)| (Topic::Changelog, *partition)).collect();
         if lagging.is_empty() {
             return;

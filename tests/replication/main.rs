@@ -9,7 +9,7 @@ mod unreadable;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use hotspare_kafka::model::{Kafka, NewRecord, TopicConfig};
+use hotspare_kafka::model::{Access, Code, Kafka, NewRecord, TopicConfig};
 use hotspare_replica::active::TenureEnd;
 use hotspare_replica::amendment::amend;
 use hotspare_replica::testing::{BEGIN_MS, P0, Running, WITHIN, broker, committed, finish, wait_known};
@@ -205,6 +205,20 @@ fn a_transactional_id_that_kafka_forgot_in_a_quiet_week_is_reacquired_by_the_sam
         feed(&kafka, round * 50..(round + 1) * 50);
         node.wait_consumed(1, (round + 1) * 50, &running);
     }
+    assert!(matches!(finish(running), TenureEnd::Stopped));
+}
+
+#[test]
+fn a_standby_whose_fetches_fail_silently_reports_its_lag() {
+    let (kafka, node) = stopped_after(50);
+    let standby = start_node(&kafka, 1, 0);
+    wait_known(&standby, "the end of the changelog", |status| status.digest_equal == Some(true));
+    let running = node.promote(2);
+    node.wait_consumed(2, 50, &running);
+    kafka.lock().refuse("changelog", Access::Fetch, Some(Code::NotLeaderOrFollower));
+    feed(&kafka, 50..100);
+    node.wait_consumed(2, 100, &running);
+    wait_known(&standby, "the lag", |status| status.lag_records() > 0);
     assert!(matches!(finish(running), TenureEnd::Stopped));
 }
 
