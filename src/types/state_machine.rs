@@ -217,6 +217,8 @@ pub struct Clock {
     pub is_real_time: bool,
     /// The least time between two ticks that advance log time.
     pub step_ms: i64,
+    /// How much too early the state may take the arrival of a record to be. Ticks stay this far behind, so that no timeout is cut short.
+    pub tolerance_ms: i64,
 }
 
 impl Clock {

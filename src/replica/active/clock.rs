@@ -77,7 +77,8 @@ impl InputClock {
         let broker = self.broker.filter(|_| clock.is_real_time);
         let (time_ms, seen_at) = broker.map_or(self.anchor, |broker| (broker.time_ms, broker.seen_at));
         let sent_ms = extrapolate(time_ms, seen_at, sent_at).min(extrapolate(now.wall_ms, now.instant, sent_at));
-        Some(sent_ms.saturating_sub(REPLICATION_MS)).filter(|proven_ms| *proven_ms > clock.log_time_ms)
+        Some(sent_ms.saturating_sub(REPLICATION_MS.max(clock.tolerance_ms)))
+            .filter(|proven_ms| *proven_ms > clock.log_time_ms)
     }
 
     /// Notes that a tick has fired all its timers.
@@ -91,7 +92,8 @@ mod tests {
     use super::*;
 
     const BEGIN_MS: i64 = 1_000_000;
-    const CLOCK: Clock = Clock { log_time_ms: 500_000, is_used: true, is_real_time: true, step_ms: 1_000 };
+    const CLOCK: Clock =
+        Clock { log_time_ms: 500_000, is_used: true, is_real_time: true, step_ms: 1_000, tolerance_ms: 0 };
 
     struct Active {
         begin: Instant,
@@ -155,6 +157,14 @@ mod tests {
         active.clock.advanced(active.at(10).instant);
         assert_eq!(active.proven(active.at(10), 0), None);
         assert_eq!(active.proven(active.at(11), 0), Some(10));
+    }
+
+    #[test]
+    fn log_time_stays_behind_by_the_tolerance_of_arrival_times() {
+        let mut active = Active::new();
+        active.fetch(10, 0, 0);
+        let (clock, now) = (Clock { tolerance_ms: 1_000, ..CLOCK }, active.at(10));
+        assert_eq!(active.clock.tick(clock, Offset(0), now), Some(BEGIN_MS + 9_000));
     }
 
     #[test]

@@ -218,6 +218,7 @@ impl Store {
             is_used: semantics.uses_log_time(),
             is_real_time: facts.last_arrival().is_some(),
             step_ms: if is_coarse { semantics.time_step_ms() } else { Semantics::TIME_STEP_MIN_MS },
+            tolerance_ms: facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS),
         }
     }
 }
