@@ -1,6 +1,7 @@
 """Aggregates for which the order of the readings in time matters."""
 
 from bisect import bisect
+from collections.abc import Callable
 from copy import deepcopy
 from fractions import Fraction
 from itertools import zip_longest
@@ -20,8 +21,9 @@ class Booking(NamedTuple):
 class Points:
     """The points of one definition of one series. The value of a gap is None."""
 
-    def __init__(self, rule: CounterRule | None) -> None:
+    def __init__(self, rule: CounterRule | None, ends_left_out: Callable[[int, int], bool]) -> None:
         self.rule = rule
+        self.ends_left_out = ends_left_out  # whether a window that holds the first time and gives no output ends at the second
         self.waiting: dict[int, float | None] = {}
         self.judged: dict[int, float | None] = {}
         self.counter: Counter | None = None
@@ -29,19 +31,33 @@ class Points:
         self.breaks: list[int] = []
 
     def copy(self) -> "Points":
-        other = Points(self.rule)
+        other = Points(self.rule, self.ends_left_out)
         other.waiting, other.judged, other.bookings = dict(self.waiting), dict(self.judged), list(self.bookings)
         other.counter, other.breaks = deepcopy(self.counter), self.breaks
         return other
 
-    def judge(self, end_ms: int, includes_end: bool) -> None:
+    def latest(self) -> float:
+        return max([*self.judged, *self.waiting], default=float("-inf"))
+
+    def booked_by_point(self) -> dict[int, tuple[Fraction, int]]:
+        """What the waiting readings would book now."""
+        judged = self.copy()
+        judged.judge(self.latest(), includes_end=True)
+        found = {booking.time_ms: (booking.increase, booking.restarts) for booking in judged.bookings[len(self.bookings):]}
+        return {time_ms: found.get(time_ms, (Fraction(0), 0)) for time_ms, value in self.waiting.items() if value is not None}
+
+    def judge(self, end_ms: float, includes_end: bool) -> None:
         """Judge the points up to the end of a window that closes."""
         times = sorted(self.waiting)
         for time_ms, next_ms in zip_longest(times, times[1:]):
             if time_ms > end_ms or (time_ms == end_ms and not includes_end):
                 break
+            last_ms = next(reversed(self.judged), None)
+            before = None if self.judged.get(last_ms) is None else Point(last_ms, self.judged[last_ms])
             if any(max(self.judged, default=time_ms) < switch <= time_ms for switch in self.breaks):
                 self.counter = None
+            elif before and self.rule and self.counter is None:
+                self.counter = Counter(self.rule, before)
             value = self.judged[time_ms] = self.waiting.pop(time_ms)
             if value is None or self.rule is None:
                 continue
@@ -50,7 +66,8 @@ class Points:
                 continue
             next_value = self.waiting[next_ms] if next_ms is not None and next_ms < self._next_break(time_ms) else None
             booked = self.counter.read(Point(time_ms, value), None if next_value is None else Point(next_ms, next_value))
-            self.bookings.append(Booking(time_ms, time_ms == end_ms, *booked))
+            is_at_end = time_ms == end_ms or bool(before and self.ends_left_out(before.time_ms, time_ms))
+            self.bookings.append(Booking(time_ms, is_at_end, *booked))
 
     def _next_break(self, time_ms: int) -> float:
         return min((switch for switch in self.breaks if switch > time_ms), default=float("inf"))

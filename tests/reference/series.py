@@ -9,6 +9,7 @@ from output_config import setting_for
 from shapes import window_after, windows_of
 
 NEVER = float("-inf")
+FOLLOWED_POINTS = 32  # how far emit = "on_time" follows the effect of a new point
 
 
 class Reading(NamedTuple):
@@ -34,6 +35,8 @@ class Definition:
     def __init__(self, rule):
         self.rule = rule
         self.points = None
+        self.is_new = True  # whether the points have yet to be taken over from another definition
+        self.is_on_time = False
         self.unordered_until = NEVER  # windows that start by then have no time-ordered aggregate
         self.last_closed = None  # the last reading of the latest closed window that had one
         self.to_fill = None  # the window after the latest closed one, if fill reaches it
@@ -43,13 +46,38 @@ class Definition:
     def keep_points(self, config: Config, metric: str) -> None:
         """An added aggregate starts from the last reading of the newest open window."""
         if self.points is None:
-            self.points = Points(setting_for(config.output.increase, metric))
+            self.points = Points(setting_for(config.output.increase, metric), self.ends_left_out)
+            self.is_new = not self.windows
             for window in self.ordered()[-1:]:
                 last = max(window.readings, key=by_time)
                 self.points.waiting[last.time_ms] = last.value
                 self.points.judge(last.time_ms, includes_end=True)
         self.points.rule, self.points.breaks = setting_for(config.output.increase, metric), breaks(config, metric)
+        self.is_on_time = config.output.emit == "on_time"
         self.unordered_until = max((newest for newest, it in config.outputs if not it.is_in_order_of_time(metric)), default=NEVER)
+
+    def take_over(self, definitions: list["Definition"]) -> None:
+        """Points that know no reading start from those of the definition with the latest point."""
+        if self.points and self.is_new:
+            self.is_new = False
+            self.points = max((each.points for each in definitions), key=Points.latest).copy()
+            self.points.judge(self.points.latest(), includes_end=False)
+            self.points.ends_left_out, self.points.bookings = self.ends_left_out, []
+
+    def ends_left_out(self, before_ms: int, time_ms: int) -> bool:
+        if self.rule.kind == "session" or time_ms <= self.closed_end:
+            return False
+        return any(end == time_ms for _, end in windows_of(self.rule, before_ms))
+
+    def leads_in(self, time_ms: int, since: float, watermark: float, oldest_end: float) -> bool:
+        """Whether a reading of this time is a point before the first window."""
+        if not self.points or self.has_begun(time_ms, since):
+            return False
+        start, end = windows_of(self.rule, time_ms)[-1]
+        return end > max(self.rule.given_up, oldest_end) and time_ms >= max(watermark - grace(self.rule, start), self._judged_ms())
+
+    def _judged_ms(self) -> float:
+        return next(reversed(self.points.judged), NEVER)
 
     def has_begun(self, time_ms, since):
         """Whether any window that holds the time began after both the definition and the reading's metric came."""
@@ -61,7 +89,7 @@ class Definition:
         oldest = max(self.rule.given_up, oldest_end)
         if self.points:
             newest_start = time_ms if self.rule.kind == "session" else windows_of(self.rule, time_ms)[-1][0]
-            if newest_start > self.unordered_until and time_ms < max(watermark - grace(self.rule, newest_start), next(reversed(self.points.judged), NEVER)):
+            if newest_start > self.unordered_until and time_ms < max(watermark - grace(self.rule, newest_start), self._judged_ms()):
                 return []
         if self.rule.kind == "session":
             return self._session_taking(time_ms, watermark, oldest)
@@ -81,8 +109,6 @@ class Definition:
         return [Window(first, max([end] + [window.end for window in overlapping]), overlapping)]
 
     def count(self, reading, windows):
-        if windows and self.points and reading.time_ms >= next(reversed(self.points.judged), NEVER):
-            self.add_point(reading.time_ms, reading.value)
         for window in windows:
             for session in window.merged:
                 self.windows.pop(session.start, None)
@@ -91,10 +117,17 @@ class Definition:
             window.has_news = True
 
     def add_point(self, time_ms: int, value: float | None) -> None:
+        if not self.points or time_ms < self._judged_ms():
+            return
+        is_compared = self.is_on_time and self.points.rule
+        before = self.points.booked_by_point() if is_compared else {}
         self.points.waiting[time_ms] = value
-        next_ms = min((other for other in self.points.waiting if other > time_ms), default=time_ms)
+        now = self.points.booked_by_point() if is_compared else {}
+        later = sorted(other for other in self.points.waiting if other > time_ms)[:FOLLOWED_POINTS]
+        changed = [other for other in now if now[other] != before.get(other) and (other < time_ms or other in later)]
+        times = [time_ms, *later[:1], *[other for other in later if other in now][:1], *changed]
         for window in self.windows.values():
-            window.has_news |= window.end >= time_ms and window.start <= next_ms
+            window.has_news |= window.end >= min(times) and window.start <= max(times)
 
     def ordered(self):
         return [self.windows[start] for start in sorted(self.windows)]
@@ -141,23 +174,32 @@ class Series:
     def key(self):
         return self.device, self.metric.encode()
 
-    def count(self, reading, oldest_end, arrival_ms):
-        """Whether any window takes the reading."""
+    def count(self, reading: Reading, oldest_end: float, arrival_ms: float) -> tuple[bool, bool]:
+        """Whether any window takes the reading, and whether the reading changes the series."""
         taking = [
             definition.taking(reading.time_ms, reading.since, self.watermark, oldest_end) for definition in self.definitions
         ]
-        if not any(taking):
-            return False
+        if not self._add_point(reading.time_ms, reading.value, reading.since, oldest_end):
+            return False, False
         for definition, windows in zip(self.definitions, taking):
             definition.count(reading, windows)
-        self.watermark = max(self.watermark, reading.time_ms)
         self.active_ms = arrival_ms
-        return True
+        return any(taking), True
 
     def add_gap(self, time_ms: int, since: float, oldest_end: float) -> None:
-        for definition in [each for each in self.definitions if each.taking(time_ms, since, self.watermark, oldest_end)]:
-            definition.add_point(time_ms, None)
-            self.watermark = max(self.watermark, time_ms)
+        self._add_point(time_ms, None, since, oldest_end)
+
+    def _add_point(self, time_ms: int, value: float | None, since: float, oldest_end: float) -> bool:
+        offered = time_ms, since, self.watermark, oldest_end
+        taking = [each for each in self.definitions if each.taking(*offered) or each.leads_in(*offered)]
+        if not taking:
+            return False
+        for definition in self.definitions:
+            definition.take_over(self.definitions)
+        for definition in taking:
+            definition.add_point(time_ms, value)
+        self.watermark = max(self.watermark, time_ms)
+        return True
 
     def newest_end(self):
         return max(definition.newest_end() for definition in self.definitions)

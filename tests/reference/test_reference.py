@@ -192,7 +192,7 @@ class InOrder(unittest.TestCase):
             ([(-5, 4), (10, 2)], 5, 2),
             ([(19, 7)], 100, 7),
         ):
-            held = in_order.Points(None)
+            held = in_order.Points(None, lambda *_: False)
             held.waiting.update(points)
             held.judge(20, includes_end=True)
             self.assertEqual(Fraction(*held.held(0, 20, hold_ms)), wanted)

@@ -291,6 +291,37 @@ fn settings_that_change_amid_the_records_give_the_bytes_of_the_reference() {
     assert!(outputs > 500 || first_seed() != DEFAULT_SEED, "{outputs} outputs");
 }
 
+#[test]
+fn meters_whose_settings_grow_give_the_bytes_of_the_reference() {
+    const MEAN: &str = "[output.time_weighted_mean]\nhold = '1h'\nmissing_ends_hold = true\n";
+    const INCREASE: &str = "[output.increase]\nrestarts = true\n";
+    const HOPS: &str = "[[window]]\nname = 'hops'\nkind = 'hopping'\nsize = '30m'\nadvance = '10m'\ngrace = '20m'\n";
+    const HOURS: &str =
+        "[[window]]\nname = 'hours'\nkind = 'calendar'\nunit = 'hour'\nidle_close = '10m'\nfill = '2h'\n";
+    const VALUE: &str = "[[input.value]]\nname = 'w'\npointer = '/value'\n";
+    let orders = [
+        [MEAN, INCREASE, HOPS, HOURS, VALUE],
+        [HOURS, INCREASE, VALUE, MEAN, HOPS],
+        [INCREASE, HOPS, MEAN, VALUE, HOURS],
+    ];
+    for (seed, order) in (first_seed()..).zip(orders.iter().cycle().take(12)) {
+        let (emit, grace) = (["final", "on_time"][seed as usize % 2], ["0s", "10m"][seed as usize / 2 % 2]);
+        let mut config = format!(
+            "[input]\ntopic = 't'\ntime.zone = 'Europe/London'\n[[input.value]]\nname = 'v'\npointer = '/value'\n\
+             [output]\nemit = '{emit}'\n[[window]]\nname = 'short'\nsize = '10m'\ngrace = '{grace}'\nidle_close = '30m'\n"
+        );
+        let (first, mut lines) = (config.clone(), String::new());
+        for (offset, line) in Messy::new("json", seed).fleet().1.lines().enumerate() {
+            if let Some(table) = order.get(offset / 25).filter(|_| offset % 25 == 15) {
+                config += table;
+                lines += &(serde_json::json!({ "partition": 0, "settings": config }).to_string() + "\n");
+            }
+            lines += &format!("{line}\n");
+        }
+        compare_records(&format!("seed {seed}"), &first, &lines);
+    }
+}
+
 /// Compares random configurations of one format. Returns the outcomes and settings that were covered.
 fn compare_random(format: &'static str) -> BTreeSet<String> {
     let mut outcomes = BTreeSet::new();

@@ -29,6 +29,8 @@ use crate::sample_file::{Entry, FileError, Target};
 const BATCH_RECORDS_MAX: u64 = 1000;
 /// A batch holds its dead letters in memory, so its size is limited too.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// How many timers fire between two checks of these limits.
+const TIMERS_MAX: usize = 256;
 
 /// Processes a sample. Writes outputs, dead letters, counters and open windows as JSON
 /// lines, ordered by partition. Writes nothing unless the whole sample can be read.
@@ -38,11 +40,8 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Returns a note that says how the sample was read, unless it is a file of records.
 pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Option<String>, TryError> {
     let mut run = Run::new(config)?;
-    run.results = Some(Spool::default());
-    let note = run.read(config, records, |store, record| {
-        store.apply(record);
-        Ok(())
-    })?;
+    run.collected.results = Some(Spool::default());
+    let note = run.read(config, records, |store, record, between| store.apply_in_steps(record, between))?;
     run.finish(out)?;
     Ok(note)
 }
@@ -51,15 +50,16 @@ pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<O
 /// format.
 pub fn explain(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Option<String>, TryError> {
     let mut run = Run::new(config)?;
-    run.read(config, records, |store, record| {
+    run.read(config, records, |store, record, between| {
         let (id, offset) = (store.partition(), record.offset);
         let mut written = Ok(());
-        store.apply_explained(record, |body, text| {
+        let print = |body: Option<u32>, text| {
             let body = body.map_or(String::new(), |body| format!(" body {body}"));
             if written.is_ok() {
                 written = writeln!(out, "p{id} o{offset}{body}: {text}");
             }
-        });
+        };
+        store.apply_explained(record, print, between)?;
         written
     })
 }
@@ -69,11 +69,20 @@ struct Run {
     config_text: String,
     semantics: Arc<Semantics>,
     partitions: BTreeMap<PartitionId, Partition>,
+    collected: Collected,
+}
+
+/// What the commits of all partitions have given.
+#[derive(Default)]
+struct Collected {
     /// The metrics that have had a series.
     metrics: BTreeSet<String>,
     /// Outputs and dead letters to print at the end. `None` with `--explain`.
     results: Option<Spool<(Kind, PartitionId)>>,
 }
+
+/// Commits within a record if the batch is full.
+type Between<'a> = dyn FnMut(&mut Store) -> io::Result<()> + 'a;
 
 struct Partition {
     store: Store,
@@ -95,8 +104,7 @@ impl Run {
             config_text: text,
             semantics: Arc::new(semantics),
             partitions: BTreeMap::new(),
-            metrics: BTreeSet::new(),
-            results: None,
+            collected: Collected::default(),
         })
     }
 
@@ -105,7 +113,7 @@ impl Run {
         &mut self,
         config: &Path,
         source: Source<'_>,
-        mut apply: impl FnMut(&mut Store, &InputRecord<'_>) -> io::Result<()>,
+        mut apply: impl FnMut(&mut Store, &InputRecord<'_>, &mut Between<'_>) -> io::Result<()>,
     ) -> Result<Option<String>, TryError> {
         let tables: &[_] =
             if matches!(source, Source::File(_)) { &["schema_registry"] } else { &["schema_registry", "kafka"] };
@@ -115,8 +123,10 @@ impl Run {
         let mut take = |run: &mut Self, entry, lookahead: Option<&mut Lookahead>| -> Result<(), TryError> {
             match entry {
                 Entry::Fact(id, fact) => {
-                    let partition = run.partition(id);
-                    fact.apply(&mut partition.store, partition.next_offset, usize::MAX);
+                    let (Partition { store, next_offset }, collected) = run.with_collected(id);
+                    while !fact.apply(store, *next_offset, TIMERS_MAX) {
+                        collected.commit_if_full(store, *next_offset)?;
+                    }
                     run.commit_if_due(id)?;
                 }
                 Entry::Settings { partition, toml, line } => {
@@ -149,16 +159,20 @@ impl Run {
         }
         let ids: Vec<_> = self.partitions.keys().copied().collect();
         ids.into_iter().try_for_each(|id| self.commit(id))?;
-        let warnings = semantics.metric_warnings(semantics.configured_metrics().as_ref().unwrap_or(&self.metrics));
+        let warnings =
+            semantics.metric_warnings(semantics.configured_metrics().as_ref().unwrap_or(&self.collected.metrics));
         let notes: Vec<_> =
             layout.notes.into_iter().chain(warnings.iter().map(|text| format!("warning: {text}"))).collect();
         Ok(Some(notes.join("\n")).filter(|note| !note.is_empty()))
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
-        self.partitions
-            .entry(id)
-            .or_insert_with(|| Partition { store: Store::new(Arc::clone(&self.semantics), id), next_offset: Offset(0) })
+        self.with_collected(id).0
+    }
+
+    fn with_collected(&mut self, id: PartitionId) -> (&mut Partition, &mut Collected) {
+        let new = || Partition { store: Store::new(Arc::clone(&self.semantics), id), next_offset: Offset(0) };
+        (self.partitions.entry(id).or_insert_with(new), &mut self.collected)
     }
 
     /// Switches a partition to new settings. The inner error says why they were refused.
@@ -178,38 +192,64 @@ impl Run {
         &mut self,
         id: PartitionId,
         record: &InputRecord<'_>,
-        apply: &mut impl FnMut(&mut Store, &InputRecord<'_>) -> io::Result<()>,
+        apply: &mut impl FnMut(&mut Store, &InputRecord<'_>, &mut Between<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let partition = self.partition(id);
-        apply(&mut partition.store, record)?;
+        let (partition, collected) = self.with_collected(id);
+        apply(&mut partition.store, record, &mut |store| collected.commit_if_full(store, record.offset))?;
         partition.next_offset = Offset(record.offset.0.saturating_add(1));
         self.commit_if_due(id)
     }
 
     /// On-time outputs need a commit after every step, because a commit publishes only the last version of a window.
     fn commit_if_due(&mut self, id: PartitionId) -> io::Result<()> {
-        let store = &self.partition(id).store;
-        let (pending, is_on_time) = (store.pending(), store.semantics().emit() == Emit::OnTime);
-        if is_on_time || pending.records >= BATCH_RECORDS_MAX || pending.bytes >= BATCH_BYTES_MAX {
-            self.commit(id)?;
+        let (Partition { store, next_offset }, collected) = self.with_collected(id);
+        if store.semantics().emit() == Emit::OnTime {
+            return collected.commit(store, *next_offset);
         }
-        Ok(())
+        collected.commit_if_full(store, *next_offset)
     }
 
     fn commit(&mut self, id: PartitionId) -> io::Result<()> {
-        let Some(Partition { store, next_offset }) = self.partitions.get_mut(&id) else { return Ok(()) };
-        let batch = store.batch(Epoch(0), *next_offset);
+        let (Partition { store, next_offset }, collected) = self.with_collected(id);
+        collected.commit(store, *next_offset)
+    }
+
+    fn finish(self, out: &mut impl Write) -> io::Result<()> {
+        self.collected.results.unwrap_or_default().write_to(out)?;
+        let counters: Vec<_> = self.partitions.values().map(|partition| partition.store.counters()).collect();
+        writeln!(out, "{{\"counters\":{}}}", counters_text(&counters))?;
+        let mut written = Ok(());
+        for partition in self.partitions.values() {
+            partition.store.for_each_open_window(|window| {
+                if written.is_ok() {
+                    written = write_window(out, "open", &self.semantics, window.as_bytes());
+                }
+            });
+        }
+        written
+    }
+}
+
+impl Collected {
+    fn commit_if_full(&mut self, store: &mut Store, next_offset: Offset) -> io::Result<()> {
+        let pending = store.pending();
+        let is_full = pending.records >= BATCH_RECORDS_MAX || pending.bytes >= BATCH_BYTES_MAX;
+        if is_full { self.commit(store, next_offset) } else { Ok(()) }
+    }
+
+    fn commit(&mut self, store: &mut Store, next_offset: Offset) -> io::Result<()> {
+        let (id, batch) = (store.partition(), store.batch(Epoch(0), next_offset));
         store.committed();
         store.watch_devices();
-        if store.take_series_events().iter().any(|event| event.is_added) {
-            store.collect_metrics(&mut self.metrics, usize::MAX);
+        for event in store.take_series_events().iter().filter(|event| event.is_added) {
+            self.metrics.extend(store.metric_of(event.series).map(str::to_owned));
         }
         let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
-        let format = self.semantics.output().format;
+        let format = store.semantics().output().format;
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());
         for output in batch.outputs().filter(|output| is_on_time || is_final(format, output.value) == Some(true)) {
-            write_window(&mut outputs, "output", &self.semantics, output.value)?;
+            write_window(&mut outputs, "output", store.semantics(), output.value)?;
         }
         for letter in &batch.dead_letters {
             let (offset, reasons, readings) = (letter.offset, &letter.reasons, &letter.readings);
@@ -220,16 +260,6 @@ impl Run {
         }
         results.append((Kind::Output, id), &outputs)?;
         results.append((Kind::DeadLetter, id), &dead_letters)
-    }
-
-    fn finish(self, out: &mut impl Write) -> io::Result<()> {
-        self.results.unwrap_or_default().write_to(out)?;
-        let counters: Vec<_> = self.partitions.values().map(|partition| partition.store.counters()).collect();
-        writeln!(out, "{{\"counters\":{}}}", counters_text(&counters))?;
-        for window in self.partitions.values().flat_map(|partition| partition.store.open_windows()) {
-            write_window(out, "open", &self.semantics, window.as_bytes())?;
-        }
-        Ok(())
     }
 }
 

@@ -11,6 +11,7 @@ use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Emit;
 use hotspare_windows::store::{Batch, Store};
 use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::arrivals::ArrivalCheck;
 use super::changelog::Changelog;
@@ -70,18 +71,21 @@ pub struct PartitionReport {
 struct InitialState {
     next_input: Offset,
     counters: Counters,
-    open_windows: BTreeSet<String>,
+    open_windows: BTreeSet<u128>,
+}
+
+/// The hashes of the open windows. Their texts can be many times as large as the state, because windows share panes.
+fn open_windows(store: &Store) -> BTreeSet<u128> {
+    let mut hashes = BTreeSet::new();
+    store.for_each_open_window(|open| _ = hashes.insert(xxh3_128(open.as_bytes())));
+    hashes
 }
 
 impl InitialState {
     fn of(start: Option<&StartState>) -> Self {
         let Some(StartState { store, .. }) = start else { return Self::default() };
         let next_input = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
-        Self {
-            next_input,
-            counters: store.counters().clone(),
-            open_windows: store.open_windows().into_iter().collect(),
-        }
+        Self { next_input, counters: store.counters().clone(), open_windows: open_windows(store) }
     }
 }
 
@@ -183,9 +187,11 @@ impl<'a> Check<'a> {
         if against.output && reaches_newest && self.config.semantics().emit() == Emit::Changes {
             // Skip windows that have not changed since the start or since a settings change. Their last output may be
             // older than the range that was read, or may have used other settings.
-            for open in clean.open_windows().iter().filter(|open| !begin.open_windows.contains(*open)) {
-                self.outputs.expect_current(open.as_bytes());
-            }
+            clean.for_each_open_window(|open| {
+                if !begin.open_windows.contains(&xxh3_128(open.as_bytes())) {
+                    self.outputs.expect_current(open.as_bytes());
+                }
+            });
         }
         if against.changelog && reaches_newest {
             state::compare(self.partition, changelog, &clean, &mut self.findings);
@@ -359,7 +365,7 @@ impl<'a> Check<'a> {
         end: Offset,
         changelog: &Store,
         arrivals: &mut ArrivalCheck,
-        unchanged: &mut BTreeSet<String>,
+        unchanged: &mut BTreeSet<u128>,
     ) -> Result<Store, VerifyError> {
         let (against, from) = (self.options.against, self.options.from.unwrap_or(Offset(0)));
         let settings = self.config.semantics();
@@ -383,7 +389,7 @@ impl<'a> Check<'a> {
         let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch)| {
             while clean.apply_due_change(offset, expect) {
                 if shows_changes {
-                    *unchanged = clean.store.open_windows().into_iter().collect();
+                    *unchanged = open_windows(&clean.store);
                 }
             }
         };

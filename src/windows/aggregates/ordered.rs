@@ -18,6 +18,10 @@ pub(crate) struct OrderedSettings {
 }
 
 impl OrderedSettings {
+    pub(crate) fn has_increase(&self) -> bool {
+        self.increase.is_some()
+    }
+
     pub(crate) fn missing_ends_hold(&self) -> bool {
         self.mean.is_some_and(|mean| mean.missing_ends_hold)
     }
@@ -51,6 +55,11 @@ impl Totals {
         let mean = Integral { weighted: mean.weighted.negated(), held_ms: mean.held_ms.wrapping_neg() };
         let sums = OrderedTotals { mean, increase: Increase(increase.0.negated()) };
         self.add(&Self { sums, restarts: other.restarts.wrapping_neg() });
+    }
+
+    /// Whether the increases and the restarts are equal.
+    pub(crate) fn books_as(&self, other: &Self) -> bool {
+        (&self.sums.increase, self.restarts) == (&other.sums.increase, other.restarts)
     }
 
     /// Holds a value until `until_ms`, but for `hold` at most.

@@ -41,7 +41,7 @@ pub use progress::Progress;
 pub(crate) use series::{
     SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
 };
-pub(crate) use unfinished::UnfinishedRecord;
+pub(crate) use unfinished::{Revision, UnfinishedRecord};
 
 /// The first byte of each kind of key.
 pub mod kind {

@@ -1,11 +1,11 @@
 //! The changelog entry of an input record that takes several commits.
 
-use hotspare_types::bytes::{Reader, write_bytes};
+use hotspare_types::bytes::{Reader, write_bytes, write_signed};
 
 use super::{ChangelogError, VERSION, strip_version};
 use crate::formats::{Outcome, Reason};
 
-/// How far a record has been applied. Its last applied reading has yet to close more windows.
+/// How far a record has been applied. The series, if it is named, has yet to close or revise more windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UnfinishedRecord {
     /// Identifies the record, even in a copy of the input topic.
@@ -16,7 +16,20 @@ pub(crate) struct UnfinishedRecord {
     pub(crate) folds: u16,
     /// The outcomes of the applied readings, for the dead letter.
     pub(crate) outcomes: Vec<Outcome>,
+    /// Always empty before rules version 3.
+    pub(crate) revisions: Vec<Revision>,
 }
+
+/// The open windows of a definition that start from `first_ms` to `last_ms` need a non-final output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Revision {
+    pub(crate) definition: u8,
+    pub(crate) first_ms: i64,
+    pub(crate) last_ms: i64,
+}
+
+/// Precedes each revision. No outcome has this code.
+const REVISION: u8 = 0xff;
 
 /// All outcomes, in the order of their stored codes.
 fn outcomes() -> impl Iterator<Item = Outcome> {
@@ -33,18 +46,32 @@ impl UnfinishedRecord {
         out.extend_from_slice(&self.folds.to_be_bytes());
         let code = |outcome: &Outcome| outcomes().zip(0u8..).find(|(known, _)| known == outcome).map(|(_, code)| code);
         out.extend(self.outcomes.iter().filter_map(code));
+        for Revision { definition, first_ms, last_ms } in &self.revisions {
+            out.extend([REVISION, *definition]);
+            write_signed(&mut out, *first_ms);
+            write_signed(&mut out, *last_ms);
+        }
         out
     }
 
     pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Self, ChangelogError> {
         let read = |mut reader: Reader<'_>| {
-            Some(Self {
+            let mut record = Self {
                 record_hash: reader.u64()?,
                 device: std::str::from_utf8(reader.bytes()?).ok()?.to_owned(),
                 metric: std::str::from_utf8(reader.bytes()?).ok()?.to_owned(),
                 folds: u16::from_be_bytes(reader.array()?),
-                outcomes: reader.rest().iter().map(|code| outcomes().nth(usize::from(*code))).collect::<Option<_>>()?,
-            })
+                ..Self::default()
+            };
+            while let Some(code) = reader.byte() {
+                if code == REVISION {
+                    let (definition, first_ms, last_ms) = (reader.byte()?, reader.signed()?, reader.signed()?);
+                    record.revisions.push(Revision { definition, first_ms, last_ms });
+                } else {
+                    record.outcomes.push(outcomes().nth(code.into()).filter(|_| record.revisions.is_empty())?);
+                }
+            }
+            Some(record)
         };
         read(Reader::new(strip_version(key, value)?))
             .ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid value"))

@@ -7,11 +7,12 @@ use super::definition::{Definition, lane};
 use super::fold::Fold;
 use super::ids::SeriesId;
 use super::open_batch::OpenBatch;
+use super::records::Part;
 use super::series::Series;
 use super::value::Value;
 use crate::aggregates::Bounds;
 use crate::changelog::Counters;
-use crate::settings::{Emit, Semantics};
+use crate::settings::Semantics;
 use crate::window::{Content, WindowView};
 
 impl Store {
@@ -85,14 +86,13 @@ impl Series {
                 || definition.rules.fill_ms.is_some_and(is_filled))
     }
 
-    /// Closes the windows whose grace the watermark has passed. Returns `false` if the count of final windows reaches `pause_at`
-    /// first.
+    /// Closes the windows whose grace the watermark has passed. Returns `false` if the part is full first.
     pub(super) fn close_due(
         &mut self,
         semantics: &Semantics,
         partition: PartitionId,
         (open, counters): (&mut OpenBatch, &mut Counters),
-        pause_at: u64,
+        part: &mut Part,
     ) -> bool {
         let mut next_due_ms = i64::MAX;
         for definition in Definition::all(semantics) {
@@ -102,10 +102,10 @@ impl Series {
                     next_due_ms = next_due_ms.min(due_ms);
                     break;
                 }
-                // Older releases cannot resume a record, and non-final outputs must not show half of one.
-                if counters.windows_final >= pause_at && !semantics.is_legacy() && semantics.emit() == Emit::Final {
+                if part.windows_left() == 0 {
                     return false;
                 }
+                part.count_windows(1);
                 self.close(definition, window, partition, (open, counters));
             }
         }

@@ -11,6 +11,7 @@ use super::facts::Facts;
 use super::identities::Identities;
 use super::ids::SeriesId;
 use super::open_batch::OpenBatch;
+use super::records::Part;
 use super::restore_buffer::RestoreBuffer;
 use super::schema_table::SchemaTable;
 use super::series_table::SeriesTable;
@@ -52,8 +53,7 @@ pub(super) struct Engine {
     /// The record that has been applied only in part, now and at the last commit.
     pub(super) unfinished: Option<Box<UnfinishedRecord>>,
     pub(super) committed_unfinished: Option<Box<UnfinishedRecord>>,
-    /// The count of final windows at which the current record pauses.
-    pub(super) pause_at: u64,
+    pub(super) part: Part,
     /// The outcomes of the current record so far.
     pub(super) outcomes: Vec<Outcome>,
 }
@@ -92,7 +92,7 @@ impl Engine {
             newest_ms: i64::MIN,
             unfinished: None,
             committed_unfinished: None,
-            pause_at: u64::MAX,
+            part: Part::default(),
             outcomes: Vec::new(),
         }
     }

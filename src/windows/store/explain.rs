@@ -5,6 +5,7 @@ use hotspare_types::WallTime;
 
 use super::definition::Definition;
 use super::engine::Engine;
+use super::ids::SeriesId;
 use super::lateness::{Arrival, LateReason};
 use crate::formats::{Candidate, InputRecord, InspectedValue, Outcome, Reading};
 use crate::settings::Semantics;
@@ -13,6 +14,11 @@ use crate::settings::Semantics;
 const WINDOWS_SHOWN_MAX: usize = 10;
 
 impl Store {
+    #[must_use]
+    pub fn metric_of(&self, series: SeriesId) -> Option<&str> {
+        Some(self.engine.state.names_of(series)?.metric)
+    }
+
     /// Decodes a record without applying it.
     pub fn inspect(&mut self, record: &InputRecord<'_>) -> Vec<InspectedValue> {
         self.reader.inspect(self.semantics.input(), record)

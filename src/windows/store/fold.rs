@@ -3,6 +3,7 @@
 //! Each definition folds its points once, in order of time, into exact running totals. When the fold passes the start of a
 //! window, it stores a baseline. The result of a window is the totals at its end minus the totals at its start.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use super::definition::{Definition, lane};
@@ -12,9 +13,6 @@ use super::value::Value;
 use crate::aggregates::{Bounds, LOOKAHEAD, Meter, OrderedSettings, Point, StepEvent, Totals};
 use crate::changelog::{Counters, FoldState, PendingPoint, Subtotal};
 
-/// A provisional result starts this many points before its window if the fold is further behind.
-const WARM_UP_POINTS: usize = 32;
-
 /// The fold of one metric for one definition.
 #[derive(Clone, Copy)]
 pub(super) struct Fold<'a> {
@@ -23,7 +21,7 @@ pub(super) struct Fold<'a> {
 }
 
 /// A point and those that follow it.
-type Step = (PendingPoint, [Option<PendingPoint>; LOOKAHEAD]);
+pub(super) type Step = (PendingPoint, [Option<PendingPoint>; LOOKAHEAD]);
 
 impl<'a> Fold<'a> {
     /// `None` if the metric has no time-ordered aggregate, and under rules version 1.
@@ -36,14 +34,14 @@ impl<'a> Fold<'a> {
         Some(Self { definition, settings: aggregates.ordered(metric)? })
     }
 
-    fn state(self, series: &Series) -> FoldState {
+    pub(super) fn state(self, series: &Series) -> FoldState {
         match series.get(self.definition.singleton(lane::FOLD)).as_deref() {
             Some(Value::Fold(state)) => FoldState::clone(state),
             _ => FoldState::default(),
         }
     }
 
-    fn steps(self, series: &Series, from_ms: i64) -> impl Iterator<Item = Step> {
+    pub(super) fn steps(self, series: &Series, from_ms: i64) -> impl Iterator<Item = Step> {
         let (mut points, mut queue) = (series.points(self.definition, from_ms).fuse(), VecDeque::new());
         std::iter::from_fn(move || {
             queue.extend(points.by_ref().take(LOOKAHEAD + 1 - queue.len()));
@@ -63,10 +61,19 @@ impl<'a> Fold<'a> {
         }
     }
 
-    fn apply(self, series: &Series, state: &mut FoldState, (point, ahead): Step) -> Option<StepEvent> {
+    pub(super) fn apply(self, series: &Series, state: &mut FoldState, (point, ahead): Step) -> Option<StepEvent> {
         let time_ms = point.time_ms;
         if self.break_ms(series, std::mem::replace(&mut state.folded_ms, time_ms), time_ms).is_some() {
             state.meter = Meter::default();
+        } else if self.definition.semantics.rules_version() >= 3 {
+            // An `increase` that is added beside `time_weighted_mean` starts from the held value.
+            match state.subtotal {
+                _ if !self.settings.has_increase() => state.meter = Meter::default(),
+                Subtotal { time_ms, held: Some(value), .. } if state.meter == Meter::default() => {
+                    state.meter = Meter::starting_at(Point { time_ms, value });
+                }
+                _ => {}
+            }
         }
         point.value.or(state.subtotal.held)?;
         self.hold(series, &mut state.subtotal, time_ms);
@@ -85,6 +92,50 @@ impl<'a> Fold<'a> {
         self.definition.starts_around(time_ms).1
     }
 
+    /// Whether a window ends at `time_ms` that holds the last folded reading and has not closed. This tells a window that a
+    /// change of settings has left out, because any other one closes before the fold passes its end.
+    pub(super) fn ends_left_out_window(self, series: &Series, state: &FoldState, time_ms: i64) -> bool {
+        let Self { definition, .. } = self;
+        let holds_reading = || {
+            let window = definition.bounds(definition.starts_around(time_ms - 1).0);
+            window.end_ms == time_ms && (window.start_ms..time_ms).contains(&state.subtotal.time_ms)
+        };
+        definition.semantics.rules_version() >= 3
+            && !definition.rules.shape.is_session()
+            && state.subtotal.held.is_some()
+            && series.metadata.closed(definition.index).closed_end_ms < time_ms
+            && holds_reading()
+    }
+
+    /// The first state of a fold whose definition knows no reading: that of the definition with the latest point. That point
+    /// stays pending, because its verdict depends on the next one.
+    pub(super) fn take_over(self, series: &mut Series, open: &mut OpenBatch) -> FoldState {
+        let others = || {
+            let definitions = Definition::all(self.definition.semantics).filter(|it| it.index != self.definition.index);
+            definitions.map(|definition| Self { definition, ..self })
+        };
+        for other in others() {
+            if series.has_open_windows(other.definition) {
+                other.start(series, open);
+            }
+        }
+        let latest_ms = |other: &Self| {
+            let folded_ms = series.folded_ms(other.definition);
+            Reverse(series.points(other.definition, folded_ms).last().map_or(folded_ms, |last| last.time_ms))
+        };
+        let Some(other) = others().min_by_key(latest_ms) else { return FoldState::default() };
+        let (mut state, mut latest) = (other.state(series), None);
+        for step in other.steps(series, state.folded_ms) {
+            match step {
+                (point, [None, ..]) => latest = Some(PendingPoint { definitions: self.definition.bit(), ..point }),
+                _ => _ = self.apply(series, &mut state, step),
+            }
+        }
+        latest.into_iter().for_each(|point| _ = series.insert_point(point, open));
+        state.subtotal.totals = Totals::default();
+        state
+    }
+
     /// Folds points for as long as they are wanted. A point at `edge_ms` counts before a window that starts there.
     fn advance(
         self,
@@ -97,7 +148,8 @@ impl<'a> Fold<'a> {
         for step in self.steps(series, state.folded_ms).take_while(is_wanted) {
             let PendingPoint { time_ms, value, .. } = step.0;
             first_ms.get_or_insert(time_ms);
-            let (is_edge, has_effect) = (edge_ms == Some(time_ms), value.or(state.subtotal.held).is_some());
+            let is_edge = edge_ms == Some(time_ms) || self.ends_left_out_window(series, &state, time_ms);
+            let has_effect = value.or(state.subtotal.held).is_some();
             let start_ms = self.last_start(series, time_ms - i64::from(is_edge));
             if has_effect && start_ms > state.subtotal.time_ms {
                 baselines.push((start_ms, state.subtotal.clone()));
@@ -131,7 +183,7 @@ impl<'a> Fold<'a> {
     }
 
     /// The running totals at a window edge. The fold must have passed all points before the edge.
-    fn totals_at(self, series: &Series, state: &FoldState, edge_ms: i64, is_passed: bool) -> Totals {
+    pub(super) fn totals_at(self, series: &Series, state: &FoldState, edge_ms: i64, is_passed: bool) -> Totals {
         let mut baselines = series.range(self.definition.lane(lane::BASELINES), edge_ms..=i64::MAX);
         let mut subtotal = match is_passed.then(|| baselines.next()).flatten().map(|(_, value)| value.into_owned()) {
             Some(Value::Baseline(subtotal)) => *subtotal,
@@ -154,52 +206,6 @@ impl<'a> Fold<'a> {
         totals.subtract(&self.totals_at(series, &state, start_ms, true));
         series.remove_until(self.definition.lane(lane::BASELINES), start_ms, open);
         totals
-    }
-
-    /// A copy of the fold, or a new one if the fold is far behind `time_ms`.
-    fn resume_before(self, series: &Series, time_ms: i64) -> FoldState {
-        let state = self.state(series);
-        let rewound = series.rewind(self.definition, state.folded_ms, time_ms, WARM_UP_POINTS);
-        rewound.map_or(state, |folded_ms| FoldState { folded_ms, ..FoldState::default() })
-    }
-
-    /// The totals that open windows would have if they closed now. The windows must be sorted, and share one pass over the points.
-    pub(super) fn provisional(self, series: &Series, windows: &[Bounds]) -> Vec<Totals> {
-        let Some(first) = windows.first() else { return Vec::new() };
-        let mut state = self.resume_before(series, first.start_ms);
-        let mut edges = Vec::new();
-        for (index, &Bounds { start_ms, end_ms }) in windows.iter().enumerate() {
-            let first_ms = start_ms + i64::from(series.will_publish_until(self.definition, start_ms));
-            edges.push((first_ms, start_ms, state.subtotal.time_ms >= start_ms, index));
-            edges.push((end_ms + 1, end_ms, false, index));
-        }
-        edges.sort_unstable();
-        let mut steps = self.steps(series, state.folded_ms).peekable();
-        // Each slot holds the totals at its window's start until the pass reaches the end.
-        let mut results = vec![None::<Totals>; windows.len()];
-        for (until_ms, edge_ms, is_passed, index) in edges {
-            while let Some(step) = steps.next_if(|(point, _)| point.time_ms < until_ms) {
-                self.apply(series, &mut state, step);
-            }
-            let mut totals = self.totals_at(series, &state, edge_ms, is_passed);
-            results[index].iter().for_each(|baseline| totals.subtract(baseline));
-            results[index] = Some(totals);
-        }
-        results.into_iter().flatten().collect()
-    }
-
-    /// What is unusual about the pending point at `time_ms`, and about the one before if this point changes its verdict.
-    pub(super) fn events_at(self, series: &Series, time_ms: i64) -> Vec<StepEvent> {
-        let (mut state, mut events) = (self.resume_before(series, time_ms), Vec::new());
-        for (point, ahead) in self.steps(series, state.folded_ms).take_while(|(point, _)| point.time_ms <= time_ms) {
-            let is_previous = ahead[0].is_some_and(|next| next.time_ms == time_ms);
-            let reported = is_previous.then(|| self.apply(series, &mut state.clone(), (point, [None; LOOKAHEAD])));
-            let event = self.apply(series, &mut state, (point, ahead));
-            if point.time_ms == time_ms || reported.is_some_and(|reported| reported != event) {
-                events.extend(event);
-            }
-        }
-        events
     }
 }
 

@@ -74,6 +74,8 @@ impl Fold<'_> {
         if let Some(last) = closed.into_iter().chain(folded).chain(newest).max_by_key(|point| point.time_ms) {
             let subtotal = Subtotal { time_ms: last.time_ms, held: Some(last.value), totals: Totals::default() };
             state = FoldState { folded_ms: last.time_ms, subtotal, meter: Meter::starting_at(last) };
+        } else if windows.is_empty() && definition.semantics.rules_version() >= 3 {
+            state = self.take_over(series, open);
         }
         let mut moved_ms = state.folded_ms;
         for (bounds, timeline) in timelines {

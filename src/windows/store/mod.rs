@@ -26,6 +26,7 @@ mod open_batch;
 mod pages;
 mod panes;
 mod points;
+mod provisional;
 mod query;
 mod readings;
 mod records;

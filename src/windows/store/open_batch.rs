@@ -33,8 +33,8 @@ pub(super) struct OpenBatch {
     pub(super) facts: BTreeMap<Fact, Option<i64>>,
     /// Whether the active has recorded an arrival or continued a set-back. Neither consumes a record or changes log time.
     pub(super) has_clock_changes: bool,
-    /// For each series and window definition, the first and last starts of runs of windows that get a non-final output.
-    pub(super) revised: BTreeMap<(SeriesId, u8), Vec<(i64, i64)>>,
+    /// The windows of each series and window definition that get a non-final output.
+    pub(super) revised: BTreeMap<(SeriesId, u8), RevisedWindows>,
     pub(super) outputs: Records,
     pub(super) dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) records: u64,
@@ -86,6 +86,14 @@ impl OpenBatch {
         self.dead_letters.clear();
         (self.entries, self.records, self.bytes, self.prepared) = (0, 0, 0, None);
     }
+}
+
+/// Runs of windows, each with its first and its last start.
+#[derive(Debug, Default)]
+pub(super) struct RevisedWindows {
+    pub(super) runs: Vec<(i64, i64)>,
+    /// The run that was added last, and the value of [`OpenBatch::records`] then.
+    pub(super) latest: (u64, (i64, i64)),
 }
 
 /// The encoded changes of the series that a batch touched, in order of first access.

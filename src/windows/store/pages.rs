@@ -1,10 +1,12 @@
 //! The committed entries of a large series, in sorted pages. A change rewrites one page.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, btree_map};
 
 use super::allocator::{Chunk, ChunkAllocator};
 use super::encoded::{EntryReader, locate, write_entry};
 use super::ids::EntryId;
+use super::provisional::Trail;
 use super::work;
 
 /// The maximum size of a page, unless it holds a single larger entry. Lookups scan a page, so it is small.
@@ -37,6 +39,8 @@ pub(super) struct Pages {
     by_last: BTreeMap<EntryId, Page>,
     chunk_bytes: usize,
     len: usize,
+    /// Empty unless the series is loaded. Outputs extend the trails through a shared reference.
+    pub(super) trails: RefCell<Vec<Trail>>,
 }
 
 impl Pages {

@@ -15,6 +15,9 @@ const CHUNK_POINTS: usize = 8;
 impl Series {
     /// Inserts a point. For its definitions, it replaces a point with the same time. Returns whether the last chunk was split.
     pub(super) fn insert_point(&mut self, point: PendingPoint, open: &mut OpenBatch) -> bool {
+        if let Some(trails) = self.trails() {
+            trails.borrow_mut().iter_mut().for_each(|trail| trail.cut(point.time_ms));
+        }
         let key_ms = self.last_until(POINTS, point.time_ms).unwrap_or_else(|| {
             let first = self.first(POINTS).and_then(|key_ms| self.remove((POINTS, key_ms), open));
             self.insert((POINTS, point.time_ms), first.unwrap_or(Value::Points(Vec::new())), open);

@@ -102,14 +102,19 @@ impl Store {
     #[must_use]
     pub fn open_windows(&self) -> Vec<String> {
         let mut open = Vec::new();
-        self.engine.state.for_each_series(self.semantics.windows(), |series| {
-            let texts = views(&self.semantics, self.partition(), series, |view| {
-                as_string(|text| self.semantics.output().format.write(text, view))
-            });
-            open.push((series.device().to_owned(), series.key().metric.to_owned(), texts.collect::<Vec<_>>()));
-        });
-        open.sort_unstable();
-        open.into_iter().flat_map(|(_, _, texts)| texts).collect()
+        self.for_each_open_window(|text| open.push(text.to_owned()));
+        open
+    }
+
+    /// Like [`Store::open_windows`], but holds only one window at a time.
+    pub fn for_each_open_window(&self, mut each: impl FnMut(&str)) {
+        let (state, semantics) = (&self.engine.state, &self.semantics);
+        let render = |view: &WindowView<'_>| as_string(|text| semantics.output().format.write(text, view));
+        for id in self.sorted_series() {
+            let snapshot = if state.get(id).is_none() { state.snapshot(id.0, semantics.windows()) } else { None };
+            let Some(series) = state.get(id).or(snapshot.as_ref()) else { continue };
+            views(semantics, self.partition(), series, render).for_each(|text| each(&text));
+        }
     }
 
     /// Returns a page of the open windows at the last commit, copying each matching series. Fails if the cursor comes

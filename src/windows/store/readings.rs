@@ -7,7 +7,8 @@ use super::engine::Engine;
 use super::fold::Fold;
 use super::ids::{Lane, SeriesId};
 use super::lateness::Arrival;
-use crate::changelog::{PendingPoint, UnfinishedRecord};
+use super::series::Series;
+use crate::changelog::{PendingPoint, SeriesKey, UnfinishedRecord};
 use crate::formats::{Outcome, Reading};
 use crate::settings::{Emit, Semantics};
 use crate::window::Shape;
@@ -59,21 +60,23 @@ impl Engine {
         {
             return Outcome::Duplicate;
         }
-        if let Some(outcome) = self.find_targets(found, semantics, reading) {
+        let refusal = self.find_targets(found, semantics, reading);
+        let lead_ins = self.find_lead_ins(found, semantics, reading);
+        if let Some(outcome) = refusal.filter(|_| lead_ins == 0) {
             return outcome;
         }
         if let Err(reason) = self.admit(semantics, found, reading.time_ms) {
-            return Outcome::Rejected(reason);
+            return refusal.unwrap_or(Outcome::Rejected(reason));
         }
         // The insert fails only if there are already 2^32 series.
         let Some(id) = found.or_else(|| self.state.find_or_insert(reading.device, reading.metric)) else {
             return Outcome::Late;
         };
-        self.accept(id, semantics, reading, true);
-        if let Some(identity) = reading.identity {
+        self.accept(id, semantics, reading, (true, lead_ins));
+        if let Some(identity) = reading.identity.filter(|_| refusal.is_none()) {
             self.change_identity(id, identity, Some(self.record_time_ms()));
         }
-        Outcome::Counted
+        refusal.unwrap_or(Outcome::Counted)
     }
 
     /// Ends the hold of a known series at the time of a missing value, if the settings ask for that.
@@ -82,9 +85,12 @@ impl Engine {
         if semantics.aggregates().ordered(missing.metric).is_some_and(|settings| settings.missing_ends_hold())
             && let Some(id) = self.state.find(missing.device, missing.metric)
             && self.state.load(id, semantics.windows()).is_some_and(|series| series.metadata.watermark_ms > i64::MIN)
-            && self.find_targets(Some(id), semantics, missing).is_none()
         {
-            self.accept(id, semantics, missing, false);
+            let refusal = self.find_targets(Some(id), semantics, missing);
+            let lead_ins = self.find_lead_ins(Some(id), semantics, missing);
+            if refusal.is_none() || lead_ins != 0 {
+                self.accept(id, semantics, missing, (false, lead_ins));
+            }
         }
     }
 
@@ -102,11 +108,39 @@ impl Engine {
         self.targets.is_empty().then(|| if has_window() { Outcome::Late } else { Outcome::Missing })
     }
 
+    /// Returns a bit for each definition that takes the reading as a point before its first window. SEMANTICS 10. Call it after
+    /// `find_targets`.
     #[inline(always)]
-    fn accept(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, has_value: bool) {
+    fn find_lead_ins(&self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> u16 {
+        if self.targets.len() == semantics.windows().len() || semantics.rules_version() < 3 {
+            return 0;
+        }
+        let (series, time_ms) = (id.and_then(|id| self.state.get(id)), reading.time_ms);
+        let leads_in = |definition: &Definition<'_>| {
+            let window = definition.bounds(definition.starts_around(time_ms).1);
+            let is_in_order = |series: &Series| {
+                let oldest_ms = series.metadata.watermark_ms.saturating_sub(definition.rules.grace_of(window.start_ms));
+                time_ms >= oldest_ms.max(series.folded_ms(*definition))
+            };
+            window.start_ms <= definition.rules.since_ms.max(reading.since_ms)
+                && window.end_ms > self.oldest_end_ms(semantics)
+                && series.is_none_or(is_in_order)
+        };
+        let folded = Definition::all(semantics).filter(|definition| Fold::of(*definition, reading.metric).is_some());
+        folded.filter(leads_in).map(Definition::bit).sum()
+    }
+
+    #[inline(always)]
+    fn accept(
+        &mut self,
+        id: SeriesId,
+        semantics: &Semantics,
+        reading: &Reading<'_>,
+        (has_value, lead_ins): (bool, u16),
+    ) {
         self.touch_series(id, semantics);
         let has_timelines = semantics.aggregates().has_timelines();
-        let has_new_chunk = has_timelines && self.add_point(id, semantics, reading, has_value);
+        let has_new_chunk = has_timelines && self.add_point(id, semantics, reading, (has_value, lead_ins));
         let arrival_ms = self.arrival_ms();
         let Some(series) = self.state.get_mut(id) else { return };
         for &(index, start_ms) in &self.targets {
@@ -115,7 +149,12 @@ impl Engine {
                 series.add_to_windows(definition, start_ms, reading, &mut self.open);
             }
             if semantics.emit() == Emit::OnTime || (has_value && semantics.emit() == Emit::Changes) {
-                series.revise_for_reading(definition, start_ms, reading.time_ms, &mut self.open);
+                self.part.revisions.extend(series.revision_for_reading(definition, start_ms, reading.time_ms));
+            }
+        }
+        if lead_ins != 0 && semantics.emit() == Emit::OnTime {
+            for definition in Definition::all(semantics).filter(|definition| lead_ins & definition.bit() != 0) {
+                self.part.revisions.extend(series.revision_for_reading(definition, reading.time_ms, reading.time_ms));
             }
         }
         if has_timelines && has_value && semantics.is_legacy() {
@@ -136,8 +175,8 @@ impl Engine {
         if series.has_entry || watermark_ms >= series.due_ms {
             // Folding once per chunk keeps the fold's entry out of most commits. A definition that accepts nothing would search all
             // points of the others.
-            let folding =
-                Definition::all(semantics).filter(|it| has_new_chunk && (!has_value || series.has_open_windows(*it)));
+            let accepts = |it: Definition<'_>| !has_value || lead_ins & it.bit() != 0 || series.has_open_windows(it);
+            let folding = Definition::all(semantics).filter(|it| has_new_chunk && accepts(*it));
             let folds = folding.map(Definition::bit).sum();
             self.follow_watermark(id, semantics, (reading.metric, folds));
         }
@@ -151,11 +190,9 @@ impl Engine {
         let Some(series) = self.state.get_mut(id) else { return };
         let watermark_ms = series.metadata.watermark_ms;
         if watermark_ms >= series.due_ms
-            && !series.close_due(semantics, self.partition, (&mut self.open, &mut self.totals.counters), self.pause_at)
+            && !series.close_due(semantics, self.partition, (&mut self.open, &mut self.totals.counters), &mut self.part)
         {
-            let (device, metric) = (series.device().to_owned(), metric.to_owned());
-            self.unfinished = Some(Box::new(UnfinishedRecord { device, metric, folds, ..UnfinishedRecord::default() }));
-            return;
+            return self.pause(id, folds);
         }
         for definition in Definition::all(semantics).filter(|definition| folds & definition.bit() != 0) {
             if let Some(fold) = Fold::of(definition, metric) {
@@ -164,19 +201,38 @@ impl Engine {
         }
         if semantics.emit() == Emit::OnTime {
             for definition in Definition::all(semantics) {
-                series.announce(definition, watermark_ms.max(self.totals.log_time_ms), &mut self.open);
+                let now_ms = watermark_ms.max(self.totals.log_time_ms);
+                self.part.revisions.extend(series.mark_announced(definition, now_ms, &mut self.open));
             }
+        }
+        if !self.part.revisions.is_empty() && !series.revise_part(semantics, &mut self.part, &mut self.open) {
+            self.pause(id, 0);
         }
         self.schedule(semantics, id);
     }
 
+    #[cold]
+    fn pause(&mut self, id: SeriesId, folds: u16) {
+        let Some(SeriesKey { device, metric }) = self.state.get(id).map(Series::key) else { return };
+        let (device, metric, revisions) =
+            (device.to_owned(), metric.to_owned(), std::mem::take(&mut self.part.revisions));
+        self.unfinished = Some(Box::new(UnfinishedRecord { device, metric, folds, revisions, ..Default::default() }));
+    }
+
     /// Keeps the reading for the time-ordered aggregates. Returns whether the pending points have a new last chunk.
-    fn add_point(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, has_value: bool) -> bool {
+    fn add_point(
+        &mut self,
+        id: SeriesId,
+        semantics: &Semantics,
+        reading: &Reading<'_>,
+        (has_value, lead_ins): (bool, u16),
+    ) -> bool {
         let Some(series) = self.state.get_mut(id) else { return false };
         let (time_ms, mut definitions, mut first) = (reading.time_ms, 0, None);
         for fold in Definition::all(semantics).filter_map(|definition| Fold::of(definition, reading.metric)) {
             fold.start(series, &mut self.open);
-            let is_target = self.targets.iter().any(|(index, _)| *index == fold.definition.index);
+            let is_target = lead_ins & fold.definition.bit() != 0
+                || self.targets.iter().any(|(index, _)| *index == fold.definition.index);
             // A window that began before the aggregate was added also accepts readings behind the fold.
             if is_target && time_ms >= series.folded_ms(fold.definition) {
                 definitions |= fold.definition.bit();
@@ -186,7 +242,12 @@ impl Engine {
         self.explained_steps.iter_mut().for_each(Vec::clear);
         let Some(fold) = first else { return false };
         let point = PendingPoint { time_ms, value: has_value.then_some(reading.value), definitions };
+        let revising =
+            Definition::all(semantics).filter(|it| semantics.emit() == Emit::OnTime && definitions & it.bit() != 0);
+        let before: Vec<_> =
+            revising.filter_map(|definition| Fold { definition, ..fold }.bookings(series, time_ms)).collect();
         let has_new_chunk = series.insert_point(point, &mut self.open);
+        self.part.revisions.extend(before.into_iter().filter_map(|bookings| bookings.changes(series)));
         if let Some(events) = &mut self.explained_steps {
             *events = fold.events_at(series, time_ms);
         }

@@ -1,6 +1,5 @@
-//! Applies input records. A record that closes very many windows can be applied in parts, with commits between them.
+//! Applies input records. A record that changes or closes very many windows can be applied in parts, with commits between them.
 
-use hotspare_types::state_machine::StateMachine;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Store;
@@ -8,11 +7,53 @@ use super::dead_letter::DeadLetterBuilder;
 use super::engine::Engine;
 use super::explain::AppliedCandidate;
 use super::state_machine::WINDOWS_PER_PART;
+use crate::changelog::Revision;
 use crate::formats::{Candidate, Fault, InputRecord, Outcome};
-use crate::settings::Semantics;
+use crate::settings::{Emit, Semantics};
 
 /// How many timers [`Store::apply_in_steps`] fires in one step.
 const TIMERS_PER_STEP: usize = 256;
+
+/// An output takes about as many bytes as this many changelog entries.
+const ENTRIES_PER_WINDOW: u64 = 4;
+
+/// The part of a record that is being applied. Where a part ends must not depend on the open batch: a commit can follow any
+/// part, and `verify` has to pass through the same states.
+#[derive(Debug)]
+pub(super) struct Part {
+    entries_left: u64,
+    /// The non-final outputs that the current reading has yet to add to the batch.
+    pub(super) revisions: Vec<Revision>,
+}
+
+impl Default for Part {
+    /// A part without an end, for readings that come from no record.
+    fn default() -> Self {
+        Self { entries_left: u64::MAX, revisions: Vec::new() }
+    }
+}
+
+impl Part {
+    fn begin(&mut self, semantics: &Semantics, windows_max: u64) {
+        // Releases with rules version 1 cannot resume a record, and those with version 2 verify no output that shows half of one.
+        let may_pause = semantics.rules_version() >= if semantics.emit() == Emit::Final { 2 } else { 3 };
+        self.entries_left = if may_pause { windows_max.saturating_mul(ENTRIES_PER_WINDOW) } else { u64::MAX };
+        self.revisions.clear();
+    }
+
+    pub(super) fn windows_left(&self) -> u64 {
+        self.entries_left.div_ceil(ENTRIES_PER_WINDOW)
+    }
+
+    pub(super) fn count_windows(&mut self, windows: u64) {
+        self.count_entries(windows.saturating_mul(ENTRIES_PER_WINDOW));
+    }
+
+    #[inline]
+    fn count_entries(&mut self, entries: u64) {
+        self.entries_left = self.entries_left.saturating_sub(entries);
+    }
+}
 
 impl Store {
     /// Applies an input record, or the rest of an unfinished one. Records must arrive in offset order. Active only.
@@ -20,8 +61,8 @@ impl Store {
         self.apply_part(record, u64::MAX);
     }
 
-    /// Like [`Store::apply`], but may stop after `windows_max` windows have closed. While [`Store::is_mid_record`], pass the same
-    /// record again, and commit only with its offset as the next one. The limit does not affect the results.
+    /// Like [`Store::apply`], but may stop after the work of `windows_max` outputs. While [`Store::is_mid_record`], pass the same
+    /// record again, and commit only with its offset as the next one. The limit does not affect the final outputs.
     pub fn apply_part(&mut self, record: &InputRecord<'_>, windows_max: u64) {
         self.apply_watched(record, windows_max, |_| {});
     }
@@ -31,17 +72,27 @@ impl Store {
     pub fn apply_in_steps<E>(
         &mut self,
         record: &InputRecord<'_>,
+        between: impl FnMut(&mut Self) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.watch_steps(record, |_| {}, between)
+    }
+
+    fn watch_steps<E>(
+        &mut self,
+        record: &InputRecord<'_>,
+        mut watch: impl FnMut(AppliedCandidate<'_>),
         mut between: impl FnMut(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
-        while !self.raise_log_time(record.timestamp_ms, TIMERS_PER_STEP) {
+        while !self.follow_timestamp(record.timestamp_ms, TIMERS_PER_STEP) {
             between(self)?;
         }
-        StateMachine::apply(self, record);
-        while self.is_mid_record() {
+        loop {
+            self.apply_watched(record, WINDOWS_PER_PART, &mut watch);
+            if !self.is_mid_record() {
+                return Ok(());
+            }
             between(self)?;
-            StateMachine::apply(self, record);
         }
-        Ok(())
     }
 
     /// Whether a record has been applied only in part.
@@ -51,23 +102,25 @@ impl Store {
         self.engine.unfinished.is_some()
     }
 
-    /// Like [`Store::apply`], but calls `each` for every reading, valid or not, with its position in the record (such as the
+    /// Like [`Store::apply_in_steps`], but calls `each` for every reading, valid or not, with its position in the record (such as the
     /// array index; `None` for the whole record) and an explanation of its outcome.
-    pub fn apply_explained(&mut self, record: &InputRecord<'_>, mut each: impl FnMut(Option<u32>, String)) {
+    pub fn apply_explained<E>(
+        &mut self,
+        record: &InputRecord<'_>,
+        mut each: impl FnMut(Option<u32>, String),
+        between: impl FnMut(&mut Self) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.engine.explained_steps = Some(Vec::new());
-        self.apply_watched(record, u64::MAX, |applied| each(applied.candidate.body, applied.explain()));
+        let result = self.watch_steps(record, |applied| each(applied.candidate.body, applied.explain()), between);
         self.engine.explained_steps = None;
+        result
     }
 
     /// Applies a record that had arrived by `arrived_ms`, or its next part, as an active does. Describes the windows that lack one of its
     /// readings because log time closed them too early.
     pub fn apply_audited(&mut self, record: &InputRecord<'_>, arrived_ms: i64) -> Vec<String> {
-        // A later part visits the earlier readings again, whose windows the record itself may have closed.
-        let (mut windows, mut seen) = (Vec::new(), self.engine.unfinished.as_ref().map_or(0, |it| it.outcomes.len()));
-        self.apply_watched(record, WINDOWS_PER_PART, |applied| match seen.checked_sub(1) {
-            Some(left) => seen = left,
-            None => windows.extend(applied.window_closed_early(arrived_ms)),
-        });
+        let mut windows = Vec::new();
+        self.apply_watched(record, WINDOWS_PER_PART, |applied| windows.extend(applied.window_closed_early(arrived_ms)));
         windows
     }
 
@@ -79,7 +132,7 @@ impl Store {
     ) {
         let Self { semantics, reader, engine, .. } = self;
         engine.begin_record(semantics, record);
-        engine.pause_at = engine.totals.counters.windows_final.saturating_add(windows_max);
+        engine.part.begin(semantics, windows_max);
         engine.outcomes.clear();
         if engine.unfinished.is_some() {
             engine.resume(semantics, record);
@@ -89,8 +142,18 @@ impl Store {
             if engine.unfinished.is_some() {
                 return;
             }
-            let outcome =
-                engine.outcomes.get(index).copied().unwrap_or_else(|| engine.apply_candidate(semantics, &candidate));
+            let outcome = match engine.outcomes.get(index) {
+                Some(outcome) => *outcome,
+                None if engine.part.entries_left == 0 && semantics.rules_version() >= 3 => {
+                    engine.unfinished = Some(Box::default());
+                    return;
+                }
+                None => {
+                    let outcome = engine.apply_candidate(semantics, &candidate);
+                    watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
+                    outcome
+                }
+            };
             index += 1;
             if semantics.is_dead_letter(outcome) {
                 dead_letter.get_or_insert_with(DeadLetterBuilder::default).add(
@@ -99,7 +162,6 @@ impl Store {
                     outcome,
                 );
             }
-            watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
         };
         match semantics.earlier_mappings() {
             [] => reader.read(semantics.input(), record, visit),
@@ -133,6 +195,7 @@ impl Engine {
     /// Aggregates a reading if it is valid, and counts its outcome.
     #[inline]
     fn apply_candidate(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
+        let growth = self.open.growth;
         let outcome = match &candidate.reading {
             Ok(reading) => self.apply_reading(semantics, reading),
             Err(outcome) => {
@@ -140,12 +203,13 @@ impl Engine {
                 *outcome
             }
         };
+        self.part.count_entries(semantics.windows().len() as u64 + self.open.growth.abs_diff(growth));
         self.count(outcome);
         self.outcomes.push(outcome);
         outcome
     }
 
-    /// Continues to close the windows of the last applied reading.
+    /// Continues to close and revise the windows of the last applied reading.
     #[cold]
     fn resume(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
         let Some(unfinished) = self.unfinished.take() else { return };
@@ -155,6 +219,7 @@ impl Engine {
         }
         if let Some(id) = self.state.find(&unfinished.device, &unfinished.metric) {
             self.touch_series(id, semantics);
+            self.part.revisions = unfinished.revisions;
             self.follow_watermark(id, semantics, (&unfinished.metric, unfinished.folds));
         }
     }

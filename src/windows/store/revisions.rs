@@ -6,10 +6,12 @@ use hotspare_types::batch::Records;
 use super::definition::{Definition, lane};
 use super::engine::Engine;
 use super::fold::Fold;
-use super::open_batch::OpenBatch;
+use super::open_batch::{OpenBatch, RevisedWindows};
+use super::records::Part;
 use super::series::{Series, prefetching};
 use super::value::Value;
 use crate::aggregates::{Bounds, Totals};
+use crate::changelog::Revision;
 use crate::settings::{Emit, Semantics};
 use crate::window::{Accumulator, Content, WindowView};
 
@@ -19,46 +21,93 @@ const OUTPUT_BYTES: usize = 300;
 const CHUNK_BYTES: usize = 64;
 
 impl Series {
-    /// Notes that the open windows with starts from `first_ms` to `last_ms` are published at the next commit.
-    fn revise(&self, definition: Definition<'_>, first_ms: i64, last_ms: i64, open: &mut OpenBatch) {
-        let ranges = open.revised.entry((self.id, definition.index)).or_default();
-        let windows = |(first_ms, last_ms): (i64, i64)| {
-            1 + definition.hops().map_or(0, |hops| (last_ms - first_ms) / hops.advance_ms)
-        };
-        let overlapping = ranges.pop_if(|range| range.0 <= last_ms && first_ms <= range.1);
-        let range = overlapping.map_or((first_ms, last_ms), |range| (range.0.min(first_ms), range.1.max(last_ms)));
-        ranges.push(range);
-        let added = usize::try_from(windows(range) - overlapping.map_or(0, windows)).unwrap_or(0);
-        open.bytes += added.min(u16::MAX.into()) * OUTPUT_BYTES;
-    }
-
-    /// Notes the windows that a reading changes. `first_ms` is the start of the first window that accepted it.
-    #[inline]
-    pub(super) fn revise_for_reading(
+    /// Has the next commit publish at most `windows_max` windows of a revision. Returns their number, and the rest of the revision.
+    fn revise(
         &self,
         definition: Definition<'_>,
-        first_ms: i64,
-        time_ms: i64,
+        revision: Revision,
+        windows_max: u64,
         open: &mut OpenBatch,
-    ) {
-        if definition.semantics.emit() == Emit::OnTime {
-            self.revise_announced(definition, first_ms, time_ms, open);
-        } else if definition.hops().is_some() {
-            self.revise(definition, first_ms, time_ms, open);
-        }
+    ) -> (u64, Option<Revision>) {
+        let Revision { first_ms, mut last_ms, .. } = revision;
+        let RevisedWindows { runs, latest } = open.revised.entry((self.id, definition.index)).or_default();
+        let (windows, added) = if let Some(hops) = definition.hops() {
+            let count = |(first_ms, last_ms): (i64, i64)| {
+                if first_ms <= last_ms { 1 + last_ms.abs_diff(first_ms) / hops.advance_ms.unsigned_abs() } else { 0 }
+            };
+            let beyond = |last_ms: i64, run: Option<&(i64, i64)>| {
+                count((first_ms, last_ms)) - run.map_or(0, |run| count((run.0.max(first_ms), run.1.min(last_ms))))
+            };
+            // The readings of one record often revise the same windows.
+            let mut windows = beyond(last_ms, (latest.0 == open.records).then_some(&latest.1));
+            if windows > windows_max {
+                (windows, last_ms) = (windows_max, first_ms + windows_max.cast_signed() * hops.advance_ms - 1);
+            }
+            (windows, beyond(last_ms, runs.last()))
+        } else {
+            let mut windows = 0;
+            for window in self.open_windows(definition, first_ms).take_while(|it| it.start_ms <= revision.last_ms) {
+                if windows == windows_max {
+                    last_ms = window.start_ms - 1;
+                    break;
+                }
+                windows += 1;
+            }
+            let is_known = runs.last().is_some_and(|run| run.0 <= first_ms && last_ms <= run.1);
+            (windows, if is_known { 0 } else { windows })
+        };
+        let overlapping = runs.pop_if(|run| run.0 <= last_ms && first_ms <= run.1);
+        runs.push(overlapping.map_or((first_ms, last_ms), |run| (run.0.min(first_ms), run.1.max(last_ms))));
+        *latest = (open.records, (first_ms, last_ms));
+        open.bytes += usize::try_from(added.min(u16::MAX.into())).unwrap_or(0) * OUTPUT_BYTES;
+        let next = (last_ms < revision.last_ms).then(|| self.next_window(definition, last_ms + 1)).flatten();
+        let rest = next.map(|next| Revision { first_ms: next.start_ms, ..revision });
+        (windows, rest.filter(|rest| rest.first_ms <= rest.last_ms))
     }
 
-    fn revise_announced(&self, definition: Definition<'_>, mut first_ms: i64, time_ms: i64, open: &mut OpenBatch) {
+    /// Moves the revisions of a part into the batch. Returns `false` if the part is full first.
+    pub(super) fn revise_part(&self, semantics: &Semantics, part: &mut Part, open: &mut OpenBatch) -> bool {
+        while part.windows_left() > 0
+            && let Some(revision) = part.revisions.pop()
+        {
+            if let Some(definition) = Definition::at(semantics, revision.definition) {
+                let (windows, rest) = self.revise(definition, revision, part.windows_left(), open);
+                part.count_windows(windows);
+                part.revisions.extend(rest);
+            }
+        }
+        part.revisions.is_empty()
+    }
+
+    /// The windows that a reading changes. `first_ms` is the start of the first window that accepted it.
+    #[inline]
+    pub(super) fn revision_for_reading(
+        &self,
+        definition: Definition<'_>,
+        mut first_ms: i64,
+        time_ms: i64,
+    ) -> Option<Revision> {
         let mut last_ms = time_ms;
+        if definition.semantics.emit() != Emit::OnTime {
+            return definition.hops().map(|_| Revision { definition: definition.index, first_ms, last_ms });
+        }
         if Fold::of(definition, self.key().metric).is_some() {
             // The reading also changes the step that ends on an edge, and everything up to the next point.
             first_ms = definition.starts_around(time_ms - 1).0;
             last_ms = self.points(definition, time_ms + 1).next().map_or(time_ms, |next| next.time_ms);
         }
-        let unannounced_ms = self.bookmark_ms(definition.singleton(lane::ANNOUNCED));
-        if first_ms < unannounced_ms {
-            self.revise(definition, first_ms, last_ms.min(unannounced_ms - 1), open);
-        }
+        self.announced_between(definition, first_ms, last_ms)
+    }
+
+    /// The windows with starts from `first_ms` to `last_ms` that have been published as ended.
+    pub(super) fn announced_between(
+        &self,
+        definition: Definition<'_>,
+        first_ms: i64,
+        last_ms: i64,
+    ) -> Option<Revision> {
+        let last_ms = last_ms.min(self.bookmark_ms(definition.singleton(lane::ANNOUNCED)).checked_sub(1)?);
+        (first_ms <= last_ms).then_some(Revision { definition: definition.index, first_ms, last_ms })
     }
 
     /// The first open window that has not been published as ended.
@@ -68,7 +117,19 @@ impl Series {
 
     /// Has the next commit publish the open windows that have newly ended by `now_ms`.
     pub(super) fn announce(&mut self, definition: Definition<'_>, now_ms: i64, open: &mut OpenBatch) {
-        let Some(first) = self.next_to_announce(definition).filter(|window| window.end_ms <= now_ms) else { return };
+        if let Some(revision) = self.mark_announced(definition, now_ms, open) {
+            self.revise(definition, revision, u64::MAX, open);
+        }
+    }
+
+    /// Returns the open windows that have newly ended by `now_ms`. The caller must have them published.
+    pub(super) fn mark_announced(
+        &mut self,
+        definition: Definition<'_>,
+        now_ms: i64,
+        open: &mut OpenBatch,
+    ) -> Option<Revision> {
+        let first = self.next_to_announce(definition).filter(|window| window.end_ms <= now_ms)?;
         if let Some(fold) = Fold::of(definition, self.key().metric) {
             fold.start(self, open);
             let windows_in_grace = (definition.due_ms(first) - first.start_ms) / (first.end_ms - first.start_ms).max(1);
@@ -76,15 +137,16 @@ impl Series {
         }
         let ended = self.open_windows(definition, first.start_ms).take_while(|window| window.end_ms <= now_ms);
         let last_ms = ended.last().unwrap_or(first).start_ms;
-        self.revise(definition, first.start_ms, last_ms, open);
         self.set_bookmark(definition.singleton(lane::ANNOUNCED), last_ms + 1, &[], open);
+        Some(Revision { definition: definition.index, first_ms: first.start_ms, last_ms })
     }
 
+    /// Leaves out the `deferred` windows, because a later part of the record publishes them.
     fn emit_revisions(
         &self,
         definition: Definition<'_>,
         partition: PartitionId,
-        open: &OpenBatch,
+        (open, deferred): (&OpenBatch, &[Revision]),
         outputs: &mut Records,
     ) {
         let is_on_time = definition.semantics.emit() == Emit::OnTime;
@@ -102,13 +164,16 @@ impl Series {
             }
             return;
         }
-        let mut ranges = open.revised.get(&(self.id, definition.index)).cloned().unwrap_or_default();
+        let mut ranges = open.revised.get(&(self.id, definition.index)).map(|it| it.runs.clone()).unwrap_or_default();
         ranges.sort_unstable();
         let (mut windows, mut from_ms) = (Vec::new(), i64::MIN);
         for (first_ms, last_ms) in ranges {
             windows
                 .extend(self.open_windows(definition, from_ms.max(first_ms)).take_while(|it| it.start_ms <= last_ms));
             from_ms = from_ms.max(last_ms + 1);
+        }
+        for later in deferred.iter().filter(|later| later.definition == definition.index) {
+            windows.retain(|window| !(later.first_ms..=later.last_ms).contains(&window.start_ms));
         }
         for overlapping in windows.chunk_by(|one, next| next.start_ms < one.end_ms) {
             let totals = fold.map(|fold| fold.provisional(self, overlapping)).unwrap_or_default();
@@ -138,8 +203,11 @@ impl Engine {
             prefix.cmp(other_prefix).then_with(|| series.key().cmp(&other.key()))
         });
         for series in prefetching(changed.len(), |number| changed[number].1) {
+            let key = series.key();
+            let paused = self.unfinished.as_ref().filter(|it| it.device == key.device && it.metric == key.metric);
+            let deferred = paused.map_or(&[][..], |it| &it.revisions);
             for definition in Definition::all(semantics) {
-                series.emit_revisions(definition, self.partition, &self.open, outputs);
+                series.emit_revisions(definition, self.partition, (&self.open, deferred), outputs);
             }
         }
     }

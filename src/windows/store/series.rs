@@ -4,6 +4,7 @@
 //! which it has removed, so its cost does not depend on the size of the series.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use super::ids::{END_ID, EntryId, FIRST_ID, Lane, SeriesId, successor};
 use super::names::MetricNames;
 use super::open_batch::{OpenBatch, PLAIN_VALUE_BYTES, StagedChange, StagedSeries};
 use super::pages::Pages;
+use super::provisional::Trail;
 use super::small_map::SmallMap;
 use super::stored::StoredSeries;
 use super::value::Value;
@@ -124,13 +126,20 @@ impl Series {
     pub(super) fn unload(&mut self) -> Option<Box<Pages>> {
         self.decoded.clear();
         (self.removed, self.growth) = (Vec::new(), 0);
+        self.trails().map(RefCell::take);
         self.heap_bytes = self.buffer_bytes();
         self.stored.pages.take()
     }
 
+    /// Only a series with pages has enough points for a trail. Keeping the trails there keeps all other working copies small.
+    pub(super) fn trails(&self) -> Option<&RefCell<Vec<Trail>>> {
+        self.stored.pages.as_ref().map(|pages| &pages.trails)
+    }
+
     fn buffer_bytes(&self) -> usize {
         let removed = self.removed.capacity() * size_of::<Range<EntryId>>();
-        self.stored.cell.capacity() + self.device.len() + self.decoded.bytes() + removed
+        let trails: usize = self.trails().map_or(0, |trails| trails.borrow().iter().map(Trail::bytes).sum());
+        self.stored.cell.capacity() + self.device.len() + self.decoded.bytes() + removed + trails
     }
 
     /// Prefetches the heap buffers that most readings need into the CPU cache.
@@ -268,6 +277,7 @@ impl Series {
 
     /// Removes all entries.
     pub(super) fn clear(&mut self, open: &mut OpenBatch) {
+        self.trails().map(RefCell::take);
         while Some(self.next_id(FIRST_ID)).filter(|id| *id != END_ID).and_then(|id| self.remove(id, open)).is_some() {}
     }
 

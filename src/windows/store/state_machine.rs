@@ -14,7 +14,7 @@ use crate::formats::InputRecord;
 use crate::settings::Semantics;
 use crate::window::OutputKey;
 
-/// How many windows a record may close before the commit limits are checked. Each part decodes the record again.
+/// How many windows a record may close or revise before the commit limits are checked. Each part decodes the record again.
 pub(super) const WINDOWS_PER_PART: u64 = 4096;
 
 impl StateMachine for Store {

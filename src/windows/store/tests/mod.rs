@@ -1,9 +1,11 @@
+mod added;
 mod clocks;
 mod corrections;
 mod crashes;
 mod expiry;
 mod layouts;
 mod limits;
+mod on_time;
 mod order;
 mod pages;
 mod pair;

@@ -181,6 +181,26 @@ fn the_windows_that_a_late_reading_corrects_share_one_pass_over_the_points() {
     assert!(large < 2 * small, "{small} {large}");
 }
 
+/// `try` commits after each record, and all windows of an old sample have ended.
+#[test]
+fn a_commit_after_each_reading_of_an_ended_window_does_not_pass_all_its_points() {
+    for window in ["size = '10d'", "kind = 'hopping'\nsize = '10d'\nadvance = '2d'", "size = '1m'"] {
+        let steps = |readings: i64| {
+            let output = "[output]\nemit = 'on_time'\nincrease = {}\ntime_weighted_mean.hold = '1h'";
+            let mut pair = Pair::new(&semantics(&format!("[window]\n{window}\ngrace = '30d'\n{output}")));
+            // Neighbours arrive swapped.
+            for minute in (0..readings).map(|minute| minute ^ 1) {
+                let record = reading("d", minute, &minute.to_string());
+                pair.apply(&Record { timestamp_ms: BASE_MS + 100_000 * super::MINUTE_MS, ..record });
+                pair.commit();
+            }
+            pair.cost.active_steps
+        };
+        let (small, large) = (steps(200), steps(1000));
+        assert!(large < 7 * small, "{window}: {small} {large}");
+    }
+}
+
 #[test]
 #[allow(clippy::cast_precision_loss, reason = "small numbers")]
 fn estimates_are_within_a_factor_of_two() {
