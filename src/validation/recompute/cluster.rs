@@ -1,5 +1,6 @@
 //! What the cluster's own topics know about the input. Without a cluster, a recomputation does without them.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use hotspare_config::Config;
@@ -16,6 +17,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 use super::range::Coverage;
 use super::replay::{Event, Replay, select};
 use super::{Options, RecomputeError};
+use crate::replay::{TimeFact, recorded_facts};
 use crate::verify::VerifyError;
 use crate::verify::reader::RangeReader;
 use crate::verify::sorter::Sorter;
@@ -93,6 +95,23 @@ impl Cluster {
         Ok(Some(Self { records, next_input, is_same_topic, is_restarted, settings }))
     }
 
+    /// The facts that decided when the cluster closed windows by silence, if producers set the timestamps. Facts before the first
+    /// arrival fact are left out, because older rules did not prove silence.
+    pub(super) fn facts(
+        &self,
+        config: &Config,
+        input: &RangeReader<'_>,
+    ) -> Result<VecDeque<(Offset, TimeFact)>, VerifyError> {
+        let is_usable = |settings: &&Arc<Semantics>| self.is_same_topic && settings.uses_log_time();
+        let Some(settings) = self.settings.first().filter(is_usable) else { return Ok(VecDeque::new()) };
+        let mut store = Store::new(Arc::clone(settings), input.partition);
+        restore(config, input, &mut store, |key| {
+            matches!(EntryKey::decode(key), Some(EntryKey::Fact(_) | EntryKey::Progress))
+        })?;
+        let facts = recorded_facts(&store).into_iter();
+        Ok(facts.skip_while(|(_, fact)| matches!(fact, TimeFact::LogTime(_))).collect())
+    }
+
     /// Computes the selected windows with the cluster's own settings, and fails unless that gives every window that the cluster
     /// has published or holds open. No timestamp can prove this, because a deleted record can have had any.
     pub(super) fn check_windows(
@@ -118,7 +137,7 @@ impl Cluster {
         // The outputs come first, so that the state that is read afterwards covers all of them.
         let outputs = sibling(input, Topic::Output, config.topics.output());
         let outputs = outputs.map(|reader| reader.bounds().map(|bounds| (reader, bounds))).transpose()?;
-        let mut state = Replay { store: Store::new(Arc::clone(newest), input.partition), changes: Vec::new(), options };
+        let mut state = Replay::new(Store::new(Arc::clone(newest), input.partition), options);
         restore(config, input, &mut state.store, |_| true)?;
         let next =
             state.store.progress().map(|it| Offset(it.next_input_offset.0 + i64::from(state.store.is_mid_record())));
@@ -133,7 +152,8 @@ impl Cluster {
         let (_, end) = input.bounds()?;
         let end = next.filter(|_| self.is_same_topic).map_or(end, |next| next.min(end));
         let store = Store::new(Arc::clone(oldest), input.partition);
-        let mut replay = Replay { store, changes: changes.to_vec(), options };
+        let mut replay =
+            Replay { changes: changes.to_vec(), facts: self.facts(config, input)?, ..Replay::new(store, options) };
         replay.read(config, input, coverage.start.min(end)..end, &mut |event| note(true, event))?;
         replay.close(&mut |event| note(true, event))?;
         // A window that log time has closed can differ in its time-ordered aggregates, although it has all its readings.

@@ -122,14 +122,16 @@ fn run_on(
     let (mut plans, mut report) = (Vec::new(), Report::default());
     for partition in verify::partitions(config, log, &verify::Options::default())? {
         let input = RangeReader { log, topic: Topic::Input, name: &config.input.topic, partition, stop: &stop };
-        let cluster = if options.allow_partial { None } else { Cluster::find(config, &input, &topic.id)? };
-        let coverage = Coverage::find((&input, topic), (config.semantics(), cluster.as_ref()), options, now_ms)?;
-        let witness = cluster.filter(|_| coverage.loss.is_some());
-        report.offsets_total += (coverage.end.0 - coverage.start.0) * (1 + i64::from(witness.is_some()));
-        plans.push((input, coverage, witness));
+        let found = Cluster::find(config, &input, &topic.id);
+        let cluster = if options.allow_partial { found.unwrap_or(None) } else { found? };
+        let known = cluster.as_ref().filter(|_| !options.allow_partial);
+        let coverage = Coverage::find((&input, topic), (config.semantics(), known), options, now_ms)?;
+        let needs_check = known.is_some() && coverage.loss.is_some();
+        report.offsets_total += (coverage.end.0 - coverage.start.0) * (1 + i64::from(needs_check));
+        plans.push((input, coverage, cluster, needs_check));
     }
-    for (input, coverage, witness) in &plans {
-        let Some(cluster) = witness else { continue };
+    for (input, coverage, cluster, needs_check) in &plans {
+        let Some(cluster) = cluster.as_ref().filter(|_| *needs_check) else { continue };
         let done = report.offsets_read + coverage.end.0 - coverage.start.0;
         cluster.check_windows(config, options, (input, coverage), |offsets| {
             report.offsets_read = done.min(report.offsets_read + offsets);
@@ -138,8 +140,8 @@ fn run_on(
         report.offsets_read = done;
     }
     let mut run = Run { config, options, now_ms, results: Results::new(config)?, report, progress };
-    for (input, coverage, _) in &plans {
-        run.partition(coverage, input)?;
+    for (input, coverage, cluster, _) in &plans {
+        run.partition(coverage, input, cluster.as_ref())?;
     }
     Ok((run.results, run.report))
 }
@@ -154,9 +156,15 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn partition(&mut self, coverage: &Coverage, input: &RangeReader<'_>) -> Result<(), RecomputeError> {
+    fn partition(
+        &mut self,
+        coverage: &Coverage,
+        input: &RangeReader<'_>,
+        cluster: Option<&Cluster>,
+    ) -> Result<(), RecomputeError> {
         let store = Store::new(Arc::clone(self.config.semantics()), input.partition);
-        let mut replay = Replay { store, changes: Vec::new(), options: self.options };
+        let facts = cluster.map(|cluster| cluster.facts(self.config, input)).transpose()?.unwrap_or_default();
+        let mut replay = Replay { facts, ..Replay::new(store, self.options) };
         replay.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;
         let closed = self.report.windows;
         replay.close(&mut |event| self.note(event, coverage))?;

@@ -1,21 +1,26 @@
 //! Runs a store over the input in commits of bounded size, and reports the final windows of a selection.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 use hotspare_config::Config;
+use hotspare_kafka::Record;
 use hotspare_registry::SchemaSource;
 use hotspare_types::batch::Output;
 use hotspare_types::{Epoch, Offset};
+use hotspare_windows::changelog::Timestamps;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 use hotspare_windows::window::final_bounds;
 
 use super::{Options, RecomputeError, cluster};
+use crate::replay::TimeFact;
 use crate::verify::reader::{RangeReader, input_record};
 
 const BATCH_RECORDS_MAX: u64 = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
+const TIMERS_MAX: usize = 1000;
 
 pub(super) enum Event<'a> {
     /// This many more input offsets were read.
@@ -30,10 +35,18 @@ pub(super) struct Replay<'a> {
     pub(super) store: Store,
     /// The settings that are still to come, newest first.
     pub(super) changes: Vec<Arc<Semantics>>,
+    /// The facts that are still to come.
+    pub(super) facts: VecDeque<(Offset, TimeFact)>,
+    /// Whether the store takes the timestamps for the broker's.
+    pub(super) has_append_time: bool,
     pub(super) options: &'a Options,
 }
 
-impl Replay<'_> {
+impl<'a> Replay<'a> {
+    pub(super) fn new(store: Store, options: &'a Options) -> Self {
+        Self { store, changes: Vec::new(), facts: VecDeque::new(), has_append_time: true, options }
+    }
+
     pub(super) fn read(
         &mut self,
         config: &Config,
@@ -45,6 +58,7 @@ impl Replay<'_> {
         let (mut schemas, mut next) = (SchemaSource::new(&config.schema_registry, stored), offsets.start);
         input.try_read(offsets.start, offsets.end, |record| {
             self.change_until(record.offset, sink)?;
+            self.advance_to(record, sink)?;
             let record = input_record(record);
             schemas.supply(&mut self.store, &record)?;
             self.store.apply_in_steps(&record, |store| commit_if_full(store, self.options, sink))?;
@@ -62,6 +76,28 @@ impl Replay<'_> {
         let is_selected = |device: &str| options.has_device(device.as_bytes());
         self.store.close_all(is_selected, options.to.0, |store| commit_if_full(store, options, sink))?;
         commit(&mut self.store, options, sink)
+    }
+
+    /// Applies the facts before a record. Where there are none, a producer's timestamp closes no window of another series.
+    fn advance_to(&mut self, record: &Record<'_>, sink: &mut Sink<'_>) -> Result<(), RecomputeError> {
+        while let Some((before, fact)) = self.facts.pop_front_if(|(before, _)| *before <= record.offset) {
+            self.apply_fact(before, fact, sink)?;
+        }
+        if record.is_append_time == self.has_append_time {
+            return Ok(());
+        }
+        let timestamps = if record.is_append_time { Timestamps::Broker(0) } else { Timestamps::Producer(0) };
+        self.apply_fact(record.offset, TimeFact::Arrival(timestamps), sink)
+    }
+
+    fn apply_fact(&mut self, before: Offset, fact: TimeFact, sink: &mut Sink<'_>) -> Result<(), RecomputeError> {
+        if let TimeFact::Arrival(timestamps) = fact {
+            self.has_append_time = matches!(timestamps, Timestamps::Broker(_));
+        }
+        while !fact.apply(&mut self.store, before, TIMERS_MAX) {
+            commit_if_full(&mut self.store, self.options, sink)?;
+        }
+        Ok(())
     }
 
     fn change_until(&mut self, offset: Offset, sink: &mut Sink<'_>) -> Result<(), RecomputeError> {

@@ -3,9 +3,11 @@ use std::time::Duration;
 use hotspare_kafka::{Event as LogEvent, LogError, Reader, Record};
 use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY};
 use hotspare_types::{Epoch, Offset};
+use hotspare_windows::changelog::Timestamps;
 use hotspare_windows::settings::Semantics;
 
 use super::*;
+use crate::replay::TimeFact;
 use crate::verify::reader::input_record;
 
 /// 2024-01-01T00:00Z.
@@ -78,6 +80,8 @@ struct Plant {
     changelog: Partition,
     output: Partition,
     topic: InputTopic,
+    /// What the cluster records before these offsets.
+    facts: Vec<(i64, TimeFact)>,
 }
 
 impl Topics for Plant {
@@ -129,6 +133,9 @@ impl Plant {
         for stored in self.input.0.iter().filter(|stored| stored.offset >= history[0].0) {
             if let Some((offset, more)) = history[1..].iter().find(|(offset, _)| *offset == stored.offset) {
                 store.apply_change(store.plan_reconfiguration(&settings(more), Offset(*offset)).unwrap());
+            }
+            for (before, fact) in self.facts.iter().filter(|(before, _)| *before == stored.offset) {
+                fact.apply(&mut store, Offset(*before), usize::MAX);
             }
             store.apply(&input_record(&stored.record()));
             let batch = store.batch(Epoch(1), Offset(stored.offset + 1));
@@ -277,4 +284,17 @@ fn gaps_are_losses_unless_they_are_transaction_markers() {
     assert_eq!(alone.with_cluster(PLAIN).recompute(2, ""), Ok(11));
     // The topic was truncated, or is no longer compacted.
     with_gap(Plant::new(&[]).with_cluster(PLAIN), false).assert_refuses(2, "does not give 1 of the cluster's windows");
+}
+
+#[test]
+fn only_the_facts_of_the_cluster_close_the_windows_of_silent_devices() {
+    const IDLE: &str = "[window]\nidle_close = '10m'";
+    // Device c sends twice. Between its readings, a record is stamped two hours ahead.
+    let mut plant = Plant::new(&[("c", 1, at(1)), ("ahead", 120, at(120)), ("c", 2, at(2))]);
+    assert_eq!(plant.recompute(0, IDLE), Ok(12 + 2));
+    plant.facts = vec![(0, TimeFact::Arrival(Timestamps::Producer(at(1))))];
+    assert_eq!(plant.clone().with_cluster(&[(0, IDLE)]).recompute(0, IDLE), Ok(12 + 2));
+    // The second reading really came an hour later, and was late for the cluster.
+    plant.facts.extend([(2, TimeFact::LogTime(at(61))), (2, TimeFact::Arrival(Timestamps::Producer(at(62))))]);
+    assert_eq!(plant.with_cluster(&[(0, IDLE)]).recompute(0, IDLE), Ok(12 + 1));
 }
