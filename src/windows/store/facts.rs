@@ -67,18 +67,26 @@ impl Facts {
         self.log_times.last_key_value().map(|(_, log_time_ms)| *log_time_ms)
     }
 
-    /// The arrival fact in force, with its offset.
+    /// The arrival fact in force.
     #[inline]
-    fn last_arrival(&self) -> Option<(Offset, Timestamps)> {
-        self.arrivals.last_key_value().map(|(offset, value)| (*offset, Timestamps::from_value(*value)))
+    fn last_arrival(&self) -> Option<Timestamps> {
+        self.arrivals.last_key_value().map(|(_, value)| Timestamps::from_value(*value))
+    }
+
+    /// Whether a fact lies beyond this offset, because the input was truncated or recreated.
+    #[inline]
+    fn has_any_after(&self, offset: Offset) -> bool {
+        [&self.log_times, &self.arrivals]
+            .iter()
+            .any(|facts| facts.last_key_value().is_some_and(|(last, _)| *last > offset))
     }
 
     /// The time of the arrival fact in force, if producers set the timestamps.
     #[inline]
     pub(super) fn producer_arrival_ms(&self) -> Option<i64> {
         match self.last_arrival()? {
-            (_, Timestamps::Producer(time_ms)) => Some(time_ms),
-            (_, Timestamps::Broker(_)) => None,
+            Timestamps::Producer(time_ms) => Some(time_ms),
+            Timestamps::Broker(_) => None,
         }
     }
 
@@ -129,8 +137,8 @@ impl Engine {
 
     fn record_arrival(&mut self, semantics: &Semantics, from: Offset, timestamps: Timestamps) {
         self.open.has_clock_changes = true;
-        if self.facts.last_arrival().is_some_and(|(last, _)| last > from) {
-            // The input was truncated or recreated, so later offsets will name other records.
+        if self.facts.has_any_after(from) {
+            // Later offsets will name other records.
             self.delete_facts(|fact, value| match fact {
                 Fact::LogTime(offset) | Fact::Arrival(offset) => offset > from,
                 Fact::ReplayFrom => value > from.0,
@@ -177,8 +185,8 @@ impl Store {
         if (last.is_none() && !semantics.uses_log_time()) || semantics.rules_version() < 3 || self.is_mid_record() {
             return true;
         }
-        let is_described = last.is_some_and(|(from, timestamps)| {
-            from <= offset
+        let is_described = last.is_some_and(|timestamps| {
+            !self.engine.facts.has_any_after(offset)
                 && match timestamps {
                     Timestamps::Broker(_) => is_append_time,
                     // A fact far in the future comes from a clock that has been corrected since.

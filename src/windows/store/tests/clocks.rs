@@ -229,3 +229,14 @@ fn a_log_time_that_is_ahead_does_not_make_a_new_retention_refuse_everything() {
     partition.read_record(&far_ahead, 11);
     assert!(partition.configure(&format!("{IDLE}{retention}"), 12).unwrap_err().contains("reset-log-time"));
 }
+
+#[test]
+fn facts_beyond_a_truncated_input_are_dropped() {
+    let mut partition = Partition::new(IDLE, 3);
+    (0..5).for_each(|minute| partition.read("good", minute, minute));
+    partition.prove(61);
+    assert_eq!(partition.pair.active.log_time_facts().count(), 1);
+    partition.pair.cost.records = 2;
+    partition.read("good", 62, 62);
+    assert_eq!(partition.pair.active.log_time_facts().count(), 0);
+}
