@@ -103,7 +103,8 @@ impl Semantics {
         if level >= RULES_FORMAT_LEVEL {
             return Ok(Arc::clone(self));
         }
-        let rules = Rules { version: if level >= VERSION_2_FORMAT_LEVEL { 2 } else { 1 }, ..Rules::default() };
+        let rules =
+            if level >= VERSION_2_FORMAT_LEVEL { Rules { version: 2, ..self.rules.clone() } } else { Rules::default() };
         self.check_rules_version(rules.version)?;
         let baseline = self.without_lineage().and_then(|settings| settings.with_rules(rules));
         baseline.map(Arc::new).ok_or_else(|| ReconfigureError::RulesVersion(vec!["a new time zone".to_owned()]))
