@@ -1,18 +1,25 @@
 //! The invariants checked during a simulation, and the checks at its end.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use hotspare_api::document::HealthState;
+use hotspare_api::status::{Snapshot, status};
 use hotspare_cluster::{Cluster, EventResult};
 use hotspare_config::Config;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::{Isolation, Kafka};
+use hotspare_system::simulation::faults::Fault;
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, INCIDENTS};
 use hotspare_types::{Epoch, IncidentKind, NodeId, PartitionId, Role};
 use hotspare_validation::verify;
 use hotspare_windows::changelog::Progress;
 
 use crate::accidents::Scenario;
-use crate::world::{COPIES, Nodes, Seen, Shape, VOTERS};
+use crate::world::{Nodes, Seen, Shape, VOTERS};
+
+/// The status must not be OK when the cluster has been unable to read or publish for this long.
+const OUTAGE_SHOWN_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct Checks {
     shape: Shape,
@@ -31,6 +38,11 @@ pub struct Checks {
     history: BTreeMap<u64, (PartitionId, Epoch, NodeId)>,
     /// For each partition: the changelog offset checked so far, and the epoch and number of the last commit.
     commits: BTreeMap<u32, (i64, Epoch, u64)>,
+    /// For each partition, the next input offset of the last commit.
+    pub consumed: BTreeMap<u32, i64>,
+    /// The fault that keeps the cluster from working, and its start. Any other event clears it, because a new active needs time to
+    /// notice the fault.
+    pub outage: Option<(Fault, Duration)>,
 }
 
 fn running(nodes: &Nodes) -> Vec<Seen> {
@@ -50,6 +62,8 @@ impl Checks {
             newest,
             history,
             commits,
+            consumed: BTreeMap::new(),
+            outage: None,
         }
     }
 
@@ -73,6 +87,20 @@ impl Checks {
         }
         for partition in 0..self.shape.partitions {
             self.look_at_commits(partition, kafka, config);
+        }
+    }
+
+    /// Checks that no node calls the cluster healthy during a long outage.
+    pub fn look_at_status(&mut self, nodes: &Nodes, config: &Config, now: Duration) {
+        let Some((fault, since)) = self.outage.filter(|(_, since)| now >= *since + OUTAGE_SHOWN_WITHIN) else { return };
+        for node in running(nodes) {
+            let mut snapshot = Snapshot { view: node.cluster.view(), ..Snapshot::default() };
+            snapshot.settings.standbys = config.replication.standbys;
+            let status = status(&snapshot);
+            if status.health == HealthState::Ok {
+                let (slot, lasted, summary) = (status.this.slot, now - since, status.summary);
+                self.failures.push(format!("the status of {slot} is OK after {lasted:?} of {fault:?}: {summary}"));
+            }
         }
     }
 
@@ -125,6 +153,7 @@ impl Checks {
                 ));
             }
             (*epoch, *commit) = (progress.epoch, progress.commit);
+            self.consumed.insert(partition, progress.next_input_offset.0);
         }
     }
 
@@ -147,7 +176,8 @@ impl Checks {
             if view.partitions.len() != self.shape.partitions as usize {
                 return Err(format!("{} knows {} partitions", view.slot, view.partitions.len()));
             }
-            if let Some(partition) = view.partitions.iter().find(|p| !p.confirmed || p.standbys.len() + 1 < COPIES) {
+            let standbys = config.replication.standbys as usize;
+            if let Some(partition) = view.partitions.iter().find(|p| !p.confirmed || p.standbys.len() < standbys) {
                 return Err(format!("{partition:?}"));
             }
             if let Some(operation) = view.operations.iter().find(|operation| operation.is_running()) {

@@ -132,7 +132,7 @@ fn read(line: &str) -> Option<(u32, NewRecord)> {
 }
 
 /// The configuration of a node. The first three names are the voters. Every fourth seed leaves the commit interval to the nodes.
-pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: u64) -> Config {
+pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: u64, standbys: u32) -> Config {
     let file = folder.join(format!("{slot}.toml"));
     let text = format!("{semantics}\n[kafka.properties]\n\"bootstrap.servers\" = \"modelled:9092\"\n");
     let tokens = folder.join("tokens");
@@ -159,7 +159,7 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: 
         format!("state.on_disk={}", slot == "b"),
         "node.shutdown_timeout=\"2s\"".to_owned(),
         "node.shutdown_linger=\"50ms\"".to_owned(),
-        "replication.standbys=2".to_owned(),
+        format!("replication.standbys={standbys}"),
         "checkpoint.interval=\"1s\"".to_owned(),
         "failover.promote_timeout=\"3s\"".to_owned(),
         "failover.antiflap_base=\"200ms\"".to_owned(),

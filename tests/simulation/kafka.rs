@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
-use hotspare_kafka::model::{Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World};
-use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, Reader, Topic, Topics};
+use hotspare_kafka::model::{
+    Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World,
+};
+use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, Reader, Topic, TopicNames, Topics};
 use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::Dice;
+use hotspare_system::simulation::faults::{Dice, TopicFault};
 use hotspare_system::sync::Mutex;
 use hotspare_system::thread;
 use hotspare_types::{Offset, PartitionId};
@@ -116,6 +118,11 @@ impl NodeLog {
         let log = |follows| ModelLog::new(Arc::clone(kafka), Arc::new(way(follows)), options(owner, config));
         Self { log: log(false), following: log(true) }
     }
+
+    /// See [`ModelLog::keeping_epoch`].
+    pub fn keeping_epoch(self) -> Self {
+        Self { log: self.log.keeping_epoch(), ..self }
+    }
 }
 
 impl Topics for NodeLog {
@@ -176,15 +183,15 @@ pub fn log_outside(kafka: &Arc<Mutex<Kafka>>, config: &Config) -> ModelLog {
     ModelLog::new(Arc::clone(kafka), Arc::new(Outside(now_ms)), options("plant", config))
 }
 
-/// A Kafka with the topics of this configuration.
-pub fn broker(config: &Config, partitions: u32) -> Kafka {
+/// A Kafka with the topics of this configuration. `is_append_time` is the timestamp type of the input.
+pub fn broker(config: &Config, partitions: u32, is_append_time: bool) -> Kafka {
     let mut kafka = Kafka::default();
     kafka.advance_to(BEGIN_MS);
     let names = config.topic_names();
     for topic in [&names.input, &names.changelog, &names.output, &names.dead_letters] {
         let settings = TopicConfig {
             compact: *topic == names.changelog,
-            log_append_time: *topic != names.input,
+            log_append_time: *topic != names.input || is_append_time,
             segment_records_max: 30,
             segment_ms: 2_000,
             delete_retention_ms: 600_000,
@@ -193,6 +200,19 @@ pub fn broker(config: &Config, partitions: u32) -> Kafka {
         kafka.create_topic(topic, partitions, settings).expect("it is new");
     }
     kafka
+}
+
+/// Starts or ends the fault of a topic.
+pub fn set_topic_fault(kafka: &mut Kafka, topics: &TopicNames, fault: TopicFault, is_on: bool) {
+    let (topic, access, code) = match fault {
+        TopicFault::InputDenied => (Topic::Input, Access::Fetch, Code::TopicAuthorizationFailed),
+        TopicFault::InputSilent => (Topic::Input, Access::Fetch, Code::NotLeaderOrFollower),
+        TopicFault::ChangelogDenied => (Topic::Changelog, Access::Fetch, Code::TopicAuthorizationFailed),
+        TopicFault::ChangelogSilent => (Topic::Changelog, Access::Fetch, Code::NotLeaderOrFollower),
+        TopicFault::ChangelogUnwritable => (Topic::Changelog, Access::Produce, Code::TopicAuthorizationFailed),
+        TopicFault::OutputUnwritable => (Topic::Output, Access::Produce, Code::TopicAuthorizationFailed),
+    };
+    kafka.refuse(topics.of(topic), access, is_on.then_some(code));
 }
 
 /// An input producer's long-running transaction.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_kafka::{
-    Chunk, CommitError, CommitResult, Event, FenceResult, Log, LogEntry, LogError, LogIdentity, Message, OffsetSpec,
-    Reader, Topic, Topics, Writer,
+    BrokerTime, Chunk, CommitError, CommitResult, Event, FenceResult, FetchStatus, Log, LogEntry, LogError,
+    LogIdentity, Message, OffsetSpec, Reader, Topic, Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -40,6 +40,14 @@ pub enum Mistake {
     PauseForgotten,
     /// The active checkpoints state that is not committed yet.
     CheckpointBeforeCommit,
+    /// The end of the input that the last fetch found is assumed to be the end still.
+    SilenceAssumed,
+    /// Fetches of the input that get no response are not noticed.
+    OutageUnnoticed,
+    /// The timestamps that producers set are taken for the broker's.
+    DeviceClocksTrusted,
+    /// A writer keeps its epoch after an unanswered request.
+    EpochKept,
 }
 
 impl Mistake {
@@ -66,7 +74,7 @@ impl Topics for Mistaken {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
         let reader = self.log.reader(topic, name)?;
         Ok(match self.mistake {
-            Mistake::CaughtUpByTimeout if topic == Topic::Changelog => Box::new(Hasty { reader, assigned: Vec::new() }),
+            Mistake::CaughtUpByTimeout if topic == Topic::Changelog => Careless::wrap(reader, self.mistake),
             _ => reader,
         })
     }
@@ -87,7 +95,7 @@ impl Topics for Mistaken {
 impl Log for Mistaken {
     fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
         let reader = self.log.input_reader(partition)?;
-        if self.mistake == Mistake::OffsetsCounted { Ok(Box::new(Counting { reader, next: 0 })) } else { Ok(reader) }
+        Ok(if self.mistake == Mistake::CaughtUpByTimeout { reader } else { Careless::wrap(reader, self.mistake) })
     }
 
     fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
@@ -175,6 +183,10 @@ impl Writer for Sloppy {
         self.writer.end(topic)
     }
 
+    fn broker_time(&self) -> Option<BrokerTime> {
+        self.writer.broker_time()
+    }
+
     fn producer_id(&self) -> i64 {
         self.writer.producer_id()
     }
@@ -201,15 +213,26 @@ impl Writer for Sloppy {
     }
 }
 
-/// A reader that reports the end of the log whenever a poll returns nothing.
-struct Hasty {
+/// A reader with one of the bugs.
+struct Careless {
     reader: Box<dyn Reader>,
-    assigned: Vec<PartitionId>,
+    mistake: Mistake,
+    /// The assigned partitions, each with the offset after the last record.
+    next: BTreeMap<PartitionId, Offset>,
 }
 
-impl Reader for Hasty {
+impl Careless {
+    fn wrap(reader: Box<dyn Reader>, mistake: Mistake) -> Box<dyn Reader> {
+        Box::new(Self { reader, mistake, next: BTreeMap::new() })
+    }
+}
+
+impl Reader for Careless {
     fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
-        self.assigned.push(partition);
+        self.next.insert(partition, next);
+        if self.mistake == Mistake::OffsetsCounted {
+            self.reader.unassign(partition)?;
+        }
         self.reader.resume(partition, next, leader_epoch)
     }
 
@@ -218,85 +241,51 @@ impl Reader for Hasty {
     }
 
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
-        self.assigned.push(partition);
+        self.next.insert(partition, offset);
         self.reader.assign(partition, offset)
     }
 
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {
-        self.assigned.retain(|assigned| *assigned != partition);
+        self.next.remove(&partition);
         self.reader.unassign(partition)
     }
 
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
         let mut heard = Vec::new();
-        self.reader.poll(timeout, &mut |event| {
-            match &event {
-                Event::Record(partition, _)
-                | Event::End(partition, _)
-                | Event::Undecided(partition, _)
-                | Event::Error(partition, _) => {
+        self.reader.poll(timeout, &mut |mut event| {
+            match &mut event {
+                Event::Record(partition, record) => {
+                    let next = self.next.entry(*partition).or_default();
+                    if self.mistake == Mistake::OffsetsCounted {
+                        record.offset = *next;
+                    }
+                    *next = Offset(record.offset.0 + 1);
+                    record.is_append_time |= self.mistake == Mistake::DeviceClocksTrusted;
+                    heard.push(*partition);
+                }
+                Event::End(partition, _) | Event::Undecided(partition, _) | Event::Error(partition, _) => {
                     heard.push(*partition);
                 }
             }
             sink(event);
         });
-        for partition in self.assigned.clone() {
-            if !heard.contains(&partition)
-                && let Ok((_, end)) = self.reader.bounds(partition)
+        for partition in self.next.keys().filter(|_| self.mistake == Mistake::CaughtUpByTimeout) {
+            if !heard.contains(partition)
+                && let Ok((_, end)) = self.reader.bounds(*partition)
             {
-                sink(Event::End(partition, end));
+                sink(Event::End(*partition, end));
             }
         }
     }
 
-    fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        self.reader.bounds(partition)
-    }
-
-    fn note_progress(&mut self, partition: PartitionId, next: Offset) {
-        self.reader.note_progress(partition, next);
-    }
-
-    fn topic_id(&self) -> String {
-        self.reader.topic_id()
-    }
-}
-
-/// Counts records instead of reading their offsets.
-struct Counting {
-    reader: Box<dyn Reader>,
-    next: i64,
-}
-
-impl Reader for Counting {
-    fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
-        self.next = next.0;
-        self.reader.unassign(partition)?;
-        self.reader.resume(partition, next, leader_epoch)
-    }
-
-    fn leader_epoch(&self, partition: PartitionId, next: Offset) -> Option<i32> {
-        self.reader.leader_epoch(partition, next)
-    }
-
-    fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
-        self.next = offset.0;
-        self.reader.assign(partition, offset)
-    }
-
-    fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError> {
-        self.reader.unassign(partition)
-    }
-
-    fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
-        self.reader.poll(timeout, &mut |event| match event {
-            Event::Record(partition, mut record) => {
-                record.offset = Offset(self.next);
-                self.next += 1;
-                sink(Event::Record(partition, record));
-            }
-            event => sink(event),
-        });
+    fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {
+        let mut status = self.reader.fetch_status(partition)?;
+        match (self.mistake, &mut status.observed) {
+            (Mistake::SilenceAssumed, Some(observed)) => observed.sent_at = Instant::now(),
+            (Mistake::OutageUnnoticed, _) => status.next_due_at = Instant::now(),
+            _ => {}
+        }
+        Some(status)
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {

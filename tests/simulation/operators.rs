@@ -148,6 +148,7 @@ fn one(dice: &mut Dice, shape: Shape) -> Deed {
         12 => OperationKind::Resume { partition: one },
         13..15 => OperationKind::Drain { slot: slot(dice, shape), evacuate: dice.chance(200) },
         15 => OperationKind::Undrain { slot: slot(dice, shape) },
+        16 => OperationKind::ResetLogTime,
         _ => return Deed::Stop(through),
     };
     Deed::Ask(through, kind)

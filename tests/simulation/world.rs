@@ -1,16 +1,18 @@
 //! Runs one seed: the nodes and Kafka go through a storm of faults and then recover.
 
+mod events;
+
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Cluster, OperationKind};
+use hotspare_cluster::Cluster;
 use hotspare_config::Config;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
 use hotspare_node::replication::Statuses;
-use hotspare_system::simulation::faults::{Dice, Fault, FaultSchedule};
+use hotspare_system::simulation::faults::{Dice, Fault};
 use hotspare_system::simulation::seeds::SeedResult;
 use hotspare_system::simulation::{Crash, HostId, Simulation};
 use hotspare_system::sync::Mutex;
@@ -18,29 +20,29 @@ use hotspare_types::Role;
 use hotspare_windows::settings::Semantics;
 use tokio::sync::oneshot;
 
-use crate::accidents::{Accident, Scenario};
+use crate::accidents::Scenario;
 use crate::checks::Checks;
 use crate::input::{self, Input};
-use crate::kafka::{self, OpenTransaction, Weather};
+use crate::kafka::{self, Weather};
+use crate::ledger::Stage;
 use crate::mistakes::{Mistake, Mistaken};
-use crate::operators::{self, Deed};
+use crate::operators;
+use crate::oracle::Oracle;
+use crate::producers::{FEED_END, Producers};
+use crate::storm::{self, Event};
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 /// The number of Raft voters. They are the first nodes.
 pub const VOTERS: usize = 3;
-/// Replicas per partition: one active and two standbys.
-pub const COPIES: usize = 3;
-const FEED_BEGIN: Duration = Duration::from_secs(1);
 pub const STORM_BEGIN: Duration = Duration::from_secs(3);
 pub const STORM_END: Duration = Duration::from_secs(13);
-const FEED_END: Duration = Duration::from_millis(13_500);
-const FEED_EVERY: Duration = Duration::from_millis(40);
 /// After the faults end, all input must be consumed and all replicas must converge within this time.
 const BACK_WITHIN: Duration = Duration::from_secs(15);
 /// The time within which an active's periodic check detects a loss that no later write reveals.
 const LOSS_FOUND_WITHIN: Duration = Duration::from_millis(2_500);
 /// The interval between invariant checks, in milliseconds.
 const LOOK_EVERY: u128 = 5;
+const LEDGER_EVERY: u128 = 200;
 const TIDY_EVERY: u128 = 500;
 
 /// How large the cluster is.
@@ -81,13 +83,9 @@ pub struct World {
     kafka: Arc<Mutex<Kafka>>,
     weather: Arc<Mutex<Weather>>,
     begin: Instant,
-    input: Input,
-    sent: usize,
-    /// The open transaction that blocks the input, if any.
-    connector: Option<OpenTransaction>,
+    producers: Producers,
     /// The host whose data folder was backed up.
     copied: Option<HostId>,
-    fed_at: Duration,
     nodes: Nodes,
     /// The shutdown signal of each process, or `None` once it was sent.
     stops: Vec<Option<oneshot::Sender<()>>>,
@@ -105,11 +103,17 @@ impl World {
         let simulation = Simulation::new(seed, &input::ADDRESSES[..shape.nodes]);
         mistake.inspect(|mistake| mistake.arm());
         let mut input = Input::new(seed, shape);
-        let semantics = input.semantics();
+        let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape == Shape::USUAL);
+        let semantics = oracle.as_ref().map_or_else(|| input.semantics(), Oracle::semantics);
+        // If replicas hold the only copies of the state, two faults must not destroy all of them.
+        let needs_two = shape != Shape::USUAL || scenario.is_some_and(Scenario::destroys_records);
+        let standbys = if needs_two { 2 } else { Dice::new(seed, 10).pick(&[1, 2, 2]) };
+        tracing::info!(semantics, standbys);
         let names = &NAMES[..shape.nodes];
-        let configs: Vec<_> =
-            names.iter().map(|name| Arc::new(input::config(names, name, folder.path(), &semantics, seed))).collect();
-        let kafka = kafka::broker(&configs[0], shape.partitions);
+        let config = |name: &&str| Arc::new(input::config(names, name, folder.path(), &semantics, seed, standbys));
+        let configs: Vec<_> = names.iter().map(config).collect();
+        let kafka = kafka::broker(&configs[0], shape.partitions, oracle.as_ref().is_some_and(|it| it.is_append_time));
+        let producers = Producers::new(input, oracle, configs[0].input.topic.clone(), shape.partitions);
         let weather = Weather { dice: Dice::new(seed, 3), cut_off: [].into(), stalled: [].into(), trouble_permille: 0 };
         Self {
             seed,
@@ -122,11 +126,8 @@ impl World {
             kafka: Arc::new(Mutex::new(kafka)),
             weather: Arc::new(Mutex::new(weather)),
             begin: Instant::now(),
-            input,
-            sent: 0,
-            connector: None,
+            producers,
             copied: None,
-            fed_at: FEED_BEGIN,
             nodes: names.iter().map(|_| Arc::default()).collect(),
             stops: names.iter().map(|_| None).collect(),
             starts: Vec::new(),
@@ -147,48 +148,24 @@ impl World {
             self.put_back(host);
             self.calm(self.simulation.now() + BACK_WITHIN);
         }
+        self.await_silence();
         self.judge()
     }
 
     fn storm(&mut self) {
-        let nodes = self.shape.nodes;
-        let is_mild = self.scenario.is_some_and(Scenario::destroys_records);
-        let faults = match self.scenario {
-            // Only the active can write lost outputs again, so it has to survive.
-            Some(Scenario::LostOutputs) => 0,
-            _ if is_mild => 2,
-            _ => 12,
-        };
-        let storm = FaultSchedule { hosts: nodes, begin: STORM_BEGIN, end: STORM_END, faults, with_kafka: true };
-        let mut faults = storm.draw(self.seed).into_iter().peekable();
-        let mut deeds = operators::draw(self.seed, self.shape).into_iter().filter(|_| !is_mild).peekable();
-        let accidents = self.scenario.map(|scenario| scenario.draw(self.seed, self.shape.partitions));
-        let mut accidents = accidents.into_iter().flatten().peekable();
+        let events = storm::draw(self.seed, self.shape, self.scenario, self.producers.oracle.is_some());
+        let mut events = events.into_iter().peekable();
         while self.simulation.now() < STORM_END && self.checks.failures.is_empty() {
             if self.simulation.now() == STORM_BEGIN {
                 self.copy_a_disk();
             }
-            while let Some((_, fault)) = faults.next_if(|(at, _)| *at <= self.simulation.now()) {
-                self.befall(fault);
-            }
-            while let Some((_, deed)) = deeds.next_if(|(at, _)| *at <= self.simulation.now()) {
-                self.perform(deed);
-            }
-            while let Some((_, accident)) = accidents.next_if(|(at, _)| *at <= self.simulation.now()) {
-                self.inject(accident);
+            while let Some((_, event)) = events.next_if(|(at, _)| *at <= self.simulation.now()) {
+                self.happen(event);
             }
             self.go_on();
         }
-        faults.for_each(|(_, fault)| self.befall(fault));
-        accidents.for_each(|(_, accident)| self.inject(accident));
+        events.filter(|(_, event)| !matches!(event, Event::Deed(_))).for_each(|(_, event)| self.happen(event));
         operators::disarm();
-    }
-
-    fn inject(&mut self, accident: Accident) {
-        self.simulation.note(&format!("{accident:?}"));
-        tracing::info!(?accident);
-        accident.apply(&mut self.kafka.lock(), &self.configs[0].topic_names());
-        self.checks.reread_changelog();
     }
 
     /// The node with the most actives loses its power, and comes back a while after.
@@ -264,6 +241,32 @@ impl World {
         }
     }
 
+    /// Runs until the windows of the silent devices are closed, and agree with the ledger.
+    fn await_silence(&mut self) {
+        let Some(oracle) = &self.producers.oracle else { return };
+        let end = self.simulation.now() + oracle.closed_within();
+        while self.checks.failures.is_empty() {
+            self.go_on();
+            if is_time(self.simulation.now(), LEDGER_EVERY) {
+                match self.compare_ledger(|_, _| Stage::Silent) {
+                    Ok(true) => return self.calm(self.simulation.now() + BACK_WITHIN),
+                    _ if self.simulation.now() < end => {}
+                    Ok(false) => self.checks.failures.push("the commits do not end".to_owned()),
+                    Err(error) => self.checks.failures.push(format!("in the end, {error}")),
+                }
+            }
+        }
+    }
+
+    /// Returns whether the ledger could judge all partitions.
+    fn compare_ledger(&mut self, stage: impl Fn(&Checks, u32) -> Stage) -> Result<bool, String> {
+        let Some(oracle) = &mut self.producers.oracle else { return Ok(true) };
+        let (kafka, topics) = (self.kafka.lock(), self.configs[0].topic_names());
+        (0..self.shape.partitions).try_fold(true, |is_complete, partition| {
+            Ok(oracle.check(&kafka, &topics, partition, stage(&self.checks, partition))? && is_complete)
+        })
+    }
+
     fn judge(mut self) -> SeedResult {
         if self.checks.failures.is_empty() {
             let log = kafka::log_outside(&self.kafka, &self.configs[0]);
@@ -279,12 +282,19 @@ impl World {
 
     /// Advances the simulation by one millisecond.
     fn go_on(&mut self) {
-        self.feed();
+        self.producers.feed(&mut self.kafka.lock(), self.simulation.now());
         self.simulation.step();
         let now = self.simulation.now();
         if is_time(now, LOOK_EVERY) {
             let kafka = self.kafka.lock();
             self.checks.look(&self.nodes, &kafka, &self.configs[0]);
+        }
+        // While Kafka loses records, outputs and state may differ until the repair.
+        if is_time(now, LEDGER_EVERY) && self.scenario.is_none() {
+            self.checks.look_at_status(&self.nodes, &self.configs[0], now);
+            let stage = |checks: &Checks, partition| Stage::Before(checks.consumed.get(&partition).map_or(0, |it| *it));
+            let result = self.compare_ledger(stage);
+            self.checks.failures.extend(result.err());
         }
         for host in self.shape.hosts() {
             self.look_at_end(host);
@@ -312,93 +322,6 @@ impl World {
 
     fn seen(&self, host: HostId) -> Option<Seen> {
         self.nodes[host.0].lock().clone()
-    }
-
-    fn perform(&mut self, deed: Deed) {
-        self.simulation.note(&format!("{deed:?}"));
-        tracing::info!(?deed);
-        match deed {
-            Deed::Ask(host, kind) => self.ask(host, kind),
-            Deed::Configure(host, number) => {
-                let settings = operators::other_settings(self.configs[host.0].semantics().settings_json(), number);
-                self.ask(host, OperationKind::Configure { settings, before: None });
-            }
-            Deed::Stop(host) => {
-                if let Some(stop) = self.stops[host.0].take().filter(|_| self.simulation.is_running(host)) {
-                    // The process may have exited already.
-                    let _ = stop.send(());
-                }
-            }
-            Deed::KillAt(point) => operators::kill_at(point),
-            Deed::KillLeader => {
-                let leads = |host: &HostId| self.seen(*host).is_some_and(|seen| seen.cluster.view().is_leader);
-                if let Some(leader) = self.shape.hosts().find(leads) {
-                    self.befall(Fault::Crash(leader, Crash::Process));
-                    self.starts.push((self.simulation.now() + Duration::from_millis(700), leader));
-                }
-            }
-        }
-    }
-
-    fn ask(&self, host: HostId, kind: OperationKind) {
-        let Some(Seen { cluster, .. }) = self.seen(host) else { return };
-        self.simulation.run_on(host, async move {
-            let answer = cluster.submit(operators::request(kind), Some(operators::token_hash())).await;
-            tracing::info!(?answer, "answered");
-        });
-    }
-
-    /// Ends pauses and drains, and rejoins removed nodes.
-    fn tidy(&self) {
-        for host in self.shape.hosts() {
-            let removed = self.seen(host).filter(|seen| seen.cluster.view().removed);
-            if let Some(Seen { cluster, .. }) = removed {
-                self.simulation.run_on(host, async move { drop(cluster.rejoin().await) });
-            }
-        }
-        let known = self.shape.hosts().find_map(|host| Some((host, self.seen(host)?)));
-        if let Some((host, seen)) = known {
-            operators::tidy(&seen.cluster.view()).into_iter().for_each(|kind| self.ask(host, kind));
-        }
-    }
-
-    fn feed(&mut self) {
-        let now = self.simulation.now();
-        if now < self.fed_at || now > FEED_END {
-            return;
-        }
-        self.fed_at = now + FEED_EVERY;
-        let mut kafka = self.kafka.lock();
-        let now_ms = u64::try_from(now.as_millis()).expect("a short simulation");
-        kafka.advance_to(kafka::BEGIN_MS + i64::try_from(now_ms).expect("a short simulation"));
-        let topic = &self.configs[0].input.topic;
-        for _ in 0..3 * self.shape.partitions / 2 {
-            self.sent += 1;
-            let Some((partition, record)) = self.input.next(self.sent) else { continue };
-            // A record that the broker rejects is simply not part of the input.
-            let _refused = match self.sent % 7 {
-                // Control records take offsets too.
-                0 => OpenTransaction::begin(&mut kafka, "gateway", topic, (partition, record))
-                    .and_then(|open| open.end(&mut kafka, self.sent.is_multiple_of(2))),
-                _ => kafka.append(topic, partition, &[record]).map(drop),
-            };
-        }
-    }
-
-    /// A connector writes a record in a transaction, which it ends later.
-    fn hold_input(&mut self, is_open: bool) {
-        let mut kafka = self.kafka.lock();
-        if let Some(connector) = self.connector.take() {
-            // Kafka may have aborted the transaction already.
-            let _late = connector.end(&mut kafka, self.sent.is_multiple_of(3));
-        }
-        if is_open {
-            self.sent += 1;
-            let topic = &self.configs[0].input.topic;
-            let record = self.input.next(self.sent);
-            self.connector =
-                record.and_then(|record| OpenTransaction::begin(&mut kafka, "connector", topic, record).ok());
-        }
     }
 
     fn disk(&self, host: HostId) -> PathBuf {
@@ -437,51 +360,11 @@ impl World {
         // Each node has a transactional id of its own, so that nobody is fenced.
         let owner = if self.mistake == Some(Mistake::NoFencing) { NAMES[host.0] } else { "plant" };
         let way = |follows| kafka::Way { host, follows, begin: self.begin, weather: Arc::clone(&self.weather) };
-        let log: Arc<dyn Log> = Arc::new(kafka::NodeLog::new(owner, way, &self.kafka, &self.configs[host.0]));
+        let log = kafka::NodeLog::new(owner, way, &self.kafka, &self.configs[host.0]);
         match self.mistake {
-            Some(mistake) => Arc::new(Mistaken { log, mistake }),
-            None => log,
-        }
-    }
-
-    fn befall(&mut self, fault: Fault) {
-        self.simulation.note(&format!("{fault:?}"));
-        tracing::info!(?fault);
-        let weather = Arc::clone(&self.weather);
-        let mut weather = weather.lock();
-        match fault {
-            Fault::Crash(host, how) => {
-                let seen = self.nodes[host.0].lock().take();
-                seen.iter().for_each(|seen| self.checks.counters(seen));
-                self.simulation.crash(host, how);
-                // Killed simulated threads keep their files open, so release the lock as a real kernel would.
-                let _missing = std::fs::remove_file(self.disk(host).join("lock"));
-            }
-            Fault::Start { host, .. } if self.simulation.is_running(host) => {}
-            Fault::Start { host, without_disk } => {
-                let disk = self.disk(host);
-                if without_disk && disk.exists() {
-                    std::fs::remove_dir_all(disk).expect("it is ours");
-                }
-                self.start(host);
-            }
-            Fault::Frozen(host, frozen) => self.simulation.set_frozen(host, frozen),
-            Fault::Cut(cut, is_cut) => self.simulation.set_cut(cut, is_cut),
-            Fault::Delay(most) => self.simulation.set_delay_max(most),
-            Fault::Clock(host, offset_ms) => self.simulation.set_wall_offset_ms(host, offset_ms),
-            Fault::SlowDisk(host, delay) => self.simulation.set_disk_delay(host, delay),
-            Fault::KafkaTrouble(permille) => weather.trouble_permille = permille,
-            Fault::KafkaSilent(is_silent) => {
-                self.kafka.lock().set_available(!is_silent);
-            }
-            Fault::InputHeld(is_open) => self.hold_input(is_open),
-            // Transactional ids expire after an idle week, so never between a loss and its repair.
-            Fault::IdsExpired if self.scenario.is_some() => {}
-            Fault::IdsExpired => self.kafka.lock().expire_transactional_ids(),
-            Fault::KafkaStall(host, true) => drop(weather.stalled.insert(host)),
-            Fault::KafkaStall(host, false) => drop(weather.stalled.remove(&host)),
-            Fault::KafkaCut(host, true) => drop(weather.cut_off.insert(host)),
-            Fault::KafkaCut(host, false) => drop(weather.cut_off.remove(&host)),
+            Some(Mistake::EpochKept) => Arc::new(log.keeping_epoch()),
+            Some(mistake) => Arc::new(Mistaken { log: Arc::new(log), mistake }),
+            None => Arc::new(log),
         }
     }
 }

@@ -31,13 +31,96 @@ pub enum Fault {
     KafkaSilent(bool),
     /// Sets how many of 1,000 random choices of the in-memory Kafka inject a fault.
     KafkaTrouble(u32),
+    /// A request that seems lost may arrive late, after the client has repeated it.
+    LateRequests(bool),
     /// A producer keeps a transaction open in the input topic.
     InputHeld(bool),
     /// Kafka expires all idle transactional ids.
     IdsExpired,
     /// Sets the duration of each disk sync on a host.
     SlowDisk(HostId, Duration),
+    /// One topic fails for all hosts, while the rest of Kafka works.
+    Topic(TopicFault, bool),
+    /// A device whose clock is wrong by `offset_ms` sends records.
+    DeviceClock {
+        offset_ms: i64,
+        records: u32,
+    },
 }
+
+impl Fault {
+    /// One record or hundreds, from a clock that is ahead or behind. A topic with default settings accepts all of them.
+    pub fn wrong_device_clock(dice: &mut Dice) -> Self {
+        let offset_ms = dice.pick(&[-86_400_000, -20_000, 3_000, 20_000, 3_300_000, 3_300_000]);
+        Self::DeviceClock { offset_ms, records: dice.pick(&[1, 1, 200]) }
+    }
+}
+
+/// How a topic fails. Fetches of a *denied* topic get an error, and those of a *silent* topic get nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopicFault {
+    InputDenied,
+    InputSilent,
+    ChangelogDenied,
+    ChangelogSilent,
+    ChangelogUnwritable,
+    OutputUnwritable,
+}
+
+impl TopicFault {
+    pub const ALL: [Self; 6] = [
+        Self::InputDenied,
+        Self::InputSilent,
+        Self::ChangelogDenied,
+        Self::ChangelogSilent,
+        Self::ChangelogUnwritable,
+        Self::OutputUnwritable,
+    ];
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Crash,
+    Freeze,
+    FreezeAll,
+    CutOneWay,
+    Cut,
+    Isolate,
+    Delay,
+    Clock,
+    SlowDisk,
+    KafkaCut,
+    KafkaSilent,
+    KafkaStall,
+    KafkaTrouble,
+    LateRequests,
+    InputHeld,
+    IdsExpired,
+    Topic,
+    DeviceClock,
+}
+
+/// Each kind of fault, and its weight.
+const KINDS: [(Kind, usize); 18] = [
+    (Kind::Crash, 5),
+    (Kind::Freeze, 2),
+    (Kind::FreezeAll, 1),
+    (Kind::CutOneWay, 1),
+    (Kind::Cut, 1),
+    (Kind::Isolate, 1),
+    (Kind::Delay, 1),
+    (Kind::Clock, 1),
+    (Kind::SlowDisk, 1),
+    (Kind::KafkaCut, 2),
+    (Kind::KafkaSilent, 1),
+    (Kind::KafkaStall, 2),
+    (Kind::KafkaTrouble, 1),
+    (Kind::LateRequests, 2),
+    (Kind::InputHeld, 1),
+    (Kind::IdsExpired, 1),
+    (Kind::Topic, 2),
+    (Kind::DeviceClock, 1),
+];
 
 /// Random numbers for scenarios.
 #[derive(Debug, Clone)]
@@ -83,23 +166,28 @@ pub struct FaultSchedule {
     /// All faults have ended by this time.
     pub end: Duration,
     pub faults: usize,
-    /// Whether to include Kafka faults.
-    pub with_kafka: bool,
 }
 
 impl FaultSchedule {
-    /// The start and end of each fault, in chronological order.
+    /// The start and end of each fault, in chronological order. Each seed uses a random subset of the kinds of fault, because
+    /// one kind can hide what another would reveal.
     #[must_use]
     pub fn draw(&self, seed: u64) -> Vec<(Duration, Fault)> {
         let mut dice = Dice::new(seed, 1);
         let mut drawn = Vec::new();
         let mut disk_lost = false;
+        let mut kinds = Vec::new();
+        while kinds.is_empty() {
+            let chosen = KINDS.into_iter().filter(|_| dice.chance(600));
+            kinds.extend(chosen.flat_map(|(kind, weight)| std::iter::repeat_n(kind, weight)));
+        }
         for _ in 0..self.faults {
             let at = dice.time(self.begin, self.end);
             let lasts = dice.time(Duration::from_millis(20), Duration::from_secs(4));
             let until = (at + lasts).min(self.end);
             let host = HostId(usize::try_from(dice.below(self.hosts as u64)).unwrap_or(0));
-            let (fault, end) = self.one(&mut dice, host, &mut disk_lost);
+            let kind = dice.pick(&kinds);
+            let (fault, end) = self.one(kind, &mut dice, host, &mut disk_lost);
             drawn.extend(fault.into_iter().map(|fault| (at, fault)));
             drawn.extend(end.into_iter().map(|fault| (until, fault)));
         }
@@ -107,12 +195,12 @@ impl FaultSchedule {
         drawn
     }
 
-    fn one(&self, dice: &mut Dice, host: HostId, disk_lost: &mut bool) -> (Vec<Fault>, Vec<Fault>) {
+    fn one(&self, kind: Kind, dice: &mut Dice, host: HostId, disk_lost: &mut bool) -> (Vec<Fault>, Vec<Fault>) {
         let other = HostId((host.0 + 1 + usize::try_from(dice.below(self.hosts as u64 - 1)).unwrap_or(0)) % self.hosts);
         let (there, back) = (Cut { from: host, to: other }, Cut { from: other, to: host });
         let pair = |fault: fn(HostId, bool) -> Fault| (vec![fault(host, true)], vec![fault(host, false)]);
-        match dice.below(if self.with_kafka { 20 } else { 12 }) {
-            0..4 => {
+        match kind {
+            Kind::Crash => {
                 let how = dice.pick(&[Crash::Process, Crash::Process, Crash::Power]);
                 // Lose at most one disk: a second loss could destroy the Raft majority, which is outside the
                 // guarantees.
@@ -120,31 +208,44 @@ impl FaultSchedule {
                 *disk_lost |= without_disk;
                 (vec![Fault::Crash(host, how)], vec![Fault::Start { host, without_disk }])
             }
-            4..6 => pair(Fault::Frozen),
-            6 => (vec![Fault::Cut(there, true)], vec![Fault::Cut(there, false)]),
-            7 => (
+            Kind::Freeze => pair(Fault::Frozen),
+            Kind::FreezeAll => {
+                let all = |is_frozen| (0..self.hosts).map(|host| Fault::Frozen(HostId(host), is_frozen)).collect();
+                (all(true), all(false))
+            }
+            Kind::CutOneWay => (vec![Fault::Cut(there, true)], vec![Fault::Cut(there, false)]),
+            Kind::Cut => (
                 vec![Fault::Cut(there, true), Fault::Cut(back, true)],
                 vec![Fault::Cut(there, false), Fault::Cut(back, false)],
             ),
-            8 => self.isolate(host),
-            9 => {
+            Kind::Isolate => self.isolate(host),
+            Kind::Delay => {
                 let delay = dice.time(Duration::from_millis(2), Duration::from_millis(120));
                 (vec![Fault::Delay(delay)], vec![Fault::Delay(Duration::from_millis(1))])
             }
-            10 => {
+            Kind::Clock => {
                 let hours = dice.pick(&[-30 * 24, -1, 1, 24]);
                 (vec![Fault::Clock(host, hours * 3_600_000)], vec![Fault::Clock(host, 0)])
             }
-            11 => {
+            Kind::SlowDisk => {
                 let slow = dice.time(Duration::from_millis(2), Duration::from_millis(400));
                 (vec![Fault::SlowDisk(host, slow)], vec![Fault::SlowDisk(host, Duration::ZERO)])
             }
-            12..14 => pair(Fault::KafkaCut),
-            15..17 => pair(Fault::KafkaStall),
-            14 => (vec![Fault::KafkaSilent(true)], vec![Fault::KafkaSilent(false)]),
-            17 => (vec![Fault::InputHeld(true)], vec![Fault::InputHeld(false)]),
-            18 => (vec![Fault::IdsExpired], Vec::new()),
-            _ => {
+            Kind::KafkaCut => pair(Fault::KafkaCut),
+            Kind::KafkaStall => pair(Fault::KafkaStall),
+            Kind::KafkaSilent => (vec![Fault::KafkaSilent(true)], vec![Fault::KafkaSilent(false)]),
+            Kind::InputHeld => (vec![Fault::InputHeld(true)], vec![Fault::InputHeld(false)]),
+            Kind::IdsExpired => (vec![Fault::IdsExpired], Vec::new()),
+            Kind::Topic => {
+                let fault = dice.pick(&TopicFault::ALL);
+                (vec![Fault::Topic(fault, true)], vec![Fault::Topic(fault, false)])
+            }
+            Kind::DeviceClock => (vec![Fault::wrong_device_clock(dice)], Vec::new()),
+            Kind::LateRequests => (
+                vec![Fault::LateRequests(true), Fault::KafkaTrouble(dice.pick(&[50, 200]))],
+                vec![Fault::LateRequests(false), Fault::KafkaTrouble(0)],
+            ),
+            Kind::KafkaTrouble => {
                 let permille = dice.pick(&[10, 50, 200]);
                 (vec![Fault::KafkaTrouble(permille)], vec![Fault::KafkaTrouble(0)])
             }

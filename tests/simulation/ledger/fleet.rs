@@ -1,0 +1,134 @@
+//! Devices that send in real time: meters with pauses, buffers, delays, repeats and slow clocks.
+
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use super::settings::pick;
+
+/// The first letter of the devices that keep a ledger.
+pub const METER: char = 'm';
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reading {
+    pub device: String,
+    pub partition: u32,
+    /// The time by the device's clock. It is also the timestamp that the producer gives the record.
+    pub time_ms: i64,
+    pub value: i64,
+}
+
+impl Reading {
+    pub fn json(&self) -> String {
+        format!(r#"{{"device":"{}","ts":{},"value":{}}}"#, self.device, self.time_ms, self.value)
+    }
+
+    /// The readings of a device whose clock is wrong by `offset_ms`. It keeps no ledger, because it may harm its own windows.
+    pub fn strays(partition: u32, now_ms: i64, offset_ms: i64, count: u32) -> impl Iterator<Item = Self> {
+        (0..i64::from(count)).map(move |value| Self {
+            device: format!("d{partition}"),
+            partition,
+            time_ms: now_ms + offset_ms + value,
+            value,
+        })
+    }
+}
+
+#[derive(Debug)]
+struct Meter {
+    name: String,
+    partition: u32,
+    period_ms: i64,
+    clock_behind_ms: i64,
+    /// The chance of a pause after each reading.
+    pause_chance: f64,
+    next_ms: i64,
+    /// Until this time the meter keeps its readings, and then it uploads them.
+    offline_until_ms: i64,
+    buffer: Vec<Reading>,
+    /// A reading that is sent late or again, and when.
+    delayed: Option<(i64, Reading)>,
+}
+
+#[derive(Debug)]
+pub struct Fleet {
+    random: ChaCha8Rng,
+    begin_ms: i64,
+    meters: Vec<Meter>,
+}
+
+impl Fleet {
+    /// One to three meters for each partition. The first meter of all never pauses, so there is always something to publish.
+    pub fn new(seed: u64, partitions: u32, begin_ms: i64) -> Self {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut meters = Vec::new();
+        for partition in 0..partitions {
+            for _ in 0..random.random_range(1..=3) {
+                let mut meter = Meter {
+                    name: format!("{METER}{}", meters.len()),
+                    partition,
+                    period_ms: pick(&mut random, &[150, 300]),
+                    clock_behind_ms: 0,
+                    pause_chance: 0.0,
+                    next_ms: begin_ms,
+                    offline_until_ms: 0,
+                    buffer: Vec::new(),
+                    delayed: None,
+                };
+                if !meters.is_empty() {
+                    meter.period_ms = pick(&mut random, &[150, 300, 300, 700, 2_300]);
+                    meter.clock_behind_ms = pick(&mut random, &[0, 0, 0, 0, 1_200, 3_300_000]);
+                    meter.pause_chance = pick(&mut random, &[0.0, 0.05, 0.1]);
+                }
+                meters.push(meter);
+            }
+        }
+        Self { random, begin_ms, meters }
+    }
+
+    /// The readings that the meters send now.
+    pub fn due(&mut self, now_ms: i64) -> Vec<Reading> {
+        let mut due = Vec::new();
+        for meter in &mut self.meters {
+            if meter.next_ms <= now_ms {
+                meter.measure(&mut self.random, now_ms, now_ms - self.begin_ms);
+            }
+            if meter.offline_until_ms <= now_ms {
+                due.append(&mut meter.buffer);
+                due.extend(meter.delayed.take_if(|(at_ms, _)| *at_ms <= now_ms).map(|(_, reading)| reading));
+            }
+        }
+        due
+    }
+}
+
+impl Meter {
+    fn measure(&mut self, random: &mut ChaCha8Rng, now_ms: i64, age_ms: i64) {
+        // The counter always rises and no time is on the edge of a window, so `increase` is a plain difference.
+        let reading = Reading {
+            device: self.name.clone(),
+            partition: self.partition,
+            time_ms: (now_ms - self.clock_behind_ms) | 1,
+            value: 1_000_000 + age_ms / 20 + random.random_range(0..4),
+        };
+        // No reading is overtaken across a silence. Otherwise the moment of a timer would decide about single readings.
+        let is_steady = self.period_ms <= 300 && self.offline_until_ms <= now_ms && now_ms - self.next_ms < 100;
+        self.next_ms = now_ms + self.period_ms;
+        self.delayed.take_if(|_| !is_steady);
+        match random.random_range(0..10) {
+            0 if is_steady && self.delayed.is_none() => {
+                self.delayed = Some((now_ms + random.random_range(200..2_500), reading));
+            }
+            // `dedup.keep` runs from the record's timestamp, so a clock that is far behind may let its own repeats count.
+            1 if is_steady && self.delayed.is_none() && self.clock_behind_ms < 2_000 => {
+                self.delayed = Some((now_ms + random.random_range(0..1_000), reading.clone()));
+                self.buffer.push(reading);
+            }
+            _ => self.buffer.push(reading),
+        }
+        if self.offline_until_ms <= now_ms && random.random_bool(self.pause_chance) {
+            let end_ms = now_ms + random.random_range(400..4_000);
+            self.delayed = None;
+            *(if random.random_bool(0.5) { &mut self.next_ms } else { &mut self.offline_until_ms }) = end_ms;
+        }
+    }
+}

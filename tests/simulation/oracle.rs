@@ -1,0 +1,82 @@
+//! Connects the ledger to a simulated cluster.
+
+use std::time::Duration;
+
+use hotspare_kafka::TopicNames;
+use hotspare_kafka::model::{Isolation, Kafka};
+use hotspare_windows::settings::Semantics;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use crate::kafka::BEGIN_MS;
+use crate::ledger::fleet::Fleet;
+use crate::ledger::settings::{Settings, pick};
+use crate::ledger::{Ledger, Stage};
+
+/// How late a timer may fire.
+const TIMER_DELAY_MAX: Duration = Duration::from_secs(3);
+
+pub struct Oracle {
+    pub fleet: Fleet,
+    pub ledger: Ledger,
+    /// Whether the input topic has `message.timestamp.type=LogAppendTime`.
+    pub is_append_time: bool,
+    /// The configurations: the first one, and those to which operators may change.
+    configs: Vec<String>,
+    /// For each partition, the offset of the next output that the ledger gets.
+    next_outputs: Vec<i64>,
+}
+
+impl Oracle {
+    /// Half of the seeds have devices with a ledger.
+    pub fn of_seed(seed: u64, partitions: u32) -> Option<Self> {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        random.set_stream(8);
+        if random.random_bool(0.5) {
+            return None;
+        }
+        let mut settings = vec![Settings::draw(&mut random)];
+        for last in 0..pick(&mut random, &[0, 0, 1, 2]) {
+            settings.push(settings[last].changed(&mut random));
+        }
+        Some(Self {
+            fleet: Fleet::new(seed, partitions, BEGIN_MS),
+            is_append_time: random.random_bool(0.5),
+            configs: settings.iter().map(|settings| format!("[input]\ntopic = \"t\"\n{}", settings.toml())).collect(),
+            ledger: Ledger::new(settings),
+            next_outputs: vec![0; partitions as usize],
+        })
+    }
+
+    pub fn semantics(&self) -> String {
+        self.configs[0].clone()
+    }
+
+    /// Settings for an operator to apply, as JSON. `None` if this seed changes no settings.
+    pub fn other_settings(&self, number: u64) -> Option<String> {
+        let others = &self.configs[1..];
+        let config = &others[usize::try_from(number).expect("small").checked_rem(others.len())?];
+        Some(Semantics::from_toml(config).expect("a configuration").settings_json().to_string())
+    }
+
+    /// The time within which a working cluster closes the windows of silent devices.
+    pub fn closed_within(&self) -> Duration {
+        Duration::from_millis(self.ledger.silence_max_ms().unsigned_abs()) + TIMER_DELAY_MAX
+    }
+
+    /// Compares the committed outputs with the ledger. Returns false if a commit is under way, so that nothing can be said.
+    pub fn check(&mut self, kafka: &Kafka, topics: &TopicNames, partition: u32, stage: Stage) -> Result<bool, String> {
+        let is_decided = |topic: &str| kafka.bounds(topic, partition).is_ok_and(|bounds| bounds.stable == bounds.end);
+        if !is_decided(&topics.changelog) || !is_decided(&topics.output) {
+            return Ok(false);
+        }
+        let next = &mut self.next_outputs[partition as usize];
+        let found = kafka.fetch(&topics.output, partition, *next, Isolation::Committed, usize::MAX);
+        let (outputs, end) = found.map_err(|code| format!("the outputs cannot be read: {code}"))?;
+        for output in outputs.iter().filter_map(|entry| entry.data()?.value.as_deref()) {
+            self.ledger.publish(output)?;
+        }
+        *next = end;
+        self.ledger.check(partition, stage).map(|()| true)
+    }
+}

@@ -1,0 +1,112 @@
+//! Writes the input topic.
+
+use std::time::Duration;
+
+use hotspare_kafka::model::{Kafka, NewRecord};
+
+use crate::input::Input;
+use crate::kafka::{BEGIN_MS, OpenTransaction};
+use crate::ledger::Sent;
+use crate::ledger::fleet::Reading;
+use crate::oracle::Oracle;
+
+const FEED_BEGIN: Duration = Duration::from_secs(1);
+pub const FEED_END: Duration = Duration::from_millis(13_500);
+const FEED_EVERY: Duration = Duration::from_millis(40);
+
+pub struct Producers {
+    input: Input,
+    /// If the seed has a ledger, its devices send instead of `input`.
+    pub oracle: Option<Oracle>,
+    topic: String,
+    partitions: u32,
+    sent: usize,
+    /// The open transaction that blocks the input, if any.
+    connector: Option<OpenTransaction>,
+    next_at: Duration,
+}
+
+impl Producers {
+    pub fn new(input: Input, oracle: Option<Oracle>, topic: String, partitions: u32) -> Self {
+        Self { input, oracle, topic, partitions, sent: 0, connector: None, next_at: FEED_BEGIN }
+    }
+
+    /// Sends the records that are due.
+    pub fn feed(&mut self, kafka: &mut Kafka, now: Duration) {
+        if now < self.next_at || now > FEED_END {
+            return;
+        }
+        self.next_at = now + FEED_EVERY;
+        let now_ms = BEGIN_MS + i64::try_from(now.as_millis()).expect("a short simulation");
+        kafka.advance_to(now_ms);
+        let Some(mut oracle) = self.oracle.take() else {
+            for _ in 0..3 * self.partitions / 2 {
+                self.sent += 1;
+                if let Some(record) = self.input.next(self.sent) {
+                    self.send(kafka, record);
+                }
+            }
+            return;
+        };
+        for reading in oracle.fleet.due(now_ms) {
+            self.sent += 1;
+            // A device repeats a reading whose transaction was aborted.
+            while !self.send(kafka, record(&reading)) {
+                self.sent += 1;
+            }
+            let offset = self.last_offset(kafka, reading.partition);
+            tracing::debug!(?reading, offset, "sent");
+            oracle.ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset });
+        }
+        self.oracle = Some(oracle);
+    }
+
+    /// The offset of the record that was just committed.
+    fn last_offset(&self, kafka: &Kafka, partition: u32) -> i64 {
+        let end = kafka.bounds(&self.topic, partition).expect("the input exists").end;
+        end - 1 - i64::from(self.is_transactional())
+    }
+
+    /// Some records are sent in transactions, because control records take offsets too.
+    fn is_transactional(&self) -> bool {
+        self.sent.is_multiple_of(7)
+    }
+
+    /// Returns whether the record has become part of the input. The broker may reject it, or its transaction may be aborted.
+    fn send(&self, kafka: &mut Kafka, (partition, record): (u32, NewRecord)) -> bool {
+        if !self.is_transactional() {
+            return kafka.append(&self.topic, partition, &[record]).is_ok();
+        }
+        let commit = self.sent.is_multiple_of(2);
+        let open = OpenTransaction::begin(kafka, "gateway", &self.topic, (partition, record));
+        open.and_then(|open| open.end(kafka, commit)).is_ok() && commit
+    }
+
+    /// A device with a wrong clock sends to every partition.
+    pub fn send_strays(&self, kafka: &mut Kafka, offset_ms: i64, count: u32) {
+        for partition in (0..self.partitions).filter(|_| self.oracle.is_some()) {
+            let strays = Reading::strays(partition, kafka.now_ms(), offset_ms, count);
+            let records: Vec<_> = strays.map(|reading| record(&reading).1).collect();
+            kafka.append(&self.topic, partition, &records).expect("a default topic accepts the timestamps");
+        }
+    }
+
+    /// A connector writes a record in a transaction, which it ends later.
+    pub fn hold_input(&mut self, kafka: &mut Kafka, is_open: bool) {
+        if let Some(connector) = self.connector.take() {
+            // Kafka may have aborted the transaction already.
+            let _late = connector.end(kafka, self.sent.is_multiple_of(3));
+        }
+        if is_open {
+            self.sent += 1;
+            let record = self.input.next(self.sent);
+            self.connector =
+                record.and_then(|record| OpenTransaction::begin(kafka, "connector", &self.topic, record).ok());
+        }
+    }
+}
+
+fn record(reading: &Reading) -> (u32, NewRecord) {
+    let (key, value) = (Some(reading.device.clone().into()), Some(reading.json().into()));
+    (reading.partition, NewRecord { timestamp_ms: reading.time_ms, key, value, headers: Vec::new() })
+}

@@ -1,0 +1,65 @@
+//! Draws everything that happens to the cluster during the storm of one seed.
+
+use std::time::Duration;
+
+use hotspare_system::simulation::HostId;
+use hotspare_system::simulation::faults::{Dice, Fault, FaultSchedule, TopicFault};
+
+use crate::accidents::{Accident, Scenario};
+use crate::operators::{self, Deed};
+use crate::world::{STORM_BEGIN, STORM_END, Shape};
+
+#[derive(Debug, Clone)]
+pub enum Event {
+    Fault(Fault),
+    Deed(Deed),
+    Accident(Accident),
+}
+
+/// The events in order of time.
+pub fn draw(seed: u64, shape: Shape, scenario: Option<Scenario>, has_ledger: bool) -> Vec<(Duration, Event)> {
+    let mut dice = Dice::new(seed, 9);
+    let is_mild = scenario.is_some_and(Scenario::destroys_records);
+    let has_outage = scenario.is_none() && dice.chance(200);
+    let faults = match scenario {
+        // Only the active can write lost outputs again, so it has to survive.
+        Some(Scenario::LostOutputs) => 0,
+        _ if is_mild => 2,
+        // The status is judged only while nothing else happens.
+        _ if has_outage => dice.pick(&[0, 0, 4]),
+        _ => 12,
+    };
+    let schedule = FaultSchedule { hosts: shape.nodes, begin: STORM_BEGIN, end: STORM_END, faults };
+    let outage = if has_outage { long_outage(&mut dice, shape, has_ledger) } else { Vec::new() };
+    let deeds = operators::draw(seed, shape).into_iter().filter(|_| !is_mild && faults > 0);
+    let accidents = scenario.into_iter().flat_map(|scenario| scenario.draw(seed, shape.partitions));
+    let faults = schedule.draw(seed).into_iter().chain(outage);
+    let mut events: Vec<_> = faults.map(|(at, fault)| (at, Event::Fault(fault))).collect();
+    events.extend(deeds.map(|(at, deed)| (at, Event::Deed(deed))));
+    events.extend(accidents.map(|(at, accident)| (at, Event::Accident(accident))));
+    events.sort_by_key(|(at, _)| *at);
+    events
+}
+
+/// One fault that begins before the storm and lasts for at least 11 s. A device with a wrong clock may add to the backlog.
+fn long_outage(dice: &mut Dice, shape: Shape, has_ledger: bool) -> Vec<(Duration, Fault)> {
+    let begin = dice.time(Duration::from_millis(1_200), Duration::from_millis(1_800));
+    let end = STORM_END - dice.time(Duration::ZERO, Duration::from_millis(200));
+    let topic_fault = match dice.pick(&TopicFault::ALL) {
+        // Other seeds may have nothing to publish for a long time.
+        TopicFault::OutputUnwritable if !has_ledger => TopicFault::ChangelogUnwritable,
+        fault => fault,
+    };
+    let kind = dice.below(8);
+    let faults = |is_on| match kind {
+        0 => (0..shape.nodes).map(|host| Fault::Frozen(HostId(host), is_on)).collect(),
+        1 => vec![Fault::KafkaSilent(is_on)],
+        _ => vec![Fault::Topic(topic_fault, is_on)],
+    };
+    let mut drawn: Vec<_> = faults(true).into_iter().map(|fault| (begin, fault)).collect();
+    drawn.extend(faults(false).into_iter().map(|fault| (end, fault)));
+    if dice.chance(400) {
+        drawn.push((dice.time(begin, end), Fault::wrong_device_clock(dice)));
+    }
+    drawn
+}
