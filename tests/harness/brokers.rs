@@ -42,6 +42,11 @@ pub struct Brokers {
 impl Brokers {
     /// Starts a broker at each address. With three or more, topics have three replicas and `min.insync.replicas=2`.
     pub fn start(addresses: Vec<BrokerAddress>) -> Brokers {
+        Self::start_with(addresses, &[])
+    }
+
+    /// Like [`Brokers::start`], with further properties for each broker.
+    pub fn start_with(addresses: Vec<BrokerAddress>, further: &[(&str, &str)]) -> Brokers {
         let (replicas, min_isr) = if addresses.len() < 3 { (1, "1") } else { (3, "2") };
         let list = |each: &dyn Fn((usize, &BrokerAddress)) -> String| {
             (1..).zip(&addresses).map(each).collect::<Vec<_>>().join(",")
@@ -79,10 +84,11 @@ impl Brokers {
             // Remove a killed broker from the in-sync replicas quickly.
             ("replica.lag.time.max.ms", "2000"),
         ];
+        let properties = &[&properties, further].concat();
         let all = std::thread::scope(|scope| {
             let start = |(id, address)| {
                 let options = options(id, address);
-                scope.spawn(move || Broker::start_at(options, &properties, &[]))
+                scope.spawn(move || Broker::start_at(options, properties, &[]))
             };
             let starting: Vec<_> = (1..).zip(&addresses).map(start).collect();
             starting.into_iter().map(|started| started.join().expect("a broker")).collect()

@@ -1,15 +1,19 @@
 //! Injects and heals each kind of fault.
 
+use std::process::Command;
 use std::time::Duration;
 
 use hotspare_harness::brokers::Brokers;
 use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
 use hotspare_harness::records::{Rec, send};
+use hotspare_system::wall_clock_ms;
 use rdkafka::producer::Producer as _;
 
 use super::schedule::{Kind, Step, Victim};
 use super::site::{BREAKS, Disks, FULL, Places};
-use crate::WITHIN;
+use crate::ledger::fleet::Reading;
+use crate::{WITHIN, meters};
 
 /// The system under test.
 pub struct Scene<'b> {
@@ -47,6 +51,10 @@ impl Scene<'_> {
             Kind::LostMarker => return self.lose_marker(step),
             Kind::LostTail => return Ok(self.lose_tail(step)),
             Kind::DeletedChangelog => return Ok(self.delete_changelog()),
+            Kind::FreezeAll | Kind::CutKafkaAll | Kind::UnreadableInput | Kind::WrongClock => {
+                self.hit_all(step);
+                return Ok("the whole cluster".to_owned());
+            }
             Kind::FullDisk => self.fill_disk(step.hold)?,
             Kind::ReadOnlyDisk => self.break_disk(victim, step.hold)?,
             Kind::Kill | Kind::LostVolume => {
@@ -70,6 +78,57 @@ impl Scene<'_> {
             }
         }
         Ok(self.cluster.nodes[victim].slot.clone())
+    }
+
+    fn hit_all(&mut self, step: &Step) {
+        match step.kind {
+            Kind::CutKafkaAll => {
+                (0..self.cluster.nodes.len()).for_each(|node| self.cut(step, node));
+                self.await_outage(step);
+                self.places.heal();
+            }
+            Kind::UnreadableInput => {
+                // A topic with any ACL allows only what its ACLs allow.
+                self.change_input_acls("--add --allow-principal User:* --operation All");
+                self.change_input_acls("--add --deny-principal User:* --operation Read");
+                self.await_outage(step);
+                self.change_input_acls("--remove --force --deny-principal User:* --operation Read");
+            }
+            Kind::WrongClock if !step.unheard => self.send_strays(step),
+            _ => {
+                self.cluster.nodes.iter_mut().for_each(Node::sigstop);
+                if step.kind == Kind::WrongClock {
+                    self.send_strays(step);
+                }
+                std::thread::sleep(step.hold);
+                self.cluster.nodes.iter_mut().for_each(Node::sigcont);
+            }
+        }
+    }
+
+    fn await_outage(&mut self, step: &Step) {
+        std::thread::sleep(step.hold);
+        self.cluster.wait_until("every node reports an outage", WITHIN, |cluster| {
+            let reports = |node: &Node| node.status().is_some_and(|status| status["health"] == "outage");
+            cluster.nodes.iter().all(reports).then_some(())
+        });
+    }
+
+    /// Runs `kafka-acls.sh` on the input topic.
+    fn change_input_acls(&self, words: &str) {
+        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/kafka/kafka"));
+        command.args(["tool", "org.apache.kafka.tools.AclCommand", "--topic", &self.cluster.topic]);
+        command.args(["--bootstrap-server", self.cluster.broker.bootstrap()]).args(words.split(' '));
+        let output = command.output().expect("the tool runs");
+        assert!(output.status.success(), "{words}: {output:?}");
+    }
+
+    /// Sends one record or hundreds from a clock that is a day behind, and as many from one that is 55 minutes ahead.
+    fn send_strays(&self, step: &Step) {
+        let count = if step.number.is_multiple_of(2) { 1 } else { 300 };
+        let strays = |offset_ms| Reading::strays(step.partition().into(), wall_clock_ms(), offset_ms, count);
+        let records: Vec<_> = strays(-86_400_000).chain(strays(3_300_000)).map(|it| meters::record(&it)).collect();
+        self.cluster.broker.produce(&self.cluster.topic, &records);
     }
 
     /// Kills the victim while an input transaction is open, then commits or aborts the transaction.

@@ -10,6 +10,8 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
+use crate::meters::Meters;
+
 /// Readings of one chunk, and the time from one to the next.
 const CHUNK: usize = 10;
 const EVERY: Duration = Duration::from_millis(50);
@@ -18,7 +20,7 @@ const EVERY: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub struct Load {
     /// The producer holds this lock while it writes. A check takes the lock to pause the input.
-    gate: Mutex<()>,
+    gate: Mutex<Meters>,
     ends: AtomicBool,
     /// Set when the watcher's changelog offset has become invalid.
     must_reassign: AtomicBool,
@@ -34,10 +36,10 @@ struct Commits {
 }
 
 impl Load {
-    pub fn new(partitions: i32) -> Self {
+    pub fn new(partitions: i32, meters: Meters) -> Self {
         let commits = vec![Commits::default(); usize::try_from(partitions).expect("partitions")];
         Self {
-            gate: Mutex::new(()),
+            gate: Mutex::new(meters),
             ends: AtomicBool::new(false),
             must_reassign: AtomicBool::new(false),
             fed: AtomicU64::new(0),
@@ -65,10 +67,11 @@ impl Load {
 
     pub fn feed(&self, broker: &Broker, topic: &str, mut workload: Workload) {
         while !self.has_ended() {
-            let open = self.gate.lock();
+            let mut meters = self.gate.lock();
             broker.produce(topic, &workload.chunk(CHUNK));
-            drop(open);
-            self.fed.fetch_add(CHUNK as u64, Ordering::AcqRel);
+            let sent = CHUNK + meters.send(broker, topic);
+            drop(meters);
+            self.fed.fetch_add(sent as u64, Ordering::AcqRel);
             std::thread::sleep(EVERY);
         }
     }
@@ -117,14 +120,18 @@ impl Load {
     }
 
     /// Pauses the input until the guard is dropped.
-    pub fn hold(&self) -> impl Drop + '_ {
-        struct Held<'l>(&'l Load, Option<MutexGuard<'l, ()>>);
-        impl Drop for Held<'_> {
-            fn drop(&mut self) {
-                self.0.commits().iter_mut().for_each(|seen| seen.last = None);
-                self.1 = None;
-            }
-        }
-        Held(self, Some(self.gate.lock()))
+    pub fn hold(&self) -> Held<'_> {
+        Held { load: self, meters: self.gate.lock() }
+    }
+}
+
+pub struct Held<'l> {
+    load: &'l Load,
+    pub meters: MutexGuard<'l, Meters>,
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        self.load.commits().iter_mut().for_each(|seen| seen.last = None);
     }
 }

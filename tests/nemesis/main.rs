@@ -1,5 +1,5 @@
 //! Injects a seeded sequence of faults into a cluster in its own network. After each fault, the outputs must equal
-//! those of a clean run, and all replicas must have the same digest.
+//! those of a clean run and agree with the ledger of the devices, and all replicas must have the same digest.
 //!
 //! `tests/nemesis/run` starts longer runs. The variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`,
 //! `_FAULTS`, `_SUMMARY` (a file for the summary line) and `_REQUIRED` (fail instead of skipping).
@@ -8,7 +8,11 @@
 #![allow(clippy::print_stderr, reason = "its reader looks there")]
 
 mod faults;
+#[allow(dead_code, reason = "shared with the simulation, which uses more of it")]
+#[path = "../simulation/ledger/mod.rs"]
+mod ledger;
 mod load;
+mod meters;
 mod schedule;
 mod site;
 
@@ -16,13 +20,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faults::Scene;
-use hotspare_harness::brokers::{BrokerAddress, Brokers};
 use hotspare_harness::network::Network;
 use hotspare_harness::workload::Workload;
 use hotspare_harness::{skip, verdict};
+use ledger::Stage;
 use load::Load;
+use meters::Meters;
 use schedule::{KINDS, Kind, Schedule, Step};
-use site::{NODES, PARTITIONS, Places, start_nodes};
+use site::{NODES, PARTITIONS, Places, start_brokers, start_nodes};
 
 /// A timeout that is generous enough for a busy machine.
 const WITHIN: Duration = Duration::from_secs(120);
@@ -74,7 +79,7 @@ impl Tally {
         let held = match &self.at {
             Some(step) if std::thread::panicking() => format!("FAILED at {step}"),
             None if std::thread::panicking() => "FAILED".to_owned(),
-            _ => "held: 0 lost, 0 doubled, 0 wrong, digests equal".to_owned(),
+            _ => "held: 0 lost, 0 doubled, 0 wrong, ledger and digests equal".to_owned(),
         };
         format!(
             "nemesis: seed {}, {} brokers, {:.0} s, {} readings: {} faults ({}){left_out}; longest time without a commit {pause}; \
@@ -113,6 +118,10 @@ fn check(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
     let held = load.hold();
     let report = cluster.wait_consumed();
     assert!(report.is_clean(), "not what a clean run gives: {}", verdict::text(&report));
+    let outputs = cluster.broker.read_committed(&cluster.output_topic());
+    if let Err(error) = held.meters.check(&outputs, Stage::Before(i64::MAX)) {
+        panic!("not what the devices have sent: {error}");
+    }
     for part in &report.partitions {
         let partition = part.partition.0;
         cluster.wait_until(&format!("all replicas of partition {partition} are equal"), WITHIN, |cluster| {
@@ -135,10 +144,21 @@ fn check(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
     tally.readings = load.fed();
 }
 
+/// Stops the input, and waits until the windows of the silent devices are closed.
+fn check_silence(scene: &Scene<'_>, load: &Load) {
+    let (held, begin, cluster) = (load.hold(), Instant::now(), &scene.cluster);
+    while let Err(error) = held.meters.check(&cluster.broker.read_committed(&cluster.output_topic()), Stage::Silent) {
+        assert!(begin.elapsed() < WITHIN, "after {WITHIN:?} of silence, {error}");
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
+
 fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
     check(scene, load, tally);
     load.longest_pause();
-    let kinds = chosen_kinds();
+    let mut kinds = chosen_kinds();
+    kinds.retain(|kind| *kind != Kind::UnreadableInput || tally.brokers == 1);
+    assert!(!kinds.is_empty(), "the fault unreadable-input needs a single broker");
     for step in Schedule::new(tally.seed, PARTITIONS.unsigned_abs(), NODES).filter(|step| kinds.contains(&step.kind)) {
         if tally.begin.elapsed() >= Duration::from_secs(seconds) {
             break;
@@ -166,6 +186,7 @@ fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
         *longest = (*longest).max(pause);
         tally.say(&format!("   clean, digests equal; longest time without a commit {} ms", pause.as_millis()));
     }
+    check_silence(scene, load);
     let history = scene.cluster.history();
     tally.failovers = Some(history.iter().filter(|event| event["kind"] == "failover").count());
 }
@@ -184,13 +205,14 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         Err(reason) if variable("REQUIRED").is_none() => return skip("the nemesis", &reason),
         Err(reason) => panic!("no network can be made for the nemesis: {reason}"),
     };
-    let running = Brokers::start(places.brokers.iter().map(BrokerAddress::at).collect());
-    let (cluster, disks) = start_nodes(&running, &places);
+    let running = start_brokers(&places);
+    let semantics = meters::settings(seed).toml();
+    let (cluster, disks) = start_nodes(&running, &places, &semantics);
     let mut scene = Scene { brokers: &running, cluster, places, disks };
     for partition in 0..PARTITIONS.unsigned_abs() {
         scene.cluster.wait_active(partition, WITHIN);
     }
-    let load = Load::new(PARTITIONS);
+    let load = Load::new(PARTITIONS, Meters::new(seed));
     let mut tally = Tally {
         begin: Instant::now(),
         seed,
@@ -204,6 +226,7 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         readings: 0,
     };
     tally.say(&format!("seed {seed}, {seconds} s, {brokers} brokers; packets are delayed {}", network.delay()));
+    tally.say(&format!("settings: {}", semantics.replace('\n', "; ")));
     let (topic, changelog) = (scene.cluster.topic.clone(), scene.cluster.changelog_topic());
     std::thread::scope(|scope| {
         struct End<'l>(&'l Load);

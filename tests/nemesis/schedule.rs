@@ -14,6 +14,8 @@ pub enum Kind {
     Kill,
     /// A node gets SIGSTOP and later SIGCONT.
     Freeze,
+    /// All nodes get SIGSTOP and later SIGCONT.
+    FreezeAll,
     /// A node and the other nodes do not reach each other.
     CutPeers,
     /// Packets between a node and its peers are dropped in one direction.
@@ -22,6 +24,12 @@ pub enum Kind {
     CutKafka,
     /// Packets between a node and Kafka are dropped in one direction.
     CutKafkaOneWay,
+    /// No node reaches Kafka.
+    CutKafkaAll,
+    /// An ACL denies reading the input.
+    UnreadableInput,
+    /// Devices with wrong clocks send, live or into a backlog.
+    WrongClock,
     /// A node's packets are delayed and some are lost.
     Slow,
     /// A broker is killed and started again: the one that leads the partition of the changelog.
@@ -44,13 +52,17 @@ pub enum Kind {
     ReadOnlyDisk,
 }
 
-pub const KINDS: [Kind; 16] = [
+pub const KINDS: [Kind; 20] = [
     Kind::Kill,
     Kind::Freeze,
+    Kind::FreezeAll,
     Kind::CutPeers,
     Kind::CutPeersOneWay,
     Kind::CutKafka,
     Kind::CutKafkaOneWay,
+    Kind::CutKafkaAll,
+    Kind::UnreadableInput,
+    Kind::WrongClock,
     Kind::Slow,
     Kind::KillBroker,
     Kind::RestartBroker,
@@ -68,10 +80,14 @@ impl fmt::Display for Kind {
         out.write_str(match self {
             Kind::Kill => "kill",
             Kind::Freeze => "freeze",
+            Kind::FreezeAll => "freeze-all",
             Kind::CutPeers => "cut-peers",
             Kind::CutPeersOneWay => "cut-peers-one-way",
             Kind::CutKafka => "cut-kafka",
             Kind::CutKafkaOneWay => "cut-kafka-one-way",
+            Kind::CutKafkaAll => "cut-kafka-all",
+            Kind::UnreadableInput => "unreadable-input",
+            Kind::WrongClock => "wrong-clock",
             Kind::Slow => "slow",
             Kind::KillBroker => "kill-broker",
             Kind::RestartBroker => "restart-broker",

@@ -1,6 +1,6 @@
 //! Puts the brokers, the nodes and the client into separate network namespaces.
 
-use hotspare_harness::brokers::Brokers;
+use hotspare_harness::brokers::{BrokerAddress, Brokers};
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::disk::Disk;
 use hotspare_harness::network::{Network, NetworkHost};
@@ -55,9 +55,19 @@ pub struct Disks {
     pub breaks: Result<Disk, String>,
 }
 
-pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places) -> (TestCluster<'b>, Disks) {
+/// A single broker gets an authorizer. Several would need a super user to elect a controller, and no ACL restricts that user.
+pub fn start_brokers(places: &Places) -> Brokers {
+    let authorizer = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let properties: &[_] = if places.brokers.len() == 1 { &authorizer } else { &[] };
+    Brokers::start_with(places.brokers.iter().map(BrokerAddress::at).collect(), properties)
+}
+
+pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places, semantics: &str) -> (TestCluster<'b>, Disks) {
     let plan = TestCluster::of(&brokers.all[0], NODES, PARTITIONS).config(MESSY).config(SETTINGS);
-    let plan = plan.config(&brokers.topics_config());
+    let plan = plan.config(semantics).config(&brokers.topics_config());
     let mut cluster = plan.hosts(&places.nodes).prepare();
     let data = |node: usize| cluster.dir().join(format!("hotspare-{node}/data"));
     let disks = Disks { full: Disk::in_memory(&data(FULL), 16 * 1024), breaks: Disk::breakable(&data(BREAKS), 32) };
