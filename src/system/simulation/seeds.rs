@@ -76,9 +76,10 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> E
         Ok(Err(_)) => SeedResult { trace: 0, failure: None },
         Err(error) => SeedResult { trace: 0, failure: Some(format!("no thread: {error}")) },
     };
-    let panics = PANICS.lock();
+    // A copy, because printing panics if the parent has gone, and the hook then takes the lock.
+    let panics = PANICS.lock().clone();
     if !panics.is_empty() {
-        result.failure = Some(result.failure.into_iter().chain(panics.iter().cloned()).collect::<Vec<_>>().join("; "));
+        result.failure = Some(result.failure.into_iter().chain(panics).collect::<Vec<_>>().join("; "));
     }
     let failure = result.failure.as_deref().unwrap_or_default();
     say(&format!("{MARK}{:016x} {}", result.trace, failure.replace('\n', " | ")));
