@@ -18,11 +18,14 @@ pub enum Fact {
     ReplayFrom,
     /// The time to which log time was set back. It exists until all series have followed.
     SetBack,
+    /// The time of the last [`Timestamps::Producer`] that was far ahead of log time. No deduplication key ages before it.
+    IdentitiesSince,
 }
 
 impl Fact {
     /// The facts without an offset. The index of each is part of its key.
-    const SINGLE: [Self; 4] = [Self::ActiveSince, Self::ForgottenEnd, Self::ReplayFrom, Self::SetBack];
+    const SINGLE: [Self; 5] =
+        [Self::ActiveSince, Self::ForgottenEnd, Self::ReplayFrom, Self::SetBack, Self::IdentitiesSince];
 
     pub(super) fn write_key(self, out: &mut Vec<u8>) {
         let (kind, number) = match self {
@@ -86,7 +89,8 @@ mod tests {
             (Fact::ActiveSince, 19, 0),
             (Fact::ForgottenEnd, 19, 1),
             (Fact::ReplayFrom, 19, 2),
-            (Fact::SetBack, 19, 3i64),
+            (Fact::SetBack, 19, 3),
+            (Fact::IdentitiesSince, 19, 4i64),
         ] {
             let mut key = Vec::new();
             fact.write_key(&mut key);

@@ -15,6 +15,8 @@ use crate::settings::{Emit, Semantics};
 const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
 /// A producer's timestamp that is at most this far behind the time of reading serves as the arrival time.
 const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
+/// Log time can lag by nearly this much without a backlog.
+const BACKLOG_MIN_MS: i64 = 10_000;
 
 /// The value of each [`Fact`]. The kinds are kept apart, because every record looks up the last of each.
 #[derive(Debug, Default)]
@@ -153,6 +155,12 @@ impl Engine {
                 self.change_fact(Fact::ActiveSince, Some(time_ms));
             }
             self.raise_fact(Fact::ForgottenEnd, semantics.oldest_end_ms(self.totals.log_time_ms));
+        }
+        if let (Timestamps::Producer(time_ms), Some(keep_ms)) = (timestamps, semantics.dedup_keep_ms())
+            && time_ms.saturating_sub(self.totals.log_time_ms) > (keep_ms / 2).max(BACKLOG_MIN_MS)
+        {
+            // After the backlog, log time leaps past the keys of devices whose clocks are behind.
+            self.raise_fact(Fact::IdentitiesSince, time_ms);
         }
         self.change_fact(Fact::Arrival(from), Some(timestamps.value()));
         self.drop_old_facts(timestamps.time_ms());

@@ -28,16 +28,18 @@ impl Engine {
         self.raise_log_time(semantics, timestamp_ms.min(ceiling_ms), actions_max)
     }
 
-    /// The time of the current record by its own timestamp, but at least log time. It affects only the record's own series.
+    /// The time from which the deduplication keys of the current record age. In a backlog only the timestamp tells it, unless log
+    /// time shows that the timestamp is too old.
     #[inline]
-    pub(super) fn record_time_ms(&self) -> i64 {
-        self.totals.log_time_ms.max(self.timestamp_ms)
+    pub(super) fn identity_time_ms(&self) -> i64 {
+        if self.timestamp_ms < self.totals.log_time_ms { self.arrival_ms() } else { self.timestamp_ms }
     }
 
     /// The time at which the series of the current record count as active.
     #[inline]
     pub(super) fn arrival_ms(&self) -> i64 {
-        self.record_time_ms().max(self.facts.producer_arrival_ms().unwrap_or(self.assumed_arrival_ms))
+        let recorded_ms = self.facts.producer_arrival_ms().unwrap_or(self.assumed_arrival_ms);
+        self.totals.log_time_ms.max(self.timestamp_ms).max(recorded_ms)
     }
 
     /// For the current record, `retention` has given up the windows that end at or before this time.
@@ -132,7 +134,8 @@ impl Engine {
     /// Returns the first expiry that is due at `until_ms`, with its time.
     fn next_expiry(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
         let oldest = self.timers.identities.peek().zip(semantics.dedup_keep_ms());
-        let due_ms = oldest.and_then(|(Reverse((since_ms, ..)), keep_ms)| since_ms.checked_add(keep_ms));
+        let floor_ms = self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN);
+        let due_ms = oldest.and_then(|(Reverse((since_ms, ..)), keep_ms)| floor_ms.max(*since_ms).checked_add(keep_ms));
         match due_ms.filter(|due_ms| *due_ms <= until_ms) {
             Some(due_ms) => self.next_of_series(semantics, due_ms - 1).or(Some((due_ms, Expiry::Identity))),
             None => self.next_of_series(semantics, until_ms),
@@ -202,7 +205,7 @@ impl Engine {
     /// still during a backlog, so the keys would pile up. Each series is searched once per `keep` of event time.
     pub(super) fn trim_identities(&mut self, id: SeriesId, keep_ms: i64, (before_ms, after_ms): (i64, i64)) {
         if self.facts.producer_arrival_ms().is_some() && before_ms.div_euclid(keep_ms) < after_ms.div_euclid(keep_ms) {
-            let until_ms = self.record_time_ms().saturating_sub(keep_ms);
+            let until_ms = self.timestamp_ms.saturating_sub(keep_ms);
             for (identity, _) in
                 self.identities.of(id).filter(|(_, since_ms)| *since_ms <= until_ms).collect::<Vec<_>>()
             {

@@ -56,7 +56,7 @@ impl Engine {
     fn apply_in_general(&mut self, found: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
         if let (Some(id), Some(identity)) = (found, &reading.identity)
             && let Some((since_ms, keep_ms)) = self.identities.since_ms(id, identity).zip(semantics.dedup_keep_ms())
-            && self.record_time_ms().saturating_sub(since_ms) < keep_ms
+            && self.timestamp_ms.saturating_sub(since_ms) < keep_ms
         {
             return Outcome::Duplicate;
         }
@@ -74,7 +74,7 @@ impl Engine {
         };
         self.accept(id, semantics, reading, (true, lead_ins));
         if let Some(identity) = reading.identity.filter(|_| refusal.is_none()) {
-            self.change_identity(id, identity, Some(self.record_time_ms()));
+            self.change_identity(id, identity, Some(self.identity_time_ms()));
         }
         refusal.unwrap_or(Outcome::Counted)
     }

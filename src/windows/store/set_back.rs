@@ -64,7 +64,7 @@ impl Engine {
     pub(super) fn begin_set_back(&mut self, to_ms: i64) {
         self.totals.log_time_ms = to_ms;
         self.delete_facts(|fact, value| matches!(fact, Fact::LogTime(_)) && value > to_ms);
-        for fact in [Fact::ActiveSince, Fact::ForgottenEnd] {
+        for fact in [Fact::ActiveSince, Fact::ForgottenEnd, Fact::IdentitiesSince] {
             if self.facts.get(fact) > Some(to_ms) {
                 self.change_fact(fact, Some(to_ms));
             }

@@ -118,8 +118,7 @@ impl Meter {
             0 if is_steady && self.delayed.is_none() => {
                 self.delayed = Some((now_ms + random.random_range(200..2_500), reading));
             }
-            // `dedup.keep` runs from the record's timestamp, so a clock that is far behind may let its own repeats count.
-            1 if is_steady && self.delayed.is_none() && self.clock_behind_ms < 2_000 => {
+            1 if is_steady && self.delayed.is_none() => {
                 self.delayed = Some((now_ms + random.random_range(0..1_000), reading.clone()));
                 self.buffer.push(reading);
             }

@@ -240,3 +240,18 @@ fn facts_beyond_a_truncated_input_are_dropped() {
     partition.read("good", 62, 62);
     assert_eq!(partition.pair.active.log_time_facts().count(), 0);
 }
+
+#[test]
+fn a_repeat_from_a_clock_that_is_behind_is_a_duplicate_after_any_outage() {
+    for outage in [3, 8, 30, 600] {
+        let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 3);
+        partition.read("good", 0, 0);
+        partition.prove(1);
+        partition.read("behind", outage - 55, outage);
+        partition.prove(outage + 9);
+        partition.read("behind", outage - 55, outage + 9);
+        assert_eq!(partition.pair.active.counters().duplicate, 1, "{outage} minutes");
+        partition.prove(outage + 11);
+        assert_eq!(partition.pair.active.engine.identities.len(), 0);
+    }
+}
