@@ -404,7 +404,15 @@ fn find_trigger(
     }
     if seen.incarnation.is_some_and(|i| i != entry.active_incarnation) {
         let verdict = verdict(entry.active_incarnation);
-        return Some(Trigger { verdict, proved: true, ..Trigger::new(EventKind::Failover, Reason::ProcessDead) });
+        // A leader that has just started, perhaps on that very node, never saw the old process.
+        let restart = || Evidence { seen_by: state.slot_of(active), what: "new_incarnation".to_owned(), at_ms: 0.0 };
+        let evidence = verdict.is_none().then(restart).into_iter().collect();
+        return Some(Trigger {
+            verdict,
+            proved: true,
+            evidence,
+            ..Trigger::new(EventKind::Failover, Reason::ProcessDead)
+        });
     }
     if entry.floor >= entry.epoch || entry.stage == Stage::Superseded {
         return Some(Trigger::new(EventKind::Failover, Reason::EpochJump));

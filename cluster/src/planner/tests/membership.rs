@@ -198,3 +198,12 @@ fn a_slot_whose_new_disk_is_lost_too_before_it_voted_ends_with_one_holder() {
     assert_eq!(world.state.nodes.keys().copied().collect::<Vec<_>>(), [NodeId(1), NodeId(2), third]);
     assert_eq!(world.state.tombstones.len(), 2);
 }
+
+#[test]
+fn a_restart_that_the_leader_did_not_witness_is_recorded_with_evidence() {
+    let mut world = World::settled(3, 1, 2);
+    world.restart(world.active(0));
+    let plan = world.plan();
+    let evidence: Vec<_> = orders(&plan)[0].evidence.iter().map(|seen| seen.what.as_str()).collect();
+    assert_eq!(evidence, ["new_incarnation"]);
+}
