@@ -49,7 +49,10 @@ impl CleanRun {
         let Some((change, settings)) = self.changes.pop_front_if(|(change, _)| change.offset <= offset) else {
             return false;
         };
-        self.facts_until(change.offset, Some(change.set_back_ms.unwrap_or(change.log_time_ms)), sink);
+        // Facts that follow a set-back at this offset must wait for it, also if it belongs to a later change.
+        let later = self.changes.iter().map(|(later, _)| later).take_while(|later| later.offset == change.offset);
+        let until_ms = later.chain([&change]).filter_map(|it| it.set_back_ms).fold(change.log_time_ms, i64::min);
+        self.facts_until(change.offset, Some(until_ms), sink);
         self.in_steps(change.offset, sink, |store, limit| store.raise_log_time(change.log_time_ms, limit));
         sink(&self.commit(change.offset));
         self.store.apply_change(settings);
