@@ -17,13 +17,14 @@ use hotspare_kafka::{Log, LogError};
 use hotspare_registry::{Registry, SchemaGate};
 use hotspare_replica::active::{ActiveOptions, StartPosition, Tenure, TenureEnd};
 use hotspare_replica::control::{HandoverResult, PromotionStats, TaskKind, TenureControl, TenureEvent};
-use hotspare_replica::standby::StandbyEvent;
+use hotspare_replica::standby::{OwnedReplica, StandbyEvent};
 use hotspare_system::thread;
 use hotspare_types::metrics::catalogue::FENCED;
 use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, EventId, NodeId, OperationId, PartitionId, PromotionPhases};
 use hotspare_windows::changelog::Origin;
 use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
+use hotspare_windows::store::Store;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::devices::Devices;
@@ -40,7 +41,8 @@ const RESTORES_MAX: usize = 32;
 const REBUILD_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 
 enum SupervisorEvent {
-    Restored(PartitionId),
+    /// A restore has ended. It has no replica if it was cancelled.
+    Restored(PartitionId, Option<Box<OwnedReplica<Store>>>),
     Begun(PartitionId, Epoch, PromotionStats),
     Left(PartitionId, HandoverResult),
     TaskEnded(PartitionId, OperationId, Result<String, String>),
@@ -51,7 +53,6 @@ enum SupervisorEvent {
 /// The supervisor's record of one local replica.
 struct SupervisedReplica {
     state: State,
-    wanted: Arc<AtomicBool>,
     /// The last epoch for which this process attempted a promotion. That epoch is retried only if `renew_at` is set.
     attempted_epoch: Epoch,
     /// When to retry the promotion after a fenced or failed tenure. The retry also waits while the replica's status has a
@@ -65,8 +66,11 @@ struct SupervisedReplica {
     dispatched_operation: Option<OperationId>,
 }
 
+/// A state with a thread ends only with that thread's event, so a partition never has two replicas on one node.
 enum State {
-    Restoring,
+    Restoring {
+        is_cancelled: Arc<AtomicBool>,
+    },
     Following,
     Tenure {
         epoch: Epoch,
@@ -152,9 +156,10 @@ impl Supervisor {
 
     async fn stop(&mut self) {
         for held in self.replicas.values() {
-            held.wanted.store(false, Ordering::Release);
-            if let State::Tenure { control, .. } = &held.state {
-                control.finish();
+            match &held.state {
+                State::Restoring { is_cancelled } => is_cancelled.store(true, Ordering::Release),
+                State::Tenure { control, .. } => control.finish(),
+                State::Following | State::BackingOff(_) | State::Unusable => {}
             }
         }
         while self.replicas.values().any(|held| matches!(held.state, State::Tenure { .. })) {
@@ -186,7 +191,7 @@ impl Supervisor {
         let (me, mut tasks) = (self.me, self.options.cluster.tasks());
         // A view copies the reports of all replicas, so all partitions share one.
         let view = OnceCell::new();
-        let restoring = self.replicas.values().filter(|held| matches!(held.state, State::Restoring)).count();
+        let restoring = self.replicas.values().filter(|held| matches!(held.state, State::Restoring { .. })).count();
         let mut restores = RESTORES_MAX.saturating_sub(restoring).max(1);
         let actives = assignments.by_partition.iter().filter(|(_, it)| it.active == Some(me));
         let standbys = assignments.by_partition.iter().filter(|(_, it)| it.standbys.contains(&me));
@@ -237,15 +242,13 @@ impl Supervisor {
                 }
             }
             State::BackingOff(until) if *until <= Instant::now() => self.restore_again(partition),
-            State::Following | State::Restoring | State::BackingOff(_) | State::Unusable => {}
+            State::Following | State::Restoring { .. } | State::BackingOff(_) | State::Unusable => {}
         }
     }
 
     fn restore(&mut self, partition: PartitionId) {
-        let wanted = Arc::new(AtomicBool::new(true));
         let held = SupervisedReplica {
-            state: State::Restoring,
-            wanted,
+            state: State::BackingOff(Instant::now()),
             attempted_epoch: Epoch(0),
             renew_at: None,
             rebuild_backoff: Duration::ZERO,
@@ -253,21 +256,20 @@ impl Supervisor {
             dispatched_operation: None,
         };
         self.replicas.insert(partition, held);
+        self.options.statuses.add(partition);
         self.restore_again(partition);
     }
 
     fn restore_again(&mut self, partition: PartitionId) {
         let Some(held) = self.replicas.get_mut(&partition) else { return };
-        held.state = State::Restoring;
+        let is_cancelled = Arc::new(AtomicBool::new(false));
+        held.state = State::Restoring { is_cancelled: Arc::clone(&is_cancelled) };
         // An empty partition chooses its rules by the format level, which may be as new as the assignment.
         self.options.statuses.set_format_level(self.options.cluster.format_level());
-        let wanted = Arc::clone(&held.wanted);
-        let (restore, link, events) = (self.options.restore.clone(), self.standbys.link(), self.events.clone());
+        let (restore, events) = (self.options.restore.clone(), self.events.clone());
         thread::spawn(move || {
-            if let Some(replica) = restore.run(partition, || wanted.load(Ordering::Acquire)) {
-                link.follow(replica);
-                drop(events.send(SupervisorEvent::Restored(partition)));
-            }
+            let replica = restore.run(partition, || !is_cancelled.load(Ordering::Acquire));
+            drop(events.send(SupervisorEvent::Restored(partition, replica.map(Box::new))));
         });
     }
 
@@ -323,24 +325,31 @@ impl Supervisor {
     }
 
     fn release(&mut self, partition: PartitionId) {
-        let Some(held) = self.replicas.get_mut(&partition) else { return };
-        held.wanted.store(false, Ordering::Release);
-        if let State::Tenure { control, .. } = &held.state {
-            // The active first becomes a standby; a later call releases the replica.
-            control.stop();
-            return;
+        let Some(held) = self.replicas.get(&partition) else { return };
+        // A thread has to end first. A later call then releases the replica.
+        match &held.state {
+            State::Restoring { is_cancelled } => is_cancelled.store(true, Ordering::Release),
+            State::Tenure { control, .. } => control.stop(),
+            State::Following | State::BackingOff(_) | State::Unusable => {
+                self.standbys.forget(partition);
+                self.options.statuses.remove(partition);
+                self.replicas.remove(&partition);
+            }
         }
-        self.standbys.forget(partition);
-        self.options.statuses.remove(partition);
-        self.replicas.remove(&partition);
     }
 
     fn handle_event(&mut self, event: SupervisorEvent) {
         match event {
-            SupervisorEvent::Restored(partition) => match self.replicas.get_mut(&partition) {
-                Some(held) => held.state = State::Following,
-                None => self.standbys.forget(partition),
-            },
+            SupervisorEvent::Restored(partition, replica) => {
+                let Some(held) = self.replicas.get_mut(&partition) else { return };
+                held.state = match replica {
+                    Some(replica) => {
+                        self.standbys.link().follow(*replica);
+                        State::Following
+                    }
+                    None => State::BackingOff(Instant::now()),
+                };
+            }
             SupervisorEvent::Begun(partition, epoch, begun) => {
                 self.options.cluster.report_promotion(PromotionOutcome {
                     partition,
@@ -361,11 +370,16 @@ impl Supervisor {
                 self.rebuild(partition, distrust, was_in_sync);
             }
             SupervisorEvent::Standby(StandbyEvent::Unusable(partition)) => {
-                if let Some(held) = self.replicas.get_mut(&partition) {
+                if let Some(held) = self.restored_replica(partition) {
                     held.state = State::Unusable;
                 }
             }
         }
+    }
+
+    /// The subject of an event of the standby thread. During a restore, the event is about a replica that was released earlier.
+    fn restored_replica(&mut self, partition: PartitionId) -> Option<&mut SupervisedReplica> {
+        self.replicas.get_mut(&partition).filter(|held| !matches!(held.state, State::Restoring { .. }))
     }
 
     fn on_tenure_ended(&mut self, partition: PartitionId, epoch: Epoch, end: TenureEnd) {
@@ -374,7 +388,7 @@ impl Supervisor {
         let had_lasted = matches!(held.state, State::Tenure { since, .. } if since.elapsed() >= RENEW_AFTER);
         // If the state is no longer `Tenure`, the standby thread has already dropped the replica and reported a more precise
         // error.
-        let has_replica = matches!(held.state, State::Tenure { .. });
+        let has_replica = matches!(held.state, State::Tenure { epoch: current, .. } if current == epoch);
         if has_replica {
             held.state = State::Following;
         }
@@ -434,7 +448,7 @@ impl Supervisor {
     /// Schedules a rebuild: immediately if the replica had caught up, otherwise with exponential backoff, because the
     /// rebuild is likely to fail again.
     fn rebuild(&mut self, partition: PartitionId, distrust: bool, was_in_sync: bool) {
-        let Some(held) = self.replicas.get_mut(&partition) else { return };
+        let Some(held) = self.restored_replica(partition) else { return };
         held.rebuild_backoff = next_backoff(held.rebuild_backoff, was_in_sync);
         held.state = State::BackingOff(Instant::now() + held.rebuild_backoff);
         if distrust {

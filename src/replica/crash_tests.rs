@@ -98,7 +98,7 @@ fn a_restore_from_an_old_checkpoint_changes_no_result() {
         let ([first, mut second], deposed) = run_first_round(&kafka, seed, FAULTS_PERMILLE);
         wait_known(&second, "a checkpoint", |status| status.checkpoint_at.is_some());
         second.standbys.stop();
-        second.statuses.remove(P0);
+        second.statuses.reset(P0);
         crash_in_second_round(&kafka, &first, seed);
 
         let restored = second.restore.run(P0, || true).unwrap();

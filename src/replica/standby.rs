@@ -268,7 +268,8 @@ impl<M: StateMachine> Worker<M> {
                     status.input_lag_records = None;
                     status.observe(self.retained.get(&partition).unwrap_or(&owned.0));
                 });
-                self.replicas.insert(partition, owned);
+                let other = self.replicas.insert(partition, owned);
+                debug_assert!(other.is_none(), "two replicas of partition {partition}");
                 if is_detached {
                     self.handle_error(partition, FollowError::lost_commit());
                 }
@@ -292,7 +293,7 @@ impl<M: StateMachine> Worker<M> {
         {
             tracing::warn!(%partition, %error, "changelog cannot be unassigned");
         }
-        self.statuses.remove(partition);
+        self.statuses.reset(partition);
     }
 
     fn read(&mut self) {

@@ -155,10 +155,16 @@ impl<M: StateMachine> Statuses<M> {
         self.0.checks_before.lock()
     }
 
-    /// Updates the status of a replica, creating the entry if necessary.
+    /// Adds the status of a replica that is about to be restored.
+    pub fn add(&self, partition: PartitionId) {
+        self.lock().entry(partition).or_insert_with(ReplicaStatus::new);
+    }
+
+    /// Updates the status of a replica. Does nothing once the node has released the replica, because background threads can
+    /// outlive it.
     pub fn update(&self, partition: PartitionId, change: impl FnOnce(&mut ReplicaStatus<M::Counters>)) {
         let mut replicas = self.lock();
-        let status = replicas.entry(partition).or_insert_with(ReplicaStatus::new);
+        let Some(status) = replicas.get_mut(&partition) else { return };
         let was_reseeding = status.reseeding;
         change(status);
         if was_reseeding && !status.reseeding {
@@ -168,7 +174,15 @@ impl<M: StateMachine> Statuses<M> {
         }
     }
 
-    /// Removes the status of a dropped replica.
+    /// Clears the status of a replica that has lost its state and will be restored again.
+    pub(crate) fn reset(&self, partition: PartitionId) {
+        if let Some(status) = self.lock().get_mut(&partition) {
+            let gone = std::mem::replace(status, ReplicaStatus::new());
+            self.checks_before().entry(partition).or_default().add(gone.checks);
+        }
+    }
+
+    /// Removes the status of a released replica.
     pub fn remove(&self, partition: PartitionId) {
         if let Some(gone) = self.lock().remove(&partition) {
             self.checks_before().entry(partition).or_default().add(gone.checks);
@@ -235,16 +249,28 @@ mod tests {
             statuses.update(partition, |status| status.checks = DigestChecks { equal, different });
             statuses.all()[&partition].checks
         };
+        statuses.add(partition);
         assert_eq!(note(5, 1), DigestChecks { equal: 5, different: 1 });
-        statuses.remove(partition);
+        statuses.reset(partition);
         assert_eq!(note(0, 0), DigestChecks { equal: 5, different: 1 });
         assert_eq!(note(2, 0), DigestChecks { equal: 7, different: 1 });
+    }
+
+    #[test]
+    fn a_late_update_does_not_bring_a_released_replica_back() {
+        let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(3));
+        statuses.add(partition);
+        statuses.remove(partition);
+        statuses.update(partition, |status| status.lso = Offset(7));
+        statuses.reset(partition);
+        assert!(statuses.reports().is_empty());
     }
 
     #[test]
     fn a_replica_of_an_idle_changelog_stays_caught_up() {
         let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(0));
         let is_caught_up = || statuses.is_caught_up(partition, Duration::from_millis(250));
+        statuses.add(partition);
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60));
         statuses.update(partition, |status| {
             (status.role, status.applied, status.caught_up_at) = (Role::Standby, Offset(7), long_ago);

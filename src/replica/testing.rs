@@ -117,6 +117,7 @@ impl<M: StateMachine> Node<M> {
             peers: None,
             distrusted: Arc::default(),
         };
+        statuses.add(P0);
         standbys.link().follow(restore.run(P0, || true).expect("wanted"));
         Self { world, log, standbys, statuses, cluster_id: "ours", reseed_entries_max: 50, troubles, restore, folder }
     }
