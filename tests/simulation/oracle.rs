@@ -39,6 +39,7 @@ impl Oracle {
         for last in 0..pick(&mut random, &[0, 0, 1, 2]) {
             settings.push(settings[last].changed(&mut random));
         }
+        tracing::info!(?settings);
         Some(Self {
             fleet: Fleet::new(seed, partitions, BEGIN_MS),
             is_append_time: random.random_bool(0.5),
@@ -74,6 +75,7 @@ impl Oracle {
         let found = kafka.fetch(&topics.output, partition, *next, Isolation::Committed, usize::MAX);
         let (outputs, end) = found.map_err(|code| format!("the outputs cannot be read: {code}"))?;
         for output in outputs.iter().filter_map(|entry| entry.data()?.value.as_deref()) {
+            tracing::debug!(output = %String::from_utf8_lossy(output), "published");
             self.ledger.publish(output)?;
         }
         *next = end;

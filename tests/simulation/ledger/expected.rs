@@ -68,8 +68,10 @@ pub struct Window<'l> {
 #[derive(Debug, Clone, Copy)]
 struct Point {
     value: i64,
-    /// Whether the reading was sent in time, and `retention` cannot have forgotten the one before.
+    /// Whether the reading was sent in time.
     is_certain: bool,
+    /// How often `retention` may have forgotten the series before the reading arrived.
+    expiries: u32,
 }
 
 /// The windows of one device in one definition.
@@ -88,6 +90,7 @@ impl<'l> Expected<'l> {
         let mut this = Self::default();
         // Windows that end at `closable_ms` or before it were allowed to close.
         let (mut newest_ms, mut active_ms, mut closable_ms) = (0, 0, 0);
+        let mut expiries = 0;
         for (sent, is_counted) in readings.iter().zip(is_counted) {
             let (time_ms, now_ms) = (sent.reading.time_ms, *sent.arrival_ms.end());
             let has_passed = |wait_ms: Option<i64>| wait_ms.is_some_and(|wait_ms| now_ms >= active_ms + wait_ms);
@@ -115,8 +118,9 @@ impl<'l> Expected<'l> {
                 this.windows.entry(start_ms).or_default().is_required |= is_in_time && rules.always_fills;
             }
             *is_counted |= is_in_time && !rules.is_added;
-            let is_certain = is_in_time && *is_counted && (this.points.is_empty() || !has_passed(rules.retention_ms));
-            this.points.entry(time_ms).or_insert(Point { value: sent.reading.value, is_certain });
+            expiries += u32::from(has_passed(rules.retention_ms));
+            let point = Point { value: sent.reading.value, is_certain: is_in_time && *is_counted, expiries };
+            this.points.entry(time_ms).or_insert(point);
             newest_ms = newest_ms.max(time_ms);
             if *is_counted {
                 active_ms = *sent.arrival_ms.start();
@@ -126,7 +130,8 @@ impl<'l> Expected<'l> {
         this
     }
 
-    /// `increase` and `time_weighted_mean` of a window, unless they depend on a reading that was not sent in time.
+    /// `increase` and `time_weighted_mean` of a window, unless they depend on a reading that was not sent in time or that
+    /// `retention` may have forgotten.
     pub fn in_order(&self, start_ms: i64, end_ms: i64) -> Option<[Option<f64>; 2]> {
         let before = self.points.range(..start_ms).next_back();
         let points: Vec<_> = before.into_iter().chain(self.points.range(start_ms..end_ms)).collect();
@@ -139,7 +144,8 @@ impl<'l> Expected<'l> {
             covered_ms += held_ms;
         }
         let mean = (covered_ms > 0).then(|| area as f64 / covered_ms as f64);
-        points.iter().all(|(_, point)| point.is_certain).then_some([Some((last.value - first.value) as f64), mean])
+        let is_certain = points.iter().all(|(_, point)| point.is_certain && point.expiries == first.expiries);
+        is_certain.then_some([Some((last.value - first.value) as f64), mean])
     }
 }
 

@@ -13,6 +13,9 @@ use fleet::{METER, Reading};
 use serde_json::Value;
 use settings::Settings;
 
+/// The longest step between two facts. An arrival fact keeps series active for its step, also across a change of the settings.
+const LONG_STEP_MS: i64 = 30_000;
+
 /// A reading that Kafka has stored.
 #[derive(Debug, Clone)]
 pub struct Sent {
@@ -78,7 +81,8 @@ impl Ledger {
                 window.size_ms + window.fill_ms.unwrap_or(0) + wait_ms
             })
         });
-        waits.max().unwrap_or(0)
+        let step_ms = self.settings.iter().any(Settings::has_long_steps).then_some(LONG_STEP_MS);
+        waits.max().unwrap_or(0) + step_ms.unwrap_or(0)
     }
 
     /// Compares the outputs of a partition with the readings that the cluster has consumed.

@@ -87,6 +87,12 @@ impl Settings {
         self.increase || self.time_weighted_mean
     }
 
+    /// Whether log time is in use, but no wait shortens its steps.
+    pub fn has_long_steps(&self) -> bool {
+        let has_wait = self.retention_ms.is_some() || self.windows.iter().any(|window| window.idle_close_ms.is_some());
+        self.emit == "on_time" && !has_wait && !self.dedup
+    }
+
     /// The configuration, except for the table `[input]` itself.
     pub fn toml(&self) -> String {
         let time = |key: &str, ms: Option<i64>| ms.map(|ms| format!("{key} = \"{ms}ms\"\n")).unwrap_or_default();
