@@ -19,11 +19,11 @@ pub(super) struct Lookahead {
     bytes: usize,
     /// The number of entries that were taken out.
     taken: usize,
-    partitions: BTreeMap<PartitionId, Timestamps>,
+    partitions: BTreeMap<PartitionId, HeldTimes>,
 }
 
 #[derive(Default)]
-struct Timestamps {
+struct HeldTimes {
     /// Those of the held records, each with the number of its entry. Stale ones are dropped when they come first.
     held: BinaryHeap<Reverse<(i64, usize)>>,
     highest_ms: i64,
@@ -58,7 +58,7 @@ impl Lookahead {
 
     /// Tells the store when the record arrived that [`Self::pop`] has just returned.
     pub(super) fn prepare(&mut self, store: &mut Store, timestamp_ms: i64) {
-        let Timestamps { held, highest_ms } = self.partitions.entry(store.partition()).or_default();
+        let HeldTimes { held, highest_ms } = self.partitions.entry(store.partition()).or_default();
         // A later record whose timestamp log time has already passed is an upload of old readings, and says nothing.
         while held
             .peek()

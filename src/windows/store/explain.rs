@@ -6,7 +6,7 @@ use hotspare_types::WallTime;
 use super::definition::Definition;
 use super::engine::Engine;
 use super::ids::SeriesId;
-use super::lateness::{Arrival, LateReason};
+use super::lateness::{LateReason, Placement};
 use crate::formats::{Candidate, InputRecord, InspectedValue, Outcome, Reading};
 use crate::settings::Semantics;
 
@@ -68,7 +68,7 @@ impl AppliedCandidate<'_> {
         let (state, oldest_end_ms) = (&self.engine.state, self.engine.oldest_end_ms(self.semantics));
         let (series, mut found) = (state.find(reading.device, reading.metric).and_then(|id| state.get(id)), None);
         for definition in Definition::all(self.semantics) {
-            Arrival { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
+            Placement { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
                 let is_by_silence =
                     matches!(late, Some(LateReason::FinalOutputs { .. } | LateReason::Retention { .. }));
                 found = found.or((is_by_silence && arrived_ms < definition.due_ms(window)).then_some(window));
@@ -119,7 +119,7 @@ impl AppliedCandidate<'_> {
         let (state, oldest_end_ms) = (&self.engine.state, self.engine.oldest_end_ms(self.semantics));
         let series = state.find(reading.device, reading.metric).and_then(|id| state.get(id));
         for definition in Definition::all(self.semantics) {
-            Arrival { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
+            Placement { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
                 let by_idle =
                     matches!(late, Some(LateReason::FinalOutputs { .. })) && definition.rules.idle_close_ms.is_some();
                 let cause = if by_idle { " (idle_close closes the windows of a silent series)" } else { "" };

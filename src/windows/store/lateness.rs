@@ -33,7 +33,7 @@ pub(super) enum LateReason {
 
 /// A reading in front of the windows of one definition.
 #[derive(Clone, Copy)]
-pub(super) struct Arrival<'a> {
+pub(super) struct Placement<'a> {
     pub(super) definition: Definition<'a>,
     /// The series before the reading advances its watermark.
     pub(super) series: Option<&'a Series>,
@@ -42,7 +42,7 @@ pub(super) struct Arrival<'a> {
     pub(super) oldest_end_ms: i64,
 }
 
-impl Arrival<'_> {
+impl Placement<'_> {
     /// Whether a window started after the definition and the metric were added.
     #[inline]
     fn exists(&self, start_ms: i64) -> bool {

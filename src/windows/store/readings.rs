@@ -6,7 +6,7 @@ use super::definition::Definition;
 use super::engine::Engine;
 use super::fold::Fold;
 use super::ids::{Lane, SeriesId};
-use super::lateness::Arrival;
+use super::lateness::Placement;
 use super::series::Series;
 use crate::changelog::{PendingPoint, SeriesKey, UnfinishedRecord};
 use crate::formats::{Outcome, Reading};
@@ -99,12 +99,12 @@ impl Engine {
     fn find_targets(&mut self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Option<Outcome> {
         let oldest_end_ms = self.oldest_end_ms(semantics);
         let series = id.and_then(|id| self.state.load(id, semantics.windows())).map(|series| &*series);
-        let arrival = |definition| Arrival { definition, series, reading, oldest_end_ms };
+        let placement = |definition| Placement { definition, series, reading, oldest_end_ms };
         self.targets.clear();
         for definition in Definition::all(semantics) {
-            arrival(definition).for_each_target(|start_ms| self.targets.push((definition.index, start_ms)));
+            placement(definition).for_each_target(|start_ms| self.targets.push((definition.index, start_ms)));
         }
-        let has_window = || Definition::all(semantics).any(|definition| arrival(definition).has_window());
+        let has_window = || Definition::all(semantics).any(|definition| placement(definition).has_window());
         self.targets.is_empty().then(|| if has_window() { Outcome::Late } else { Outcome::Missing })
     }
 
