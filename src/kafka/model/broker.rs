@@ -1,12 +1,14 @@
 //! The request handlers of the in-memory broker.
 
+pub(super) mod late;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use self::late::LateRequests;
 use super::Code;
 use super::coordinator::{Coordinator, Marker, TopicPartition};
-use super::late::LateRequests;
 use super::partition::{Entry, Isolation, NewRecord, Partition, Producer, TopicConfig};
 
 #[derive(Debug, Clone)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
 
-use super::late::LateRequest;
+use super::broker::late::LateRequest;
 use super::{Choice, Code, Kafka, World};
 use crate::error::LogError;
 

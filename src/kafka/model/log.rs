@@ -9,25 +9,10 @@ use hotspare_types::{Offset, PartitionId};
 use super::link::{Failure, Link};
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
-use super::{Bounds, Code, Content, Entry, Kafka, World};
+use super::{Bounds, Code, Content, Entry, Kafka, ModelOptions, World};
 use crate::error::LogError;
 use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Topics, Writer as _};
 use crate::record::{OwnedRecord, Topic, TopicNames};
-
-/// The subset of [`KafkaOptions`](crate::KafkaOptions) that the model uses.
-#[derive(Debug, Clone)]
-pub struct ModelOptions {
-    pub cluster: String,
-    pub topics: TopicNames,
-    pub transaction_timeout: Duration,
-    pub operation_timeout: Duration,
-}
-
-impl ModelOptions {
-    pub(super) fn transactional_id(&self, partition: PartitionId) -> String {
-        format!("{}-{partition}", self.cluster)
-    }
-}
 
 /// One node's client for the topics of its hotspare cluster on the in-memory Kafka.
 pub struct ModelLog {

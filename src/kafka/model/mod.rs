@@ -34,9 +34,9 @@
 mod broker;
 mod compaction;
 mod coordinator;
-mod late;
 mod link;
 mod log;
+mod options;
 mod partition;
 mod reader;
 #[cfg(test)]
@@ -45,7 +45,8 @@ mod world;
 mod writer;
 
 pub use self::broker::{Access, Bounds, Kafka};
-pub use self::log::{ModelLog, ModelOptions};
+pub use self::log::ModelLog;
+pub use self::options::ModelOptions;
 pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};
 pub use self::world::{Choice, SeededWorld, World};
 

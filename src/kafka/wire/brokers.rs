@@ -16,8 +16,8 @@ use kafka_protocol::protocol::StrBytes;
 use rand::seq::SliceRandom as _;
 
 use super::connection::{Pending, ping_request};
+use super::lookup_queue::LookupQueues;
 use super::metadata::{TopicMetadata, topic_metadata};
-use super::offsets::LookupQueues;
 use super::pool::{Lane, Pool};
 use super::versions::SupportedRequest;
 use crate::auth::access::Access;

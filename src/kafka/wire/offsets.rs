@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::brokers::{Brokers, topic_name};
+use super::lookup_queue::{LookupQueue, Response, TopicPartition};
 use super::pool::retry_backoff;
 use crate::error::{RequestError, check};
 use crate::log::OffsetSpec;
@@ -17,21 +18,6 @@ pub(crate) const READ_COMMITTED: i8 = 1;
 const READ_UNCOMMITTED: i8 = 0;
 /// How long a request collects lookups while the one before it is in flight.
 const HOLD_MAX: Duration = Duration::from_millis(10);
-
-type TopicPartition = (String, i32);
-/// The error code and the offset of each partition in a response.
-type Response = Result<Arc<BTreeMap<TopicPartition, (i16, i64)>>, RequestError>;
-
-/// The lookups that wait for a request, by leader.
-pub(super) type LookupQueues = BTreeMap<(String, OffsetSpec), LookupQueue>;
-
-#[derive(Default)]
-pub(super) struct LookupQueue {
-    partitions: BTreeSet<TopicPartition>,
-    callers: Vec<Sender<Response>>,
-    /// Disconnects when the newest request has ended.
-    newest: Option<Receiver<()>>,
-}
 
 /// Adds partitions to the next request. That request is sent after this call, so its offsets are no older than the call.
 fn enqueue(brokers: &Arc<Brokers>, key: (String, OffsetSpec), partitions: Vec<TopicPartition>) -> Receiver<Response> {

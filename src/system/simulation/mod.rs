@@ -8,7 +8,6 @@
 //! An OS process runs only one simulation, because tokio and std assign process-wide ids.
 
 mod interpose;
-mod network;
 mod scheduler;
 
 pub mod disk;
@@ -20,7 +19,7 @@ pub mod thread;
 
 use std::{fmt, io};
 
-pub use network::Cut;
+pub use scheduler::network::Cut;
 pub use scheduler::{Crash, HostId, Simulation, kill_here};
 
 /// The sequential id of a simulated thread, process or connection.

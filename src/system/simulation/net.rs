@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Number;
-use super::network::{CloseReason, SocketId};
+use super::scheduler::network::{CloseReason, SocketId};
 use super::scheduler::with;
 
 /// Addresses have the form `host:port`, with the name of a simulated host.

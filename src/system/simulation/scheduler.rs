@@ -1,6 +1,8 @@
 //! Schedules simulated threads and advances the virtual clock.
 #![allow(unsafe_code)]
 
+pub(super) mod network;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,7 +18,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::network::{Cut, Network};
+use self::network::{Cut, Network};
 use super::{Number, interpose};
 
 const STEP: Duration = Duration::from_millis(1);

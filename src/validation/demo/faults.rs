@@ -10,9 +10,8 @@ use rustix::process::Signal;
 
 use super::cluster::DemoCluster;
 use super::report::{BrokerRestart, Kill};
-use crate::drill::DrillError;
 use crate::drill::engine::{Drill, Victim};
-use crate::drill::report::ms;
+use crate::drill::{DrillError, ms};
 
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(180);

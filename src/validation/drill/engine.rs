@@ -12,9 +12,9 @@ use hotspare_system::wall_clock_ms;
 use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
 use serde::Deserialize;
 
-use super::DrillError;
 use super::client::ClusterClient;
-use super::report::{Sample, ms};
+use super::report::Sample;
+use super::{DrillError, ms};
 use crate::outage::OutageReader;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

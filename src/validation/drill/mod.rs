@@ -69,3 +69,8 @@ pub enum DrillError {
     #[error("{0}")]
     Inconclusive(String),
 }
+
+/// Converts to milliseconds with one decimal place.
+pub(crate) fn ms(time: std::time::Duration) -> f64 {
+    (time.as_secs_f64() * 10_000.0).round() / 10.0
+}

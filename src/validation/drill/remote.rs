@@ -12,10 +12,10 @@ use super::client::{ClusterClient, new_request_id};
 use super::engine::{Drill, Target, Times, Victim, is_active_after, partition_of};
 use super::lease::Lease;
 use super::preflight::{Redundancy, live_slots};
-use super::report::{Sample, ms};
+use super::report::Sample;
 use super::scenario::Scenario;
 use super::settings::ClusterSettings;
-use super::{DrillError, Options};
+use super::{DrillError, Options, ms};
 
 /// How long the replicas of a restarted node may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(240);

@@ -9,7 +9,7 @@ use hotspare_cluster::{HistoryEvent, Verdict};
 use hotspare_types::{OperationId, PartitionId, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Measure, Scenario};
+use super::{Measure, Scenario, ms};
 use crate::outage::Summary;
 use crate::verify;
 
@@ -91,11 +91,6 @@ pub struct Report {
     pub verify: Option<verify::Report>,
     /// The command that repeats the drill.
     pub command: String,
-}
-
-/// Converts to milliseconds with one decimal place.
-pub(crate) fn ms(time: Duration) -> f64 {
-    (time.as_secs_f64() * 10_000.0).round() / 10.0
 }
 
 impl ScenarioReport {

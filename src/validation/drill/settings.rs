@@ -7,7 +7,7 @@ use hotspare_api::document::SettingsDoc;
 use hotspare_config::Config;
 use hotspare_types::units::Timespan;
 
-use super::report::ms;
+use super::ms;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClusterSettings {

@@ -1,6 +1,7 @@
 //! Computes the windows of a time range again from the input, for `hotspare recompute`. Never touches the cluster's state.
 
 mod cluster;
+mod comparison;
 mod range;
 mod replay;
 mod results;

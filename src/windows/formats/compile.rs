@@ -1,13 +1,13 @@
 //! Validates and compiles the `[input]` settings that all formats share.
 
-use super::format::Layout;
+use super::format::{Format, Layout};
 use super::period::PeriodRules;
 use super::pointer::Pointer;
 use super::rules::{
     DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, NameRules, NumberRules, Segment, Selector, Source,
     TimeRules, TimeSource, ValueRules,
 };
-use super::section::{Format, InputSection};
+use super::section::InputSection;
 use super::tables::{DedupSection, Encoding, FilterSection, LimitsSection, TimeFallback, ValueSection};
 use super::timestamp;
 use crate::checks::Errors;

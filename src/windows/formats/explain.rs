@@ -2,9 +2,9 @@
 
 use super::InputRecord;
 use super::evidence::{
-    BodyEvidence, Candidate, Evidence, Fault, Metric, Position, SourceDescription, Sources, ValueEvidence,
-    ValueLocation,
+    BodyEvidence, Candidate, Evidence, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation,
 };
+use super::fault::{Fault, Position};
 use super::outcome::{Outcome, Reason};
 use super::rules::{FilterRules, InputRules, Source};
 use super::source::SourceValue;

@@ -1,11 +1,42 @@
-//! The interface that each input format implements.
+//! The input formats and their defaults.
 
-use super::InputRecord;
-use super::codec::Schemas;
-use super::evidence::{Candidate, Fault};
-use super::rules::InputRules;
+use serde::{Deserialize, Serialize};
+
 use super::tables::TimeUnit;
-use crate::fingerprint::Canonical;
+
+/// The format of the input records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Format {
+    /// JSON (RFC 8259), read with JSON Pointers.
+    Json,
+    /// Sensor Measurement Lists, RFC 8428, in JSON.
+    Senml,
+    /// InfluxDB line protocol.
+    Influx,
+    /// Apache Avro's binary encoding.
+    Avro,
+    /// Protocol Buffers.
+    Protobuf,
+    /// CBOR (RFC 8949).
+    Cbor,
+    /// MessagePack.
+    Msgpack,
+    /// Lines of CSV (RFC 4180).
+    Csv,
+}
+
+impl Format {
+    pub(super) fn profile(self) -> &'static Profile {
+        match self {
+            Self::Json | Self::Avro | Self::Protobuf | Self::Cbor | Self::Msgpack | Self::Csv => &MAPPED,
+            Self::Senml => &SENML,
+            Self::Influx => &INFLUX,
+        }
+    }
+}
 
 /// The defaults and capabilities of a format. The shared `[input]` settings are validated and hashed against them.
 pub(super) struct Profile {
@@ -33,30 +64,29 @@ pub(super) enum Layout {
     BuiltIn,
 }
 
-/// The compiled settings of one format, and its decoder.
-pub(super) trait InputFormat {
-    /// Buffers that are reused between records.
-    type Scratch: Default;
+const MAPPED: Profile = Profile {
+    device_pointer: "/device_id",
+    time_pointer: "/ts",
+    time_unit: TimeUnit::Auto,
+    value_pointer: Some("/value"),
+    has_optional_time: false,
+    layout: Layout::Nested,
+};
 
-    /// Decodes a record. Either emits at least one candidate reading, or emits none and rejects the whole record.
-    fn read(
-        &self,
-        scratch: &mut Self::Scratch,
-        schemas: &Schemas,
-        rules: &InputRules,
-        record: &InputRecord<'_>,
-        value: &[u8],
-        visit: &mut impl FnMut(Candidate<'_>),
-    ) -> Result<(), Fault>;
+const SENML: Profile = Profile {
+    device_pointer: "",
+    time_pointer: "",
+    time_unit: TimeUnit::Auto,
+    value_pointer: None,
+    has_optional_time: false,
+    layout: Layout::BuiltIn,
+};
 
-    /// Adds the format and its own settings to the settings hash. Must omit settings that are at their defaults.
-    fn fingerprint(&self, canonical: &mut Canonical);
-
-    /// Guesses from the raw record value why a reading was rejected, and suggests a fix, for `hotspare try --explain`.
-    fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String>;
-
-    /// Whether a record value may be a JSON array. If not, `hotspare try` splits an array file into records.
-    fn takes_arrays(&self) -> bool {
-        false
-    }
-}
+const INFLUX: Profile = Profile {
+    device_pointer: "/tags/device_id",
+    time_pointer: "/timestamp",
+    time_unit: TimeUnit::Ns,
+    value_pointer: None,
+    has_optional_time: true,
+    layout: Layout::Flat,
+};

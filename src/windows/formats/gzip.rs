@@ -4,7 +4,7 @@ use std::io::Read;
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::evidence::{Fault, Position};
+use super::fault::{Fault, Position};
 use super::outcome::Reason;
 
 pub(crate) fn is_gzip(value: &[u8]) -> bool {

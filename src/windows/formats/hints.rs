@@ -2,10 +2,11 @@
 
 use super::codec::{self, INVALID_EMBEDDED};
 use super::document::{DecodeRules, NodeId, Scratch, document_end, from_base64};
-use super::evidence::{Candidate, Evidence, Fault};
+use super::evidence::{Candidate, Evidence};
+use super::fault::Fault;
+use super::format::Format;
 use super::gzip;
 use super::outcome::{Outcome, Reason};
-use super::section::Format;
 use super::value::Content;
 
 const UTF16_HINT: &str = "the value is UTF-16: configure the producer to write UTF-8";

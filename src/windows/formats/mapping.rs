@@ -1,45 +1,23 @@
 //! Maps documents to readings with JSON Pointers, for JSON and every format that a [`Codec`] decodes. SEMANTICS 3.2.
 
-use std::borrow::Cow;
-
-use serde::{Deserialize, Serialize};
-
 use super::body::{BodyContext, BodyFields, count_values};
-use super::codec::{self, Codec, RecordPart, SchemaId, Schemas};
+use super::codec::{self, Codec, Schemas};
 use super::document::{BadJson, DecodeRules, Document, NodeId, Projection, document_end};
-use super::evidence::{Candidate, Fault, Position};
-use super::format::{InputFormat, Layout, Profile};
+use super::document_body::DocumentBody;
+use super::evidence::Candidate;
+use super::fault::{Fault, Position, RecordPart};
+use super::format::{Format, Layout};
+use super::input_format::InputFormat;
 use super::outcome::Reason;
 use super::pointer::Pointer;
 use super::rules::{InputRules, Selector, ValueRules};
-use super::section::{Format, InputSection};
+use super::schema_id::SchemaId;
+use super::section::{Documents, InputSection};
 use super::source::Body;
-use super::tables::TimeUnit;
 use super::unnest::Table;
-use super::value::Content;
 use super::{InputRecord, hints, repetition};
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
-
-pub(super) const PROFILE: Profile = Profile {
-    device_pointer: "/device_id",
-    time_pointer: "/ts",
-    time_unit: TimeUnit::Auto,
-    value_pointer: Some("/value"),
-    has_optional_time: false,
-    layout: Layout::Nested,
-};
-
-/// How many JSON documents a record holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum Documents {
-    /// Exactly one document.
-    One,
-    /// One or more concatenated documents.
-    Many,
-}
 
 #[derive(Clone, Debug)]
 pub(super) struct Mapping {
@@ -356,46 +334,6 @@ impl InputFormat for Mapping {
         let array = self.records.as_ref().map(|records| &records.pointer).or(self.unnest.first());
         self.value.is_json()
             && array.is_some_and(|array| array.tokens().first().is_none_or(|token| token.index.is_some()))
-    }
-}
-
-/// A whole document, or one element of its `records` array.
-#[derive(Clone, Copy)]
-pub(super) struct DocumentBody<'a, 'd> {
-    pub(super) document: &'a Document<'d>,
-    pub(super) key: Option<&'a Document<'d>>,
-    pub(super) node_id: NodeId,
-    pub(super) position: u32,
-}
-
-impl<'a, 'd> DocumentBody<'a, 'd> {
-    pub(super) fn root(document: &'a Document<'d>, key: Option<&'a Document<'d>>) -> Self {
-        Self { document, key, node_id: NodeId::ROOT, position: 0 }
-    }
-}
-
-impl<'d> Body<'d> for DocumentBody<'_, 'd> {
-    #[inline(never)]
-    fn get(&self, pointer: &Pointer) -> Option<Content<'d>> {
-        self.document.resolve(self.node_id, pointer).map(|node_id| self.document.content(node_id))
-    }
-
-    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>> {
-        Self::root(self.document, None).get(pointer)
-    }
-
-    fn get_in_key(&self, pointer: &Pointer) -> Option<Content<'d>> {
-        Self::root(self.key?, None).get(pointer)
-    }
-
-    fn members(&self, pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
-        self.document
-            .resolve(self.node_id, pointer)
-            .map_or_else(Vec::new, |node_id| self.document.unique_members(node_id))
-    }
-
-    fn position(&self) -> u32 {
-        self.position
     }
 }
 

@@ -4,7 +4,7 @@
 //! base name, or a measurement name. A record in which these are long and the readings many is rejected.
 
 use super::InputRecord;
-use super::evidence::{Fault, Position};
+use super::fault::{Fault, Position};
 use super::outcome::Reason;
 use super::rules::{DedupBy, InputRules, Source};
 use super::source::{self, Body, SourceValue};

@@ -6,38 +6,23 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{CsvSection, SchemaSection};
-use super::format::Profile;
-use super::influx;
-use super::mapping::{self, Documents};
-use super::senml::{self, SenmlSection};
+use super::format::Format;
+use super::senml::SenmlSection;
 use super::start::InputStart;
 use super::tables::{
     DedupSection, DeviceSection, FilterSection, LabelSection, LimitsSection, TimeSection, ValueSection,
 };
 use crate::checks::{Errors, SemanticsError};
 
-/// The format of the input records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+/// How many JSON documents a record holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum Format {
-    /// JSON (RFC 8259), read with JSON Pointers.
-    Json,
-    /// Sensor Measurement Lists, RFC 8428, in JSON.
-    Senml,
-    /// InfluxDB line protocol.
-    Influx,
-    /// Apache Avro's binary encoding.
-    Avro,
-    /// Protocol Buffers.
-    Protobuf,
-    /// CBOR (RFC 8949).
-    Cbor,
-    /// MessagePack.
-    Msgpack,
-    /// Lines of CSV (RFC 4180).
-    Csv,
+pub enum Documents {
+    /// Exactly one document.
+    One,
+    /// One or more concatenated documents.
+    Many,
 }
 
 /// How producers compress each record value. Kafka's own compression needs no setting.
@@ -66,16 +51,6 @@ pub struct KeySection {
 impl Default for KeySection {
     fn default() -> Self {
         Self { format: Format::Json, schema: None }
-    }
-}
-
-impl Format {
-    pub(super) fn profile(self) -> &'static Profile {
-        match self {
-            Self::Json | Self::Avro | Self::Protobuf | Self::Cbor | Self::Msgpack | Self::Csv => &mapping::PROFILE,
-            Self::Senml => &senml::PROFILE,
-            Self::Influx => &influx::PROFILE,
-        }
     }
 }
 

@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::body::{BodyContext, BodyFields, RawValue};
 use super::codec::{INVALID_JSON, Schemas};
 use super::document::{self, Document, NodeId};
-use super::evidence::{Candidate, Fault, Metric, Position, SourceDescription, Sources, ValueLocation};
-use super::format::{InputFormat, Layout, Profile};
+use super::document_body::DocumentBody;
+use super::evidence::{Candidate, Metric, SourceDescription, Sources, ValueLocation};
+use super::fault::{Fault, Position};
 use super::identity::BodyIdentity;
-use super::mapping::DocumentBody;
+use super::input_format::InputFormat;
 use super::outcome::Reason;
 use super::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
-use super::tables::TimeUnit;
 use super::value::Content;
 use super::{InputRecord, explain, hints, number, repetition, source, timestamp};
 use crate::checks::Errors;
@@ -30,15 +30,6 @@ const SEPARATORS: [char; 5] = ['-', ':', '.', '/', '_'];
 const UNNAMED: &str = "value";
 /// The buffer of parsed SenML records shrinks to this size between packs.
 const KEPT_ENTRIES_MAX: usize = 16_384;
-
-pub(super) const PROFILE: Profile = Profile {
-    device_pointer: "",
-    time_pointer: "",
-    time_unit: TimeUnit::Auto,
-    value_pointer: None,
-    has_optional_time: false,
-    layout: Layout::BuiltIn,
-};
 
 /// `[input.senml]`: how names are split into device and metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use super::document::{Lookups, NodeId};
-use super::evidence::{Fault, Position};
-use super::mapping::DocumentBody;
+use super::document_body::DocumentBody;
+use super::fault::{Fault, Position};
 use super::outcome::Reason;
 use super::pointer::Pointer;
 use super::rules::InputRules;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::window::{WindowRules, ZoneEra};
 use super::{Change, ReconfigureError, Semantics, level_4, zones};
 use crate::window::Shape;
 
@@ -79,6 +80,22 @@ impl Rules {
         } else {
             Self { version: program.version, ..self.clone() }
         }
+    }
+}
+
+impl WindowRules {
+    /// Returns the history of time zone data after a switch from `old` to `new`. Windows that started up to `begun_ms` keep the
+    /// old data, and so their bounds.
+    pub(super) fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
+        let mut eras = self.zone_eras.clone();
+        if let Shape::Calendar(calendar) = &self.shape
+            && old.data_of(&calendar.zone) != new.data_of(&calendar.zone)
+            && let Some((_, end_ms)) = calendar.window_of(begun_ms)
+            && eras.last().is_none_or(|last| last.end_ms < end_ms)
+        {
+            eras.push(ZoneEra { end_ms, data: old.data_of(&calendar.zone).map(str::to_owned) });
+        }
+        eras
     }
 }
 

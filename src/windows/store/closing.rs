@@ -7,7 +7,7 @@ use super::definition::{Definition, lane};
 use super::fold::Fold;
 use super::ids::SeriesId;
 use super::open_batch::OpenBatch;
-use super::records::Part;
+use super::part::Part;
 use super::series::Series;
 use super::value::Value;
 use crate::aggregates::Bounds;

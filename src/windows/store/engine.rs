@@ -7,11 +7,11 @@ use hotspare_types::{PartitionId, invariants};
 
 use super::allocator::Backing;
 use super::dead_letter::DeadLetterBuilder;
-use super::facts::Facts;
+use super::fact_table::Facts;
 use super::identities::Identities;
 use super::ids::SeriesId;
 use super::open_batch::OpenBatch;
-use super::records::Part;
+use super::part::Part;
 use super::restore_buffer::RestoreBuffer;
 use super::schema_table::SchemaTable;
 use super::series_table::SeriesTable;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, btree_map};
 use super::allocator::{Chunk, ChunkAllocator};
 use super::encoded::{EntryReader, locate, write_entry};
 use super::ids::EntryId;
-use super::provisional::Trail;
+use super::trail::Trail;
 use super::work;
 
 /// The maximum size of a page, unless it holds a single larger entry. Lookups scan a page, so it is small.

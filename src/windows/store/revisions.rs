@@ -7,7 +7,7 @@ use super::definition::{Definition, lane};
 use super::engine::Engine;
 use super::fold::Fold;
 use super::open_batch::{OpenBatch, RevisedWindows};
-use super::records::Part;
+use super::part::Part;
 use super::series::{Series, prefetching};
 use super::value::Value;
 use crate::aggregates::{Bounds, Totals};

@@ -1,11 +1,8 @@
 //! Finds the schema id that a serializer wrote before a payload or into a header.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use crate::formats::scalar::Uuid;
-use crate::formats::{InputRecord, gzip};
+use crate::formats::{InputRecord, RecordPart, SchemaId, gzip};
 
 /// The longest prefix that holds a schema id.
 const PREFIX_BYTES_MAX: u64 = 9;
@@ -24,15 +21,6 @@ pub enum Framing {
     None,
 }
 
-/// The id of a schema in a registry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum SchemaId {
-    Number(u32),
-    /// A global id of Apicurio Registry.
-    Global(u64),
-    Guid([u8; 16]),
-}
-
 impl SchemaId {
     pub(super) fn parse(text: &str, framing: Framing) -> Option<Self> {
         match (framing, text.replace('-', "")) {
@@ -40,30 +28,6 @@ impl SchemaId {
             (_, hex) if hex.len() == 32 => Some(Self::Guid(u128::from_str_radix(&hex, 16).ok()?.to_be_bytes())),
             _ => text.parse().ok().map(Self::Number),
         }
-    }
-}
-
-impl fmt::Display for SchemaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(id) => id.fmt(f),
-            Self::Global(id) => id.fmt(f),
-            Self::Guid(id) => Uuid(*id).fmt(f),
-        }
-    }
-}
-
-/// The value or the key of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
-#[strum(serialize_all = "snake_case")]
-pub(crate) enum RecordPart {
-    Value,
-    Key,
-}
-
-impl RecordPart {
-    pub(crate) fn of<'a>(self, record: &InputRecord<'a>) -> Option<&'a [u8]> {
-        if self == Self::Key { record.key } else { record.value }
     }
 }
 

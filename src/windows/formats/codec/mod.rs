@@ -10,8 +10,7 @@ mod protobuf;
 mod schema_files;
 mod schemas;
 
-pub(crate) use framing::RecordPart;
-pub use framing::{Framing, SchemaId, possible_schema_ids};
+pub use framing::{Framing, possible_schema_ids};
 pub(crate) use protobuf::looks_like_protobuf;
 use schema_files::SchemaFiles;
 pub use schema_files::SchemaSection;
@@ -24,9 +23,10 @@ use super::InputRecord;
 use super::document::{
     self, BadJson, Builder, DecodeError, DecodeRules, Document, PROJECTED_BYTES_MIN, Projection, Projector,
 };
-use super::evidence::{Fault, Position};
+use super::fault::{Fault, Position, RecordPart};
+use super::format::Format;
 use super::outcome::Reason;
-use super::section::Format;
+use super::schema_id::SchemaId;
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
 

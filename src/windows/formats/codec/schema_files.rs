@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::framing::{Framing, SchemaId};
+use super::framing::Framing;
 use super::schemas::{Schema, SchemaBundle, SchemaKind, Schemas};
 use crate::checks::Errors;
 use crate::fingerprint::Canonical;
+use crate::formats::SchemaId;
 
 /// Each commit records the settings, and with them the schema files.
 const CONTENT_BYTES_MAX: usize = 64 << 10;

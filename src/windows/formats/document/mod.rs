@@ -13,6 +13,7 @@ mod marks;
 mod parser;
 mod pattern;
 mod projection;
+mod projector;
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -26,7 +27,8 @@ pub(crate) use parser::document_end;
 use parser::parse_text;
 pub(crate) use pattern::Lookups;
 use pattern::Pattern;
-pub(crate) use projection::{PROJECTED_BYTES_MIN, Projection, Projector};
+pub(crate) use projection::{PROJECTED_BYTES_MIN, Projection};
+pub(crate) use projector::Projector;
 
 use super::pointer::{Pointer, Token};
 use super::scalar::{self, Scalar};

@@ -1,8 +1,6 @@
 //! A parser fast path for long records. It validates the whole text, but makes nodes only of the members that pointers lead to or
 //! through. These pointers find the same in the result as in the complete document.
 
-use super::parser::parse_text;
-use super::{BadJson, DecodeRules, Document, Scratch};
 use crate::formats::pointer::Pointer;
 use crate::scan::is_equal;
 
@@ -49,28 +47,5 @@ impl Projection {
             return None;
         }
         self.members.iter().find(|(known, _)| is_equal(known.as_bytes(), name)).map(|(_, member)| member)
-    }
-}
-
-/// Buffers that are reused between projected records. Its pattern only keeps the lookups, and is never matched.
-#[derive(Debug, Default)]
-pub(crate) struct Projector(Scratch);
-
-impl Projector {
-    /// Like [`Scratch::parse`]. The projection must include the pointer of `decode`.
-    #[inline(never)]
-    pub(crate) fn parse<'d>(
-        &'d mut self,
-        bytes: &'d [u8],
-        projection: &Projection,
-        decode: Option<&DecodeRules>,
-    ) -> Result<Document<'d>, BadJson> {
-        let scratch = &mut self.0;
-        let text = scratch.begin(bytes)?;
-        scratch.nodes.clear();
-        parse_text(text, Some(projection), &mut scratch.nodes, &mut scratch.marks)
-            .map_err(|at| BadJson { at, is_inner: false })?;
-        scratch.pattern.learn_structure(text, &scratch.nodes);
-        scratch.document(text, Some(text), decode)
     }
 }

@@ -14,25 +14,16 @@ use lines::lines;
 
 use super::body::{BodyContext, BodyFields, RawValue, count_values};
 use super::codec::Schemas;
-use super::evidence::{Candidate, Fault, Metric, Position, ValueLocation};
-use super::format::{InputFormat, Layout, Profile};
+use super::evidence::{Candidate, Metric, ValueLocation};
+use super::fault::{Fault, Position};
+use super::input_format::InputFormat;
 use super::outcome::Reason;
 use super::pointer::Pointer;
 use super::rules::{InputRules, NumberRules, ValueRules};
 use super::source::Body;
-use super::tables::TimeUnit;
 use super::value::Content;
 use super::{InputRecord, repetition};
 use crate::fingerprint::Canonical;
-
-pub(super) const PROFILE: Profile = Profile {
-    device_pointer: "/tags/device_id",
-    time_pointer: "/timestamp",
-    time_unit: TimeUnit::Ns,
-    value_pointer: None,
-    has_optional_time: true,
-    layout: Layout::Flat,
-};
 
 /// Buffers shrink to this many elements between records.
 const RETAINED_CAPACITY_MAX: usize = 65_536;

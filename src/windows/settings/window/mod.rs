@@ -8,7 +8,6 @@ pub(super) use compile::compile;
 pub use section::{WindowKind, WindowSection, WindowsSection};
 use serde::{Deserialize, Serialize};
 
-use super::rules::Rules;
 use crate::window::Shape;
 use crate::zones;
 
@@ -49,9 +48,9 @@ pub(super) struct GraceEra {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ZoneEra {
     /// The end of the last window that uses this time zone data.
-    end_ms: i64,
+    pub(super) end_ms: i64,
     /// The TZif data of the time zone, or `None` if `baseline-zones.txt.zst` applies.
-    data: Option<String>,
+    pub(super) data: Option<String>,
 }
 
 impl WindowRules {
@@ -71,20 +70,6 @@ impl WindowRules {
             Some(last) if last.until_ms >= newest_ms => last.last_due_ms = last_due_ms,
             _ => self.eras.push(GraceEra { until_ms: newest_ms, grace_ms: before.grace_ms, last_due_ms }),
         }
-    }
-
-    /// Returns the history of time zone data after a switch from `old` to `new`. Windows that started up to `begun_ms` keep the
-    /// old data, and so their bounds.
-    pub(super) fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
-        let mut eras = self.zone_eras.clone();
-        if let Shape::Calendar(calendar) = &self.shape
-            && old.data_of(&calendar.zone) != new.data_of(&calendar.zone)
-            && let Some((_, end_ms)) = calendar.window_of(begun_ms)
-            && eras.last().is_none_or(|last| last.end_ms < end_ms)
-        {
-            eras.push(ZoneEra { end_ms, data: old.data_of(&calendar.zone).map(str::to_owned) });
-        }
-        eras
     }
 
     /// Sets the time zone data that older calendar windows use. Returns `None` if any of it is invalid.

@@ -5,13 +5,13 @@ use std::mem;
 use std::task::Waker;
 use std::time::Duration;
 
-use super::Number;
-use super::scheduler::{HostId, Shared};
+use super::{HostId, Shared};
+use crate::simulation::Number;
 
 /// The maximum delay before a lost segment is retransmitted.
 const RESEND_MAX: Duration = Duration::from_millis(200);
 /// The maximum bytes in flight in one direction. Further writes block.
-pub(super) const WINDOW_BYTES: usize = 256 * 1024;
+pub(crate) const WINDOW_BYTES: usize = 256 * 1024;
 
 /// The network link from one host to another, in one direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ pub struct Cut {
 
 /// Identifies one of the two sockets of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SocketId {
+pub(crate) struct SocketId {
     connection: Number,
     is_dialler: bool,
 }
@@ -41,25 +41,25 @@ enum Segment {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CloseReason {
+pub(crate) enum CloseReason {
     Finished,
     Reset,
 }
 
 #[derive(Debug)]
-pub(super) struct Socket {
+pub(crate) struct Socket {
     host: HostId,
     peer: HostId,
     on_the_way: VecDeque<(Duration, Segment)>,
     bytes_on_the_way: usize,
-    pub(super) received: VecDeque<u8>,
-    pub(super) ended: Option<CloseReason>,
+    pub(crate) received: VecDeque<u8>,
+    pub(crate) ended: Option<CloseReason>,
     /// The number of read and write halves that the process still holds.
     halves: u8,
     /// The host has closed the socket or lost it in a crash.
     is_gone: bool,
-    pub(super) reader: Option<Waker>,
-    pub(super) writer: Option<Waker>,
+    pub(crate) reader: Option<Waker>,
+    pub(crate) writer: Option<Waker>,
 }
 
 impl Socket {
@@ -100,11 +100,11 @@ struct Dial {
     waker: Option<Waker>,
 }
 
-pub(super) struct Network {
+pub(crate) struct Network {
     names: Vec<String>,
     powered: BTreeSet<HostId>,
     cuts: BTreeSet<Cut>,
-    pub(super) delay_max: Duration,
+    pub(crate) delay_max: Duration,
     ends: BTreeMap<SocketId, Socket>,
     connections_made: Number,
     listening: BTreeMap<String, Listener>,
@@ -113,7 +113,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn new(names: &[&str]) -> Self {
+    pub(crate) fn new(names: &[&str]) -> Self {
         Self {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             powered: BTreeSet::new(),
@@ -127,7 +127,7 @@ impl Network {
         }
     }
 
-    pub(super) fn set_cut(&mut self, cut: Cut, is_cut: bool) {
+    pub(crate) fn set_cut(&mut self, cut: Cut, is_cut: bool) {
         if is_cut {
             self.cuts.insert(cut);
         } else {
@@ -135,7 +135,7 @@ impl Network {
         }
     }
 
-    pub(super) fn switch_on(&mut self, host: HostId) {
+    pub(crate) fn switch_on(&mut self, host: HostId) {
         self.powered.insert(host);
     }
 
@@ -144,7 +144,7 @@ impl Network {
     }
 
     /// Drops all sockets of a crashed process.
-    pub(super) fn crash(&mut self, host: HostId, loses_power: bool, now: Duration) {
+    pub(crate) fn crash(&mut self, host: HostId, loses_power: bool, now: Duration) {
         self.listening.retain(|_, listening| listening.host != host);
         self.dials.retain(|_, dial| dial.from != host);
         let own: Vec<_> =
@@ -183,7 +183,7 @@ impl Network {
     }
 
     /// Delivers the segments that are due.
-    pub(super) fn deliver(shared: &mut Shared) {
+    pub(crate) fn deliver(shared: &mut Shared) {
         let ids: Vec<_> =
             shared.network.ends.iter().filter(|(_, e)| !e.on_the_way.is_empty()).map(|(id, _)| *id).collect();
         for id in ids {
@@ -277,7 +277,7 @@ impl Shared {
         self.now() + Duration::from_micros(self.draw(max_us + 1))
     }
 
-    pub(super) fn listen(&mut self, address: &str) -> bool {
+    pub(crate) fn listen(&mut self, address: &str) -> bool {
         let Some(host) = self.current else { return false };
         if self.network.listening.contains_key(address) {
             return false;
@@ -286,7 +286,7 @@ impl Shared {
         true
     }
 
-    pub(super) fn accept(&mut self, address: &str, waker: &Waker) -> Option<SocketId> {
+    pub(crate) fn accept(&mut self, address: &str, waker: &Waker) -> Option<SocketId> {
         let listening = self.network.listening.get_mut(address)?;
         let next = listening.backlog.pop_front();
         if next.is_none() {
@@ -295,7 +295,7 @@ impl Shared {
         next
     }
 
-    pub(super) fn stop_listening(&mut self, address: &str) {
+    pub(crate) fn stop_listening(&mut self, address: &str) {
         let own = |listening: &Listener| Some(listening.host) == self.current;
         if self.network.listening.get(address).is_some_and(own) {
             let left = self.network.listening.remove(address).map(|listening| listening.backlog).unwrap_or_default();
@@ -307,7 +307,7 @@ impl Shared {
     }
 
     /// Starts a connection attempt. Returns `None` if the host name is unknown.
-    pub(super) fn dial(&mut self, address: &str) -> Option<Number> {
+    pub(crate) fn dial(&mut self, address: &str) -> Option<Number> {
         let from = self.current?;
         let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
         let to = HostId(self.network.names.iter().position(|known| known == name)?);
@@ -322,7 +322,7 @@ impl Shared {
         Some(number)
     }
 
-    pub(super) fn dialled(&mut self, number: Number, waker: &Waker) -> Option<Result<SocketId, ()>> {
+    pub(crate) fn dialled(&mut self, number: Number, waker: &Waker) -> Option<Result<SocketId, ()>> {
         let dial = self.network.dials.get_mut(&number)?;
         let outcome = dial.outcome.take();
         if outcome.is_none() {
@@ -331,19 +331,19 @@ impl Shared {
         outcome
     }
 
-    pub(super) fn hang_up(&mut self, number: Number) {
+    pub(crate) fn hang_up(&mut self, number: Number) {
         if let Some(Dial { outcome: Some(Ok(end)), .. }) = self.network.dials.remove(&number) {
             self.close_half(end);
             self.close_half(end);
         }
     }
 
-    pub(super) fn end(&mut self, id: SocketId) -> Option<&mut Socket> {
+    pub(crate) fn end(&mut self, id: SocketId) -> Option<&mut Socket> {
         self.network.ends.get_mut(&id).filter(|end| !end.is_gone)
     }
 
     /// Returns the number of bytes sent, or `None` if the window is full.
-    pub(super) fn write(&mut self, id: SocketId, bytes: &[u8], waker: &Waker) -> Option<usize> {
+    pub(crate) fn write(&mut self, id: SocketId, bytes: &[u8], waker: &Waker) -> Option<usize> {
         let arrives_at = self.delay();
         let on_the_way = self.network.ends.get(&id.other()).map_or(0, |other| other.bytes_on_the_way);
         let room = WINDOW_BYTES.saturating_sub(on_the_way);
@@ -368,12 +368,12 @@ impl Shared {
         }
     }
 
-    pub(super) fn finish(&mut self, id: SocketId) {
+    pub(crate) fn finish(&mut self, id: SocketId) {
         let arrives_at = self.delay();
         self.network.send(id, Segment::Finish, arrives_at);
     }
 
-    pub(super) fn close_half(&mut self, id: SocketId) {
+    pub(crate) fn close_half(&mut self, id: SocketId) {
         let arrives_at = self.delay();
         let Some(end) = self.end(id) else { return };
         end.halves = end.halves.saturating_sub(1);

@@ -5,7 +5,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::{Choice, Kafka, World};
+use super::Kafka;
+use crate::model::{Choice, World};
 
 /// A late request arrives after this time, unless [`Choice::Delivery`] lets it arrive earlier.
 const DELAY_MAX_MS: i64 = 3_000;
@@ -14,9 +15,9 @@ const IN_TRANSIT_MAX: usize = 8;
 
 /// A request of a transactional producer. Nobody reads its response.
 #[derive(Clone)]
-pub(super) struct LateRequest {
-    pub(super) transactional_id: String,
-    pub(super) deliver: Arc<dyn Fn(&mut Kafka) + Send + Sync>,
+pub(crate) struct LateRequest {
+    pub(crate) transactional_id: String,
+    pub(crate) deliver: Arc<dyn Fn(&mut Kafka) + Send + Sync>,
 }
 
 impl fmt::Debug for LateRequest {
@@ -26,7 +27,7 @@ impl fmt::Debug for LateRequest {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct LateRequests {
+pub(crate) struct LateRequests {
     is_enabled: bool,
     /// Each request, with the time at which it was sent.
     in_transit: Vec<(i64, LateRequest)>,
@@ -47,19 +48,19 @@ impl Kafka {
         self.late.delivered
     }
 
-    pub(super) fn has_late_requests(&self) -> bool {
+    pub(crate) fn has_late_requests(&self) -> bool {
         self.late.is_enabled
     }
 
     /// Decides whether a lost request arrives later.
-    pub(super) fn delay(&mut self, request: &LateRequest, world: &dyn World) {
+    pub(crate) fn delay(&mut self, request: &LateRequest, world: &dyn World) {
         if self.late.is_enabled && self.late.in_transit.len() < IN_TRANSIT_MAX && world.choose(Choice::Delay, 2) == 1 {
             self.late.in_transit.push((self.now_ms(), request.clone()));
         }
     }
 
     /// Delivers the late requests that overtake `next`. They do the most harm just before a request of the same transactional id.
-    pub(super) fn deliver_late(&mut self, next: Option<&LateRequest>, world: &dyn World) {
+    pub(crate) fn deliver_late(&mut self, next: Option<&LateRequest>, world: &dyn World) {
         let overdue_ms = self.now_ms() - DELAY_MAX_MS;
         let arrives = |(sent_ms, late): &mut (i64, LateRequest)| {
             let is_related = next.is_some_and(|next| next.transactional_id == late.transactional_id);

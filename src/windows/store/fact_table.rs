@@ -1,0 +1,91 @@
+//! The recorded facts about time.
+
+use std::collections::BTreeMap;
+
+use hotspare_types::Offset;
+
+use crate::changelog::{Fact, Timestamps};
+
+/// The value of each [`Fact`]. The kinds are kept apart, because every record looks up the last of each.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    log_times: BTreeMap<Offset, i64>,
+    arrivals: BTreeMap<Offset, i64>,
+    single: BTreeMap<Fact, i64>,
+}
+
+fn replace<K: Ord>(map: &mut BTreeMap<K, i64>, key: K, value: Option<i64>) -> Option<i64> {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    }
+}
+
+impl Facts {
+    #[inline]
+    pub(super) fn get(&self, fact: Fact) -> Option<i64> {
+        match fact {
+            Fact::LogTime(offset) => self.log_times.get(&offset),
+            Fact::Arrival(offset) => self.arrivals.get(&offset),
+            single => self.single.get(&single),
+        }
+        .copied()
+    }
+
+    /// Sets or removes a fact, and returns its old value.
+    pub(super) fn replace(&mut self, fact: Fact, value: Option<i64>) -> Option<i64> {
+        match fact {
+            Fact::LogTime(offset) => replace(&mut self.log_times, offset, value),
+            Fact::Arrival(offset) => replace(&mut self.arrivals, offset, value),
+            single => replace(&mut self.single, single, value),
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Fact, i64)> {
+        let log_times = self.log_times.iter().map(|(offset, value)| (Fact::LogTime(*offset), *value));
+        let arrivals = self.arrivals.iter().map(|(offset, value)| (Fact::Arrival(*offset), *value));
+        log_times.chain(arrivals).chain(self.single.iter().map(|(fact, value)| (*fact, *value)))
+    }
+
+    /// The approximate memory use.
+    pub(super) fn bytes(&self) -> usize {
+        (self.log_times.len() + self.arrivals.len()) * 2 * size_of::<(Offset, i64)>()
+    }
+
+    #[inline]
+    pub(super) fn last_log_time_ms(&self) -> Option<i64> {
+        self.log_times.last_key_value().map(|(_, log_time_ms)| *log_time_ms)
+    }
+
+    /// The arrival fact in force.
+    #[inline]
+    pub(super) fn last_arrival(&self) -> Option<Timestamps> {
+        self.arrivals.last_key_value().map(|(_, value)| Timestamps::from_value(*value))
+    }
+
+    /// Whether a fact lies beyond this offset, because the input was truncated or recreated.
+    #[inline]
+    pub(super) fn has_any_after(&self, offset: Offset) -> bool {
+        [&self.log_times, &self.arrivals]
+            .iter()
+            .any(|facts| facts.last_key_value().is_some_and(|(last, _)| *last > offset))
+    }
+
+    /// The time of the arrival fact in force, if producers set the timestamps.
+    #[inline]
+    pub(super) fn producer_arrival_ms(&self) -> Option<i64> {
+        match self.last_arrival()? {
+            Timestamps::Producer(time_ms) => Some(time_ms),
+            Timestamps::Broker(_) => None,
+        }
+    }
+
+    /// The oldest fact with a time up to `until_ms`, and its offset. The arrival fact in force never expires.
+    pub(super) fn expired(&self, until_ms: i64) -> Option<(Fact, Offset)> {
+        let log_time = self.log_times.first_key_value().filter(|(_, time_ms)| **time_ms <= until_ms);
+        let is_expired = |value: i64| self.arrivals.len() > 1 && Timestamps::from_value(value).time_ms() <= until_ms;
+        let arrival = self.arrivals.first_key_value().filter(|(_, value)| is_expired(**value));
+        let log_time = log_time.map(|(offset, _)| (Fact::LogTime(*offset), *offset));
+        log_time.or(arrival.map(|(offset, _)| (Fact::Arrival(*offset), *offset)))
+    }
+}

@@ -1,0 +1,45 @@
+//! The budget of one step in applying a record.
+
+use crate::changelog::Revision;
+use crate::settings::{Emit, Semantics};
+
+/// An output takes about as many bytes as this many changelog entries.
+const ENTRIES_PER_WINDOW: u64 = 4;
+
+/// The part of a record that is being applied. Where a part ends must not depend on the open batch: a commit can follow any
+/// part, and `verify` has to pass through the same states.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) entries_left: u64,
+    /// The non-final outputs that the current reading has yet to add to the batch.
+    pub(super) revisions: Vec<Revision>,
+}
+
+impl Default for Part {
+    /// A part without an end, for readings that come from no record.
+    fn default() -> Self {
+        Self { entries_left: u64::MAX, revisions: Vec::new() }
+    }
+}
+
+impl Part {
+    pub(super) fn begin(&mut self, semantics: &Semantics, windows_max: u64) {
+        // Releases with rules version 1 cannot resume a record, and those with version 2 verify no output that shows half of one.
+        let may_pause = semantics.rules_version() >= if semantics.emit() == Emit::Final { 2 } else { 3 };
+        self.entries_left = if may_pause { windows_max.saturating_mul(ENTRIES_PER_WINDOW) } else { u64::MAX };
+        self.revisions.clear();
+    }
+
+    pub(super) fn windows_left(&self) -> u64 {
+        self.entries_left.div_ceil(ENTRIES_PER_WINDOW)
+    }
+
+    pub(super) fn count_windows(&mut self, windows: u64) {
+        self.count_entries(windows.saturating_mul(ENTRIES_PER_WINDOW));
+    }
+
+    #[inline]
+    pub(super) fn count_entries(&mut self, entries: u64) {
+        self.entries_left = self.entries_left.saturating_sub(entries);
+    }
+}
