@@ -1,7 +1,7 @@
 //! Operations that operators request, and their progress.
 //!
 //! To add an operation, add an [`OperationKind`] and its format level here. The compiler then asks for its check in
-//! `planner/preflight/mod.rs` and its effect in `state/operations.rs`.
+//! `planner/preflight.rs` and its effect in `state/operations.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt;

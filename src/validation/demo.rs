@@ -27,8 +27,8 @@ use crate::local::{LocalNode, Port, start_prometheus};
 use crate::outage::OutageReader;
 use crate::verify;
 
-const SAMPLE: &str = include_str!("../../../tests/data/iot-telemetry/raw_data_large.json");
-const ALERT_RULES: &str = include_str!("../../../deploy/prometheus/hotspare.yml");
+const SAMPLE: &str = include_str!("../../tests/data/iot-telemetry/raw_data_large.json");
+const ALERT_RULES: &str = include_str!("../../deploy/prometheus/hotspare.yml");
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);

@@ -9,26 +9,26 @@ use axum::response::{Html, IntoResponse, Response};
 use super::Shared;
 use super::error::HttpError;
 
-const HTML: &str = include_str!("assets/index.html");
+const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
 const ASSETS: [(&str, &str); 16] = [
-    ("actions.js", include_str!("assets/actions.js")),
-    ("api.js", include_str!("assets/api.js")),
-    ("banner.js", include_str!("assets/banner.js")),
-    ("change.js", include_str!("assets/change.js")),
-    ("device.js", include_str!("assets/device.js")),
-    ("dom.js", include_str!("assets/dom.js")),
-    ("feed.js", include_str!("assets/feed.js")),
-    ("history.js", include_str!("assets/history.js")),
-    ("icon.svg", include_str!("assets/icon.svg")),
-    ("nodes.js", include_str!("assets/nodes.js")),
-    ("page.js", include_str!("assets/page.js")),
-    ("partitions.js", include_str!("assets/partitions.js")),
-    ("place.js", include_str!("assets/place.js")),
-    ("readings.js", include_str!("assets/readings.js")),
-    ("style.css", include_str!("assets/style.css")),
-    ("text.js", include_str!("assets/text.js")),
+    ("actions.js", include_str!("page/assets/actions.js")),
+    ("api.js", include_str!("page/assets/api.js")),
+    ("banner.js", include_str!("page/assets/banner.js")),
+    ("change.js", include_str!("page/assets/change.js")),
+    ("device.js", include_str!("page/assets/device.js")),
+    ("dom.js", include_str!("page/assets/dom.js")),
+    ("feed.js", include_str!("page/assets/feed.js")),
+    ("history.js", include_str!("page/assets/history.js")),
+    ("icon.svg", include_str!("page/assets/icon.svg")),
+    ("nodes.js", include_str!("page/assets/nodes.js")),
+    ("page.js", include_str!("page/assets/page.js")),
+    ("partitions.js", include_str!("page/assets/partitions.js")),
+    ("place.js", include_str!("page/assets/place.js")),
+    ("readings.js", include_str!("page/assets/readings.js")),
+    ("style.css", include_str!("page/assets/style.css")),
+    ("text.js", include_str!("page/assets/text.js")),
 ];
 
 /// Whether a path belongs to the static page, which needs no token.
